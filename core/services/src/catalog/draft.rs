@@ -28,6 +28,8 @@ pub struct Draft<'a> {
     pub(super) enforced: BTreeMap<PathId, bool>,
     pub(super) problems: Vec<Problem>,
     pub(super) hints: Vec<String>,
+    /// Whether apps return to earlier versions, whose roles hold whatever their groups enforce.
+    pub(super) keeps_roles: bool,
     pattern_bytes: usize,
     /// See [`Wanted::reclaimed`].
     reclaimed: BTreeMap<PathId, Vec<u16>>,
@@ -54,6 +56,7 @@ impl<'a> Draft<'a> {
             enforced: BTreeMap::new(),
             problems: Vec::new(),
             hints: Vec::new(),
+            keeps_roles: false,
             pattern_bytes: 0,
             reclaimed: BTreeMap::new(),
         }
@@ -174,6 +177,7 @@ impl<'a> Draft<'a> {
 
     /// Creates a removed app again. Does nothing if the id is in use.
     pub fn revive(&mut self, earlier: &Definition) {
+        self.keeps_roles = true;
         if self.catalog.app(&earlier.app.id).is_none() {
             let app = self.recall(earlier);
             self.put(app, None, "");
@@ -319,6 +323,7 @@ impl<'a> Draft<'a> {
 
     /// Undoes a deployment. `groups` has the earlier dependencies of the groups that it changed.
     pub fn undo(&mut self, apps: &[AppDifference], groups: &[(PathId, Option<Vec<PathId>>)]) {
+        self.keeps_roles = true;
         for difference in apps {
             if let Some(before) = &difference.before {
                 let app = self.recall(before);

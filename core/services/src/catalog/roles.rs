@@ -53,7 +53,8 @@ impl Draft<'_> {
         };
         // An app that is older than the enforcement keeps its role, or scaling would restart it.
         let before = self.catalog.app(&app.id);
-        if self.enforces_role(&top) && before.is_none_or(|before| before.app.has_group_role) {
+        let is_enforced = !self.keeps_roles && self.enforces_role(&top);
+        if is_enforced && before.is_none_or(|before| before.app.has_group_role) {
             let given = app.role.replace(role.clone());
             if let Some(other) = given.filter(|given| *given != role) {
                 let message = format!("got {other}, but the group {top} enforces the role {role}");

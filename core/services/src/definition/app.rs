@@ -236,13 +236,12 @@ impl App {
         container.map_or_else(Vec::new, Container::persistent_volumes)
     }
 
-    /// Whether both have the same volumes, apart from the sizes of those that can grow.
+    /// Whether both have the same volumes, apart from the sizes of those on the root disk. Only
+    /// there can an addition be reserved while the task runs.
     pub(crate) fn can_use_volumes_of(&self, other: &App) -> bool {
         let outline = |app: &App| {
             let mut volumes = app.persistent_volumes();
-            let growing = volumes
-                .iter_mut()
-                .filter(|(_, v)| v.disk != DiskKind::Mount);
+            let growing = volumes.iter_mut().filter(|(_, v)| v.disk == DiskKind::Root);
             growing.for_each(|(_, space)| space.size_mib = 0);
             volumes
         };

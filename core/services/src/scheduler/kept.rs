@@ -58,6 +58,10 @@ pub(super) fn restore(
     let mut all = KeptVolumes::new();
     for (key, bytes) in keys::with_prefix(entries, KEPT) {
         let kept: Kept = wire::decode(bytes)?;
+        // An earlier release has led meanwhile. It has destroyed the volume, and left this entry.
+        if archive.get(&kept.app, kept.version).is_none() {
+            continue;
+        }
         archive.load(&kept.app, kept.version)?;
         archive.retain(&kept.app, kept.version);
         let left = Duration::from_millis(kept.until.0.saturating_sub(now.wall.0).max(0) as u64);
@@ -157,7 +161,11 @@ impl Services {
         let newest = newest.ok_or_else(|| refusal("Name at least one volume.".into()))?;
         let id = &newest.app.id;
         let app = &self.catalog.app(id).unwrap_or(newest).app;
-        if !(definitions.iter()).all(|one| one.app.id == *id && app.can_use_volumes_of(&one.app)) {
+        let suits = |one: &Arc<Definition>| {
+            (&one.app.id, one.app.has_group_role) == (id, app.has_group_role)
+                && app.can_use_volumes_of(&one.app)
+        };
+        if !definitions.iter().all(suits) {
             let message = format!("All volumes must have the app, role, paths and types of {id}.");
             return Err(refusal(message));
         }
@@ -338,8 +346,8 @@ impl Services {
                 continue;
             };
             let mut ask = |id| self.with(id, turn, |one, cx| one.displaced(&agent, &keys, cx));
-            let count = waiting.iter().find_map(|id| ask(id).flatten());
-            for key in &keys[..count.unwrap_or(0)] {
+            let chosen = waiting.iter().find_map(|id| ask(id).flatten());
+            for key in chosen.iter().flatten() {
                 self.remove_kept(key, turn);
                 self.shared.pool.release(key, &on);
             }

@@ -127,7 +127,8 @@ impl Services {
         else {
             return;
         };
-        let apps = (shared.queue.iter()).filter_map(|(_, id)| self.services.get(id)?.active());
+        let waiting = (shared.queue.iter()).filter_map(|(_, id)| self.services.get(id));
+        let apps = waiting.filter_map(|service| service.refill().or(service.active()));
         let mut wanted: BTreeSet<_> = apps.filter_map(|one| one.app.group_role()).collect();
         wanted.retain(|role| self.roles.all.contains_key(*role));
         let with_volumes = self

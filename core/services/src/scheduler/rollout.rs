@@ -127,7 +127,12 @@ impl Services {
             why = format!("{why} {details}");
         }
         let service = &self.services[app];
-        let reverts = service.active().is_some_and(|a| a.app.rollout.auto_revert);
+        let before = plan.apps.iter().find(|one| one.id == *app);
+        let before = before.and_then(|one| one.before.as_ref());
+        // A return would only suspend an app that is slow to start again.
+        let is_resumed = service.action() == Some(crate::ActionKind::Scale)
+            && before.is_some_and(|before| before.app.instances == 0);
+        let reverts = service.active().is_some_and(|a| a.app.rollout.auto_revert) && !is_resumed;
         // A version that only failed to get more instances is still good.
         if service.action() == Some(crate::ActionKind::Restart) {
             self.with(app, turn, |service, cx| service.set_trust(false, cx));

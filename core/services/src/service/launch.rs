@@ -186,7 +186,7 @@ impl Service {
             }
             let is_allowed = self.tasks.census().is_some_and(|one| one.matches(agent));
             if is_allowed
-                && cx.shared.pool.offers_volume(key, &agent.id).is_some()
+                && self.is_offered(key, &agent.id, needs, &cx.shared.pool)
                 && matches!(
                     self.fit((key, &agent.id), needs, cx),
                     Fit::Exact | Fit::Changed

@@ -106,7 +106,7 @@ impl Service {
         if matches!(task.reported, TaskState::Starting | TaskState::Running)
             && let Some(key) = &task.reservation
         {
-            self.confirm(key, cx);
+            self.note_run(key, cx);
         }
         if before.is_inactive && !task.is_inactive && self.is_contested(&task) {
             self.find_misplaced(cx);

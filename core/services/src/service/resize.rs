@@ -43,6 +43,18 @@ fn is_nothing(needs: &Needs) -> bool {
     [needs.cpus, needs.mem, needs.disk] == [Scalar::ZERO; 3]
 }
 
+/// The share of a pod's containers that have ended is offered too, and must stay reserved.
+fn with_ended(task: &Task, mut more: Needs) -> Needs {
+    let all = task.members().zip(&task.containers);
+    for ((own, _), _) in all.filter(|(_, status)| status.state.is_over()) {
+        more.cpus = more.cpus.saturating_add(own.amounts.cpus);
+        more.mem = more.mem.saturating_add(own.amounts.mem);
+        more.disk = more.disk.saturating_add(own.amounts.disk);
+        more.gpus += own.amounts.gpus;
+    }
+    more
+}
+
 impl Service {
     /// What the successor of a running task needs beyond that task's resources.
     fn addition(&self, task: &Task) -> Needs {
@@ -69,7 +81,7 @@ impl Service {
             let key = key.filter(|key| !self.room.enlarged.contains(key))?;
             let more = self.addition(task);
             let is_lacking = task.state() == TaskState::Running && !is_nothing(&more);
-            is_lacking.then(|| (key, Arc::clone(&task.agent), more))
+            is_lacking.then(|| (key, Arc::clone(&task.agent), with_ended(task, more)))
         };
         self.tasks.all().values().filter_map(lacking).collect()
     }
@@ -82,6 +94,10 @@ impl Service {
     ) -> Fit {
         let principal = cx.shared.config.principal.as_deref();
         let fit = (cx.shared.pool).fit(cx.now, (key, agent_id), needs, principal);
+        // The relaunch of an old version gives the addition back.
+        if matches!(fit, Fit::Changed | Fit::Growing) {
+            self.room.enlarged.remove(key);
+        }
         match fit {
             Fit::Cramped => self.room.cramped.insert(Arc::clone(key)),
             Fit::Exact | Fit::Changed | Fit::Growing => self.room.cramped.remove(key),
@@ -110,11 +126,12 @@ impl Service {
         if cx.shared.pool.offers_volume(key, agent_id) != Some(false) {
             return;
         }
-        let is_settled = |task: &Arc<Task>| {
+        let is_settled = |task: &&Arc<Task>| {
             task.state() == TaskState::Running && is_nothing(&self.addition(task))
         };
-        if self.task_on(key).is_some_and(is_settled) {
-            self.fit((key, agent_id), &Needs::default(), cx);
+        if let Some(task) = self.task_on(key).filter(is_settled) {
+            let needs = with_ended(task, Needs::default());
+            self.fit((key, agent_id), &needs, cx);
             self.room.enlarged.remove(key);
         }
     }
@@ -128,14 +145,14 @@ impl Service {
         }
     }
 
-    /// How many of the kept volumes `kept` on an agent must go, so that something fits there for
+    /// Which of the kept volumes `kept` on an agent must go, so that something fits there for
     /// which the app has waited long. `None` if their space would not help.
     pub fn displaced(
         &mut self,
         agent: &Agent,
         kept: &[Arc<str>],
         cx: &mut Context<'_>,
-    ) -> Option<usize> {
+    ) -> Option<Vec<Arc<str>>> {
         let since = self.queued.as_ref()?.short_since?;
         if cx.now.mono < since + SHORT_FOR || !self.delay_left(cx.now).is_zero() {
             return None;
@@ -154,8 +171,16 @@ impl Service {
         let place = (own.as_deref(), &agent.id);
         let fits = |count| (cx.shared.pool).fits_without(cx.now, place, &kept[..count], &needs);
         let count = (0..=kept.len()).position(fits).filter(|count| *count > 0)?;
+        // Older volumes stay if they are on another disk, or too small to matter.
+        let mut chosen = kept[..count].to_vec();
+        for index in (0..count).rev() {
+            let key = chosen.remove(index);
+            if !(cx.shared.pool).fits_without(cx.now, place, &chosen, &needs) {
+                chosen.insert(index, key);
+            }
+        }
         self.queued.as_mut()?.short_since = None;
-        Some(count)
+        Some(chosen)
     }
 
     pub(super) fn is_cramped(&self, key: &str) -> bool {

@@ -122,7 +122,7 @@ impl Service {
     }
 
     /// The former version, while missing tasks are launched from it.
-    pub(super) fn refill(&self) -> Option<&Arc<Definition>> {
+    pub fn refill(&self) -> Option<&Arc<Definition>> {
         let rolling = self.rolling.as_ref().filter(|one| one.is_refilling)?;
         rolling.fallback.as_ref()
     }

@@ -17,7 +17,7 @@ use tepui_core::model::TaskState;
 use tepui_core::resources::{Resource, Resources, Scalar};
 use tepui_core::time::Now;
 use tepui_core::wire;
-use tepui_workload::Agent;
+use tepui_workload::{Agent, Needs, Pool};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Reservation {
@@ -32,6 +32,9 @@ pub(super) struct Reservation {
     /// The sizes of its volumes at the last launch. After a return they exceed the definition's.
     #[serde(default)]
     sizes: Vec<Scalar>,
+    /// Whether a task has started on its volumes. Then they are never created again.
+    #[serde(default)]
+    has_run: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -109,6 +112,7 @@ impl Service {
             is_stopped: false,
             ran: Version::default(),
             sizes: Vec::new(),
+            has_run: false,
         };
         let entry = self.reservations.all.entry(Arc::clone(key));
         let reservation = entry.or_insert_with(new);
@@ -200,6 +204,7 @@ impl Service {
             is_stopped: false,
             ran: Version::default(),
             sizes: Vec::new(),
+            has_run: false,
         };
         self.reservations.restore(Arc::clone(key), reservation);
         match occupied {
@@ -235,8 +240,30 @@ impl Service {
         self.is_woken = true;
     }
 
+    /// Records that a task has started on a reservation, so its volumes exist.
+    pub(super) fn note_run(&mut self, key: &str, cx: &mut Context<'_>) {
+        if let Some(one) = self
+            .reservations
+            .all
+            .get_mut(key)
+            .filter(|one| !one.has_run)
+        {
+            (one.is_confirmed, one.has_run) = (true, true);
+            self.store_reservation(key, cx);
+        }
+    }
+
+    /// Whether enough of an idle reservation is offered to launch on it. The containers of a pod
+    /// are freed before its executor, which has the volumes.
+    pub(super) fn is_offered(&self, key: &str, on: &AgentId, needs: &Needs, pool: &Pool) -> bool {
+        match self.reservations.all[key].has_run {
+            true => pool.has_volumes(key, on, needs),
+            false => pool.offers_volume(key, on).is_some(),
+        }
+    }
+
     /// Records that a reservation exists.
-    pub(super) fn confirm(&mut self, key: &str, cx: &mut Context<'_>) {
+    fn confirm(&mut self, key: &str, cx: &mut Context<'_>) {
         let reservation = self.reservations.all.get_mut(key);
         if reservation.is_some_and(|one| !core::mem::replace(&mut one.is_confirmed, true)) {
             self.store_reservation(key, cx);

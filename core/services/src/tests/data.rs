@@ -259,6 +259,63 @@ fn the_oldest_kept_volume_gives_way_only_if_that_helps() {
 }
 
 #[test]
+fn a_kept_volume_stays_if_a_younger_one_must_go_anyway() {
+    let mut host = Host::with(&sized("/a", 100, 50));
+    host.change(put(&sized("/b", 100, 400)));
+    for id in ["/a", "/b"] {
+        host.change(Change::DeleteApp(path(id)));
+    }
+    host.change(put(&sized("/c", 100, 300)));
+    host.run(30);
+    assert_eq!(host.reserved(), [1, 100, 350]);
+}
+
+#[test]
+fn an_entry_that_an_earlier_release_has_left_is_skipped() {
+    let mut host = Host::with(&sized("/db", 100, 100));
+    host.change(Change::DeleteApp(path("/db")));
+    let is_dropped =
+        |key: &str| key.starts_with(keys::DEFINITION) || key.starts_with(keys::REVISION);
+    host.bench.entries.retain(|key, _| !is_dropped(key));
+    host.bench.fail_over();
+    assert_eq!(host.bench.services.volumes(), []);
+}
+
+#[test]
+fn an_old_instance_that_starts_during_the_canaries_gets_its_addition_again() {
+    let sizes = |mem| {
+        let mut db = sized("/db", mem, 100);
+        (db.instances, db.rollout.canaries) = (2, 1);
+        db
+    };
+    let mut host = Host::with(&sizes(100));
+    host.change(put(&sizes(400)));
+    let tasks = host.bench.view("/db").tasks;
+    let old = tasks.values().find(|task| task.is_outdated).expect("held");
+    host.bench.report(&old.id, TaskState::Killed);
+    host.run(4);
+    assert_eq!(host.reserved(), [2, 800, 200]);
+}
+
+#[test]
+fn only_a_volume_on_the_root_disk_grows() {
+    let on_path = |size_mib| {
+        let mut db = resident("/db", 0);
+        let volumes = &mut db.container.as_mut().expect("set").volumes;
+        volumes[0].source = VolumeSource::Persistent(PersistentVolume {
+            size_mib,
+            disk: tepui_workload::DiskKind::Path,
+            size_max_mib: None,
+        });
+        put(&db)
+    };
+    let mut bench = Bench::new();
+    bench.change(on_path(100));
+    let error = bench.try_change(on_path(200), true).expect_err("refused");
+    assert_eq!(paths(&error), ["/container/volumes"]);
+}
+
+#[test]
 fn a_spare_is_made_and_replaces_a_volume() {
     let mut host = Host::with(&sized("/db", 100, 100));
     let Ok(Reply::Spare(key)) = host.bench.request(Request::Spare(path("/db"), agent_id())) else {

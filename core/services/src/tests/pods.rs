@@ -187,8 +187,16 @@ fn the_executor_has_the_persistent_volume_and_returns_to_it() {
         source: PodVolumeSource::Persistent,
     });
     let ids = launch(&mut bench, &app);
-    ids.iter()
-        .for_each(|id| bench.report(id, TaskState::Killed));
+    for id in &ids {
+        bench.report(id, TaskState::Running);
+    }
+    // Neither the share of a container that is done, nor all but the volume, changes anything.
+    for (id, state) in ids.iter().zip([TaskState::Finished, TaskState::Killed]) {
+        bench.report(id, state);
+        let freed = bench.reserved.clone();
+        assert_eq!(bench.offer(), []);
+        bench.reserved = freed;
+    }
     let (_, freed) = bench.reserved.iter_mut().next().unwrap();
     *freed = freed.checked_add(&bench.executors[0].resources).unwrap();
     assert_eq!(bench.start().len(), 2);

@@ -96,3 +96,26 @@ fn enforcement_applies_to_new_apps_and_a_new_role_replaces_tasks() {
     bench.change(put(&with_role("/shop/old", "shop")));
     assert_eq!(bench.count("/shop/old", |task| task.is_outdated), 2);
 }
+
+#[test]
+fn a_rollback_undoes_a_change_of_role_in_a_group_that_enforces_it() {
+    let mut bench = bench(false);
+    bench.deploy(&app("/shop/web", 1));
+    let group = GroupUpdate {
+        id: path("/shop"),
+        apps: None,
+        groups: None,
+        dependencies: None,
+        pods: None,
+        enforce_role: Some(true),
+    };
+    bench.change(Change::Group {
+        group,
+        mode: Mode::Update,
+    });
+    let mut web = app("/shop/web", 1);
+    web.role = Some(role("shop"));
+    let id = bench.change(put(&web)).id.clone();
+    bench.change(Change::Rollback(id));
+    assert!(!bench.view("/shop/web").definition.app.has_group_role);
+}

@@ -100,6 +100,19 @@ fn a_first_deployment_fails_and_stays() {
 }
 
 #[test]
+fn an_app_that_is_slow_to_resume_is_not_suspended_again() {
+    let mut bench = Bench::new();
+    bench.deploy(&guarded(0));
+    bench.deploy(&App {
+        instances: 0,
+        ..guarded(0)
+    });
+    bench.change(put(&guarded(0)));
+    bench.wait(MINUTE);
+    assert_eq!(bench.view("/web").instances, 3);
+}
+
+#[test]
 fn canaries_wait_for_their_promotion_and_lost_tasks_return_in_the_old_version() {
     let (mut bench, id) = upgrading(&guarded(1));
     let promote = Control::Promote { force: false };

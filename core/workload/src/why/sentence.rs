@@ -106,14 +106,16 @@ impl<'a> Findings<'a> {
             format!("{what} on {agents} ({needed}{unit} needed, at most {most}{unit} free)")
         };
         match reason {
-            Reason::UnfulfilledRole if needs.role.is_some() => format!(
-                "resources of another role on {agents} (a quota or a reservation may keep them \
-                 from this one)"
-            ),
             Reason::UnfulfilledRole if !needs.volumes.is_empty() => format!(
                 "nothing can be reserved on {agents} (persistent volumes need unreserved \
                  resources, and a scheduler with a role other than *)"
             ),
+            Reason::UnfulfilledRole if needs.role.is_some() && needs.accepted_roles.is_empty() => {
+                format!(
+                    "resources of another role on {agents} (a quota or a reservation may keep them \
+                 from this one)"
+                )
+            }
             Reason::UnfulfilledRole => format!("resources of another role on {agents}"),
             Reason::UnfulfilledConstraint => match &self.constraint {
                 Some(constraint) => format!("constraints such as {constraint} rule out {agents}"),
