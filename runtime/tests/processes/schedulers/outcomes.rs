@@ -44,6 +44,35 @@ fn a_broken_version_returns_and_a_good_one_is_promoted() {
         "{errors}"
     );
     assert!(!says(&site, &["status"]).contains("deployment of /web"));
+
+    // A pipeline that is repeated fails again.
+    let stuck = "cpus: 640\nrollout: {deadlineSeconds: 1, autoRevert: false}";
+    assert_eq!([deploy(stuck).0, deploy(stuck).0], [1, 1]);
+    let (code, errors) = deploy("cpus: 0.3\nrollout: {canaries: 1}\n---\nid: later\ncmd: sleep 9");
+    assert!(
+        code == 1 && errors.contains("later definitions"),
+        "{errors}"
+    );
+    service.api.get("/v2/apps/later").expect(404);
+}
+
+#[test]
+fn a_group_returns_also_if_its_first_app_is_new() {
+    let site = Cluster::start(1, 1);
+    let (master, _service) = (
+        &site.masters[0].api,
+        site.service(&["--task_min_uptime=200"]),
+    );
+    master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
+    let app =
+        |id: &str, cpus: f64| json!({ "id": id, "cmd": "sleep 600", "cpus": cpus, "mem": 32 });
+    let group = |apps| file(&site, &json!({ "id": "shop", "apps": apps }));
+    says(&site, &["run", &group(vec![app("web", 0.1)]), "--yes"]);
+    let mut broken = app("web", 640.0);
+    broken["rollout"] = json!({ "deadlineSeconds": 1 });
+    let path = group(vec![app("cache", 0.1), broken]);
+    let (code, _, errors) = run(&site, &["run", &path, "--yes"]);
+    assert_eq!(code, 6, "{errors}");
 }
 
 #[test]

@@ -194,7 +194,7 @@ pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), F
             "Version {version} never served, and is skipped."
         ));
     }
-    deploy(session, &change, &flags.of.common, patience)
+    deploy(session, &change, &flags.of.common, patience).map(drop)
 }
 
 pub fn destroy(session: &mut Session<'_, '_>, flags: &Destroy) -> Result<(), Failure> {
@@ -244,20 +244,24 @@ pub fn of_job(
 }
 
 fn of_app(session: &mut Session<'_, '_>, flags: &OfApp, change: &Change) -> Result<(), Failure> {
-    deploy(session, change, &flags.common, flags.patience)
+    deploy(session, change, &flags.common, flags.patience).map(drop)
 }
 
 /// Makes a change, and waits for its deployment if it has one.
+/// Returns whether the deployment waits for a promotion.
 fn deploy(
     session: &mut Session<'_, '_>,
     change: &Change,
     common: &Common,
     Patience { force, waiting }: Patience,
-) -> Result<(), Failure> {
-    match make(session, change, common, force)? {
-        Some(done) if !waiting.no_wait => wait::deployment(session, &common.of, &done, waiting),
-        _ => Ok(()),
+) -> Result<bool, Failure> {
+    let Some(done) = make(session, change, common, force)?.filter(|_| !waiting.no_wait) else {
+        return Ok(false);
+    };
+    if done.apps.is_empty() && matches!(change, Change::PutApp { .. } | Change::PutPod { .. }) {
+        wait::unchanged(session, &common.of, change.name())?;
     }
+    wait::deployment(session, &common.of, &done, waiting)
 }
 
 /// Sends a change. `beside` has the keys that are no part of the change itself.

@@ -74,8 +74,14 @@ fn run_file(session: &mut Session<'_, '_>, file: &Path, flags: &Flags) -> Result
             Failure::new(failure.code, format!("{name}: {}", failure.message))
         })?;
     }
-    let mut changes = changes.iter();
-    changes.try_for_each(|change| deploy(session, change, &common, flags.patience))
+    for (index, change) in changes.iter().enumerate() {
+        // The later ones may need the new version, and a rollback would not undo them.
+        if deploy(session, change, &common, flags.patience)? && index + 1 < changes.len() {
+            let text = "the later definitions are not deployed: promote, and run the file again";
+            return Err(Failure::new(code::FAILED, text));
+        }
+    }
+    Ok(())
 }
 
 fn with_user(mut change: Change, flags: &Flags) -> Change {

@@ -98,26 +98,34 @@ fn is_outage(failure: &Failure) -> bool {
     }
 }
 
-/// Fails if the deployment ends in another way than by reaching its goal.
+/// Fails if the deployment ends in another way than by reaching its goal. Returns whether it
+/// waits for a promotion.
 pub fn deployment(
     session: &mut Session<'_, '_>,
     of: &Scheduler,
     done: &Done,
     waiting: Waiting,
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
     let Some(id) = &done.deployment else {
-        return Ok(());
+        return Ok(false);
     };
     let mut watch = Watch::new(session.now(), waiting);
     if let Some(app) = until_ended(session, of, id, &mut watch)? {
         let [promote, back] = ["promote", "rollback"].map(|verb| of.command(verb, &app));
         let text = format!("The canaries serve. Go on with `{promote}`, or back with `{back}`.");
         session.hint(format_args!("{}", session.shown(&text)));
-        return Ok(());
+        return Ok(true);
     }
     // The scheduler stores how a deployment ended only in its apps, and only if it did not succeed.
+    let mut apps = Vec::new();
     for name in &done.apps {
         let AppDetail { app, .. } = watch.read(session, &of.path("apps", name))?;
+        apps.push((name, app));
+    }
+    // A new app of a group has nothing to return to, so only the others show the return.
+    let is_reverted = |last: &Setback| last.deployment_id == *id && last.outcome == "reverted";
+    apps.sort_by_key(|(_, app)| !app.progress.setback.iter().any(is_reverted));
+    for (name, app) in apps {
         let setback = app.progress.setback.as_ref();
         if let Some(setback) = setback.filter(|setback| setback.deployment_id == *id) {
             return Err(outcome(session, of, (name, setback), &mut watch)?);
@@ -138,7 +146,24 @@ pub fn deployment(
         let text = format!("{problem} ({state}): see `{}`", of.command("apps", name));
         return Err(Failure::new(code::FAILED, text));
     }
-    Ok(())
+    Ok(false)
+}
+
+/// For a definition that has changed nothing: fails if its deployment has failed, and the app has
+/// not recovered. Otherwise a pipeline would pass when it is repeated.
+pub fn unchanged(session: &mut Session<'_, '_>, of: &Scheduler, name: &str) -> Result<(), Failure> {
+    let AppDetail { app, .. } = session.view(&of.path("apps", name))?;
+    let is_short = app.progress.serving < app.instances || app.progress.outdated > 0;
+    let has_failed = |last: &&Setback| last.is_current && last.outcome == "failed" && is_short;
+    let Some(last) = app.progress.setback.as_ref().filter(has_failed) else {
+        return Ok(());
+    };
+    let again = of.command("restart", name);
+    let text = format!(
+        "nothing has changed, and the last deployment {} `{again}` tries again",
+        last.text()
+    );
+    Err(Failure::new(code::FAILED, session.shown(&text)))
 }
 
 /// Returns early, with the id of an app, if nothing more happens without a promotion.

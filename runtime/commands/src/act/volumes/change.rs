@@ -287,6 +287,18 @@ impl<'c> Changer<'c, '_, '_> {
             return done(self.session, steps.consent, &text);
         }
         let instances = self.unlocked(app, steps)?;
+        // A request could wake it on the old volume, and its writes would not be copied.
+        let state = self.call(
+            "GET",
+            &format!("{}?embed=tepui", app_path(app)),
+            &Value::Null,
+        )?;
+        if state["app"]["tepui"]["autoscale"].is_object() {
+            let stop = command(&["scale", app, "0"]);
+            return Err(failed(format!(
+                "{app} scales by its load: suspend it first, with `{stop}`"
+            )));
+        }
         let (mut own, source) = (
             attached(self.all, app),
             Endpoint::of(self.session, &self.service, old)?,
