@@ -232,6 +232,7 @@ fn go_on(session: &mut Session<'_, '_>, flags: &Resume, change: &Change) -> Resu
         &flags.of.common,
         Patience { force, waiting },
     )
+    .map(drop)
 }
 
 pub fn of_job(
