@@ -151,6 +151,7 @@ impl Containers {
                 false => order.sandbox,
             },
             outer: order.outer.sandbox,
+            outer_volumes: (order.outer.volumes).map(|all| (self.settings().work_dir.root(), all)),
             has_root,
             user: order.user,
             host_paths: &self.settings().host_paths,

@@ -5,11 +5,14 @@ use super::folder::open_around;
 use super::host_paths::{HostPath, allow};
 use super::isolation::Isolation;
 use super::user::User;
+use super::volumes;
 use rustix::fs::{Mode, OFlags, mkdirat, openat};
 use rustix::io::Errno;
 use std::ffi::OsStr;
 use std::fs::File;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use tepui_core::resources::Resources;
 use tepui_isolation::spec::{Bind, Mount, Secret};
 use tepui_mesos::v1;
 use tepui_mesos::v1::volume::source::sandbox_path;
@@ -24,6 +27,8 @@ pub(super) struct Place<'a> {
     pub(super) inside: &'a Path,
     /// The sandbox of the container around it.
     pub(super) outer: Option<&'a Path>,
+    /// The agent's work directory, and the resources of the executor around it.
+    pub(super) outer_volumes: Option<(&'a Path, &'a Resources)>,
     /// Whether it has a root file system of its own.
     pub(super) has_root: bool,
     /// The owner of new folders.
@@ -84,6 +89,9 @@ impl Place<'_> {
                         .ok_or("SANDBOX_PATH volume PARENT type only works for nested container")?,
                     _ => return self.of_own_sandbox(&from, path),
                 };
+                if let Some(mount) = self.of_outer_volume(&from, (path, volume))? {
+                    return Ok(mount);
+                }
                 self.of_sandbox((around, around), &from, path)
             }
             Some(source::Type::Secret) => {
@@ -113,6 +121,34 @@ impl Place<'_> {
             refuses_links: true,
             ..Bind::default()
         }))
+    }
+
+    /// The executor's persistent volume at `from`, if it has one. The link to it in the executor's
+    /// sandbox leads out of that folder, so it cannot be mounted through the link.
+    fn of_outer_volume(
+        &self,
+        from: &str,
+        (path, volume): (&str, &v1::Volume),
+    ) -> Result<Option<Mount>, String> {
+        let Some((root, resources)) = self.outer_volumes else {
+            return Ok(None);
+        };
+        let all = volumes::find(root, resources, self.user)?;
+        let Some(found) = all.into_iter().find(|found| found.path == from) else {
+            return Ok(None);
+        };
+        let is_writable = !found.read_only && volume.mode != Some(VolumeMode::Ro);
+        // The executor has no user, so the first task that mounts the folder receives it.
+        if std::fs::metadata(&found.folder).is_ok_and(|folder| folder.uid() == 0) {
+            self.user.give(&found.folder)?;
+        }
+        Ok(Some(Mount::Bind(Bind {
+            source: found.folder,
+            target: self.target(path, true)?,
+            read_only: !is_writable,
+            owned: self.has_root && is_writable,
+            ..Bind::default()
+        })))
     }
 
     fn of_own_sandbox(&self, from: &str, path: &str) -> Result<Mount, String> {

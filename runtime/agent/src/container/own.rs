@@ -237,6 +237,7 @@ impl Containers {
                     group: outer.as_ref(),
                     network: network.as_deref(),
                     sandbox: Some(&around),
+                    volumes: Some(&launch.executor.resources),
                 },
                 share: share.as_ref(),
                 ..self.order(launch, (task, kind), &prepared, stop)?

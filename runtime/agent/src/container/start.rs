@@ -86,6 +86,8 @@ pub(super) struct Outer<'a> {
     pub(super) network: Option<&'a Path>,
     /// Its folder.
     pub(super) sandbox: Option<&'a Path>,
+    /// Its resources, if it is the agent's executor for groups. Its tasks can mount its volumes.
+    pub(super) volumes: Option<&'a Resources>,
 }
 
 /// What a container has besides its processes and its sandbox.

@@ -121,6 +121,7 @@ impl Nested {
                 group: outer.as_ref(),
                 network: network.as_deref(),
                 sandbox: wanted.around.as_deref(),
+                volumes: None,
             },
             share: wanted.share.as_ref(),
             volumes: None,

@@ -108,6 +108,23 @@ fn a_pod_shares_a_volume_and_is_replaced_as_a_whole() {
 }
 
 #[test]
+fn the_containers_of_a_pod_share_a_persistent_volume_that_outlives_them() {
+    if !is_root() || !available(&["busybox"]) {
+        return;
+    }
+    let site = Cluster::start(1, 1);
+    let service = site.service(&["--task_drain_time=0", "--mesos_role=r"]);
+    let volume = json!({ "name": "files", "persistent": { "size": 10 } });
+    let mut instance = Value::Null;
+    for word in ["one", "two"] {
+        let pod = pod(word, "stop", &volume);
+        assert!(service.api.put("/v2/pods/p?force=true", &pod).status < 300);
+        instance = stable(&service.api, &instance);
+    }
+    assert_eq!(words(&instance), "one\ntwo\n");
+}
+
+#[test]
 fn the_quota_of_a_group_holds_under_a_new_leader_and_checks_and_limits_arrive() {
     let site = Cluster::start(1, 1);
     let quota = |cpus: f64| {
