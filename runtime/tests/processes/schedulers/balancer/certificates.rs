@@ -173,12 +173,12 @@ fn a_broken_version_and_a_drain_lose_no_request() {
         all["tasks"][2].is_null()
     });
     let agent = &tasks["tasks"][0]["slaveId"];
-    site.says(0, &["deactivate", agent.as_str().unwrap(), "--yes"]);
+    site.says(
+        0,
+        &["drain", agent.as_str().unwrap(), "--start-first", "--yes"],
+    );
     let moved = api.until("/v2/tasks", "the agent is empty", |all| {
         let all = all["tasks"].as_array().unwrap();
-        let left = all.iter().filter(|task| task["slaveId"] == *agent);
-        let moves = Vec::from_iter(left.map(|task| json!({ "taskId": task["id"] })));
-        api.post("/v2/moves", &json!({ "moves": moves }));
         all.len() == 2 && all.iter().all(|task| task["slaveId"] != *agent)
     });
     for task in moved["tasks"].as_array().unwrap() {
