@@ -92,14 +92,11 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     // As a task, the loop shares a thread with the connections and executors that wake it.
     let running = tokio::spawn(async move {
         let running = node_loop.run(clock, inputs, progress);
-        (
-            run_until_told(&mut signals, &node, running).await,
-            node_loop,
-        )
+        let ended = run_until_told(&mut signals, &node, running).await;
+        (ended, node_loop)
     });
-    let (ended, _node_loop) = running
-        .await
-        .unwrap_or_else(|error| resume_unwind(error.into_panic()));
+    let joined = running.await;
+    let (ended, _node_loop) = joined.unwrap_or_else(|error| resume_unwind(error.into_panic()));
     accepting.abort();
     finish(flags, &containers, ended).await
 }

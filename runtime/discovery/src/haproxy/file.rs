@@ -17,7 +17,7 @@ pub fn beside(path: &Path, ending: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// A short name for `bytes` that nobody can produce with other bytes.
+/// A short name for `bytes` that no other bytes can be found for.
 pub fn digest(bytes: &[u8]) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA256, bytes);
     let digits = |byte: &u8| format!("{byte:02x}");

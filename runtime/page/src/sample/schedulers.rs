@@ -12,8 +12,8 @@ const EARLIER: &str = "2026-12-09T09:30:00.000Z";
 const WHY: &str = "No agent has 2 CPUs free: 24 of 24 have too few.";
 
 /// Answers as a scheduler with the apps `/shop/web` and `/shop/search`, of which the second is
-/// being deployed, and the jobs `export`, `report` and `poll`. Its lists leave out `/shop/db`, which
-/// has a volume and a setback, and `/shop/admin`, which sleeps.
+/// being deployed, and the jobs `export`, `report` and `poll`. Its lists leave out `/shop/db`,
+/// which has a volume and a setback, and `/shop/admin`, which sleeps.
 #[must_use]
 pub fn reply(call: &Call) -> Reply {
     let (path, query) = call.path.split_once('?').unwrap_or((&call.path, ""));

@@ -159,6 +159,36 @@ fn is_empty(folder: &Path) -> bool {
     fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_none())
 }
 
+/// Restarts the agent while it fills a spare, and returns that.
+fn kill_during_a_fill(site: &mut Cluster, service: &Api, archive: &[u8]) -> Value {
+    let volumes = site.path("agent/volumes");
+    let wanted = json!({ "appId": "/notes", "agentId": site.agent_id() });
+    service.post("/v2/volumes", &wanted).expect(201);
+    let spare = until("the spare exists", || {
+        in_state(&says(site, &["volumes", "--json"]), "spare").pop()
+    });
+    until("the agent is ready", || {
+        (site.agents[0].api.get(&endpoint(&spare)).status == 200).then_some(())
+    });
+    until("nothing is staged", || {
+        is_empty(&volumes.join("doomed")).then_some(())
+    });
+    let mut filling = Connection::open(site.agent(), PATIENCE).unwrap();
+    let head = filling.head("PUT", &endpoint(&spare), &[], Some(archive.len()));
+    filling
+        .write_all(&[head.as_bytes(), &archive[..1 << 20]].concat())
+        .unwrap();
+    until("data has arrived", || {
+        volumes.join("doomed/0/data/large").metadata().ok()
+    });
+    site.agents[0].kill();
+    site.agents[0].start();
+    until("the rest is deleted", || {
+        is_empty(&volumes.join("doomed")).then_some(())
+    });
+    spare
+}
+
 #[test]
 fn interrupted_transfers_leave_the_data_whole() {
     if !is_root() {
@@ -207,29 +237,7 @@ fn interrupted_transfers_leave_the_data_whole() {
     assert!(code == 1 && errors.contains("truncated"), "{errors}");
     assert_eq!(says(&site, &["volumes", "--json"]).lines().count(), 1);
 
-    // The agent dies while it fills a spare.
-    let wanted = json!({ "appId": "/notes", "agentId": site.agent_id() });
-    service.api.post("/v2/volumes", &wanted).expect(201);
-    let spare = until("the spare exists", || listed(&site, "spare").pop());
-    until("the agent is ready", || {
-        (site.agents[0].api.get(&endpoint(&spare)).status == 200).then_some(())
-    });
-    until("nothing is staged", || {
-        is_empty(&volumes.join("doomed")).then_some(())
-    });
-    let mut filling = Connection::open(site.agent(), PATIENCE).unwrap();
-    let head = filling.head("PUT", &endpoint(&spare), &[], Some(archive.len()));
-    filling
-        .write_all(&[head.as_bytes(), &archive[..1 << 20]].concat())
-        .unwrap();
-    until("data has arrived", || {
-        volumes.join("doomed/0/data/large").metadata().ok()
-    });
-    site.agents[0].kill();
-    site.agents[0].start();
-    until("the rest is deleted", || {
-        is_empty(&volumes.join("doomed")).then_some(())
-    });
+    let spare = kill_during_a_fill(&mut site, &service.api, &archive);
     assert!(!folder(&spare["id"]).exists());
     assert_eq!(listed(&site, "used")[0]["id"], old["id"]);
 

@@ -287,18 +287,7 @@ impl<'c> Changer<'c, '_, '_> {
             return done(self.session, steps.consent, &text);
         }
         let instances = self.unlocked(app, steps)?;
-        // A request could wake it on the old volume, and its writes would not be copied.
-        let state = self.call(
-            "GET",
-            &format!("{}?embed=tepui", app_path(app)),
-            &Value::Null,
-        )?;
-        if state["app"]["tepui"]["autoscale"].is_object() {
-            let stop = command(&["scale", app, "0"]);
-            return Err(failed(format!(
-                "{app} scales by its load: suspend it first, with `{stop}`"
-            )));
-        }
+        self.refuse_autoscaled(app)?;
         let (mut own, source) = (
             attached(self.all, app),
             Endpoint::of(self.session, &self.service, old)?,
@@ -349,6 +338,17 @@ impl<'c> Changer<'c, '_, '_> {
         self.until_serving(app, steps)?;
         let text = format!("Moved the volume of {app} to {to}.");
         done(self.session, steps.consent, &text)
+    }
+
+    /// A request could wake such an app on its old volume, and its writes would not be copied.
+    fn refuse_autoscaled(&mut self, app: &str) -> Result<(), Failure> {
+        let path = format!("{}?embed=tepui", app_path(app));
+        if self.call("GET", &path, &Value::Null)?["app"]["tepui"]["autoscale"].is_null() {
+            return Ok(());
+        }
+        let stop = command(&["scale", app, "0"]);
+        let text = format!("{app} scales by its load: suspend it first, with `{stop}`");
+        Err(failed(text))
     }
 
     /// Scales the app down so that no task is or will be on the volume. Returns the app's version.

@@ -41,27 +41,44 @@ fn keys(proxy: &Proxy) -> usize {
     files.flatten().filter(has_key).count()
 }
 
+fn set_secret(cluster: &SecureCluster, name: &str, value: &str) {
+    let file = cluster.path("value.pem");
+    fs::write(&file, value).unwrap();
+    cluster.says(&["secret", "set", name, "--file", file.to_str().unwrap()]);
+}
+
+fn put_app(cluster: &SecureCluster, id: &str, labels: &Value) {
+    let app = app(id, json!({ "labels": labels }));
+    let (operator, path) = (cluster.operator(), format!("/v2/apps/{id}"));
+    (operator.call(cluster.service(), "PUT", &path, &app)).expect(201);
+}
+
+/// `first_key` does not belong to the certificate `second`.
+fn set_bad_values(cluster: &SecureCluster, proxy: &Proxy, second: &str, first_key: &str) {
+    let (other, other_key) = certificate("other", &["other.example"]);
+    for (value, why) in [
+        (format!("{second}{first_key}"), "its key does not belong"),
+        (
+            format!("{other}{other_key}"),
+            "its certificate is for other names",
+        ),
+        (second.to_owned(), "it must contain one private key"),
+    ] {
+        set_secret(cluster, "shop/tls", &value);
+        proxy.until_logged(&format!(
+            "keeps its last good certificate. The secret shop/tls: {why}"
+        ));
+    }
+}
+
 #[test]
 fn certificates_are_renewed_and_a_bad_one_spoils_nothing() {
     if !has_programs() {
         return;
     }
     let cluster = SecureCluster::start(&[]);
-    let set = |name: &str, value: &str| {
-        let file = cluster.path("value.pem");
-        fs::write(&file, value).unwrap();
-        cluster.says(&["secret", "set", name, "--file", file.to_str().unwrap()]);
-    };
-    let put = |id: &str, labels: Value| {
-        let (path, app) = (
-            format!("/v2/apps/{id}"),
-            app(id, json!({ "labels": labels })),
-        );
-        (cluster
-            .operator()
-            .call(cluster.service(), "PUT", &path, &app))
-        .expect(201);
-    };
+    let set = |name: &str, value: &str| set_secret(&cluster, name, value);
+    let put = |id: &str, labels: Value| put_app(&cluster, id, &labels);
     let (first, first_key) = certificate("first", &["localhost"]);
     let (second, second_key) = certificate("second", &["localhost"]);
     let (blog, blog_key) = certificate("blog", &["blog.example", "localhost"]);
@@ -100,20 +117,7 @@ fn certificates_are_renewed_and_a_bad_one_spoils_nothing() {
     // This app sorts first, and its certificate has the name.
     put("a-thief", labels("localhost", "blog/tls"));
     proxy.until_logged("another application has that host name with another secret");
-    let (other, other_key) = certificate("other", &["other.example"]);
-    for (value, why) in [
-        (format!("{second}{first_key}"), "its key does not belong"),
-        (
-            format!("{other}{other_key}"),
-            "its certificate is for other names",
-        ),
-        (second.clone(), "it must contain one private key"),
-    ] {
-        set("shop/tls", &value);
-        proxy.until_logged(&format!(
-            "keeps its last good certificate. The secret shop/tls: {why}"
-        ));
-    }
+    set_bad_values(&cluster, &proxy, &second, &first_key);
     proxy.running.kill();
     proxy.running = Running::start(&mut proxy.command, &cluster.path("again.log"));
     proxy.until_logged("localhost keeps its last good certificate");
