@@ -141,7 +141,7 @@ impl Field {
             // The same holds for what the scheduler has added to `autoscale` and `rollout`.
             ("most", true) => set(definition, &["autoscale"], Value::Null),
             ("fewest", _) if text != "0" => {
-                set(definition, &["autoscale", "sleepAfterSeconds"], Value::Null)
+                set(definition, &["autoscale", "sleepAfterSeconds"], Value::Null);
             }
             ("deadline", true) => set(definition, &["rollout", "autoRevert"], Value::Null),
             ("image", false) if definition["container"]["type"].is_null() => {
