@@ -151,9 +151,13 @@ impl Service {
         let lost = wanted.saturating_sub(covered).min(former_max);
         let lost = lost.saturating_sub(self.tasks.count(is_former));
         let present = self.tasks.count(|c| c.condition != Condition::Inactive);
-        let serving = self.tasks.count(|c| c.condition == Condition::Serving);
-        // As in an upgrade that is not held, equal limits allow one more task.
-        let is_stuck = min_healthy == capacity && serving == present;
+        // As in an upgrade that is not held, equal limits allow one more task. Old tasks are not
+        // waited for, because they may never serve.
+        let is_pending = |c: Class| match c.condition {
+            Condition::Ending => true,
+            condition => is_new(c) && condition != Condition::Serving,
+        };
+        let is_stuck = min_healthy == capacity && self.tasks.count(is_pending) == 0;
         self.missing = if lost > 0 {
             lost
         } else {

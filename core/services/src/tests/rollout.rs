@@ -155,6 +155,25 @@ fn canaries_are_promoted_by_health_and_fail_if_they_flap() {
 }
 
 #[test]
+fn a_canary_starts_beside_an_old_task_that_does_not_serve() {
+    let mut web = guarded(1);
+    web.upgrade.maximum_over_capacity = Ratio::ZERO;
+    web.health_checks = vec![HealthCheck {
+        protocol: HealthProtocol::MesosTcp,
+        ..HealthCheck::default()
+    }];
+    let mut bench = Bench::new();
+    bench.change(put(&web));
+    let old = bench.start();
+    for task_id in &old {
+        bench.report_health(task_id, TaskState::Running, Some(true));
+    }
+    bench.report_health(&old[0], TaskState::Running, Some(false));
+    bench.change(put(&with_cmd(&web, "two")));
+    assert_eq!((bench.offer().len(), bench.offer().len()), (1, 0));
+}
+
+#[test]
 fn no_app_returns_to_a_version_that_was_never_promoted() {
     let (mut bench, _) = upgrading(&guarded(1));
     bench.settle();
