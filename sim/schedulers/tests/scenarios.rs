@@ -118,6 +118,19 @@ fn deployments_continue_across_failovers() {
 }
 
 #[test]
+fn upgrades_return_and_volumes_stay_under_random_faults() {
+    let probes = [
+        "services.upgrade-returned",
+        "services.canary-launched",
+        "services.task-moved",
+        "services.volume-taken-back",
+    ];
+    reach("services/adaptive", 40, &probes);
+    let probes = ["services.scaled-down", "services.volume-gave-way"];
+    reach("services/adaptive_long", 12, &probes);
+}
+
+#[test]
 fn services_keep_their_promises_under_random_faults() {
     run("services/swarm", 10);
 }

@@ -181,9 +181,10 @@ impl World {
             container_id: container_id.clone(),
         };
         // An executor with a command of its own belongs to the framework. It can run several tasks,
-        // and ends when it is shut down.
-        let mode = match launch.command {
+        // and ends when it is shut down. The default executor of a pod has an empty command.
+        let mode = match &launch.command {
             None => Mode::Single,
+            Some(command) if *command == tepui_core::model::CommandInfo::default() => Mode::Groups,
             Some(_) => Mode::Shared,
         };
         let node = &mut self.nodes[index.slot()];

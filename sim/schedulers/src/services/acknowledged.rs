@@ -5,7 +5,7 @@ use super::apps::build_of;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tepui_services::{
-    ActionKind, App, AppChange, Change, Changed, Definition, PathId, Services, Version,
+    ActionKind, App, AppChange, Change, Changed, Definition, Deployment, PathId, Services, Version,
 };
 
 const SURVIVES: &str = "services.acknowledged-changes-survive";
@@ -62,6 +62,12 @@ impl Acknowledged {
                 ));
             }
         }
+        self.on_stored(deployment);
+        Ok(())
+    }
+
+    /// Call this for a deployment that is stored. A return has no answer that would show it.
+    pub fn on_stored(&mut self, deployment: &Deployment) {
         // A later leader may have shown the change before its answer arrived.
         if deployment.version > self.version {
             self.version = deployment.version;
@@ -72,7 +78,6 @@ impl Acknowledged {
                 };
             }
         }
-        Ok(())
     }
 
     /// Call this only while everything that the leader shows is stored.

@@ -25,6 +25,9 @@ pub(super) const IDS: [&str; 7] = [
     "/batch/worker",
 ];
 
+/// Has volumes like `db`, but is resized, and may have all of them on one agent.
+pub(super) const STORE: &str = "/shop/store";
+
 /// What the tasks of a build do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Behaviour {
@@ -102,6 +105,10 @@ pub(super) fn first(id: &str, rng: &mut Rng) -> App {
     app.backoff.max = Duration::from_secs(10);
     app.health_checks = vec![health_check()];
     match id {
+        STORE => {
+            app.container = Some(with_volume());
+            app.unreachable = UnreachableStrategy::Disabled;
+        }
         "/shop/db" => {
             app.container = Some(with_volume());
             app.constraints = constraints(&["hostname", "UNIQUE"]);
@@ -153,6 +160,7 @@ fn with_volume() -> Container {
 pub(super) fn instances_max(app: &App) -> u32 {
     match app.id.as_str() {
         "/solo" | "/logs" => 1,
+        STORE => 2,
         "/shop/db" | "/shop/front" => 3,
         _ => 4,
     }
@@ -192,8 +200,7 @@ pub(super) fn retune(app: &mut App, rng: &mut Rng) {
 
 /// Changes what tasks can see.
 pub(super) fn rebuild(app: &mut App, build: u64, behaviour: Behaviour, rng: &mut Rng) {
-    // The resources of an app with volumes cannot change.
-    let is_huge = behaviour == Behaviour::Huge && !app.is_resident();
+    let is_huge = behaviour == Behaviour::Huge && app.id.as_str() != "/shop/db";
     app.cpus = Scalar::from_units(if is_huge { 1_000 } else { 1 });
     app.env.insert("BUILD".into(), build.to_string());
     (app.env).insert("BEHAVIOUR".into(), (behaviour as usize).to_string());
@@ -201,6 +208,7 @@ pub(super) fn rebuild(app: &mut App, build: u64, behaviour: Behaviour, rng: &mut
         Behaviour::Crashing => "sleep 0.3; exit 1".into(),
         _ => "sleep infinity".into(),
     });
+    super::pods::arrange(app);
     if app.id.as_str() == "/batch/worker" {
         let choices: [&[&str]; 7] = [
             &["rack", "MAX_PER", "2"],

@@ -1,5 +1,6 @@
 //! Finds each launch and each kill in the step in which the leader decides it, and has it judged.
 
+use super::adaptive::Adaptive;
 use super::apps::build_of;
 use super::delays::Streak;
 use super::outages::Outages;
@@ -19,6 +20,7 @@ pub(super) struct Decisions {
     seen: BTreeMap<PathId, Tasks>,
     streaks: BTreeMap<PathId, Streak>,
     pub outages: Outages,
+    pub adaptive: Option<Adaptive>,
 }
 
 impl Decisions {
@@ -58,7 +60,11 @@ impl Decisions {
         earlier: &Tasks,
         truth: &mut Truth,
     ) -> Verdict {
-        let (wanted, deployments) = (&*view.definition.app, leader.deployments());
+        let mut wanted = Arc::clone(&view.definition.app);
+        if wanted.instances != view.instances {
+            Arc::make_mut(&mut wanted).instances = view.instances;
+        }
+        let (wanted, deployments) = (&*wanted, leader.deployments());
         let mut all = deployments.iter();
         let deployment = all.find(|one| Some(&one.deployment.id) == view.deployment.as_ref());
         let is_held = deployment.is_some_and(|one| {
@@ -79,16 +85,7 @@ impl Decisions {
         let was_alive = |task: &&Arc<Task>| earlier.get(&task.id).is_some_and(|t| t.kill.is_none());
         let killed = view.tasks.values().filter(|task| task.kill.is_some());
         let killed: Vec<_> = killed.filter(was_alive).collect();
-        for task in &killed {
-            let life = truth.lives.get_mut(&task.id).expect("it was added");
-            life.announced_at.get_or_insert(cx.now());
-            cx.probe(match task.kill {
-                Some(KillCause::Replaced) if task.is_evacuating => "services.task-evacuated",
-                Some(KillCause::Replaced) => "services.task-replaced",
-                Some(KillCause::Unhealthy) => "services.unhealthy-task-killed",
-                _ => "services.task-killed",
-            });
-        }
+        killed.iter().for_each(|task| announce(cx, task, truth));
         let scene = Scene {
             view,
             wanted,
@@ -110,6 +107,9 @@ impl Decisions {
             .filter(was_placed)
             .try_for_each(|task| scene.misplace(task, earlier))?;
         launched.iter().try_for_each(|task| scene.launch(task))?;
+        if let Some(adaptive) = &mut self.adaptive {
+            adaptive.on_decisions(cx, &scene, earlier, [&launched, &killed])?;
+        }
         (killed.iter()).try_for_each(|task| scene.kill(task, &earlier[&task.id]))
     }
 
@@ -137,6 +137,17 @@ impl Decisions {
             false => Ok(()),
         }
     }
+}
+
+fn announce(cx: &mut Context<'_>, task: &Task, truth: &mut Truth) {
+    let life = truth.lives.get_mut(&task.id).expect("it was added");
+    life.announced_at.get_or_insert(cx.now());
+    cx.probe(match task.kill {
+        Some(KillCause::Replaced) if task.is_evacuating => "services.task-evacuated",
+        Some(KillCause::Replaced) => "services.task-replaced",
+        Some(KillCause::Unhealthy) => "services.unhealthy-task-killed",
+        _ => "services.task-killed",
+    });
 }
 
 /// Whether a task is launched beside one of another build, or by the upgrade of its app alone.

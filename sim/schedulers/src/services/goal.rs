@@ -3,6 +3,7 @@
 use super::Context;
 use super::apps::build_of;
 use super::placement::broken_constraint;
+use super::pods::processes;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tepui_core::time::{Now, Time};
@@ -24,7 +25,7 @@ pub(super) fn difference(cx: &Context<'_>, leader: &Services) -> Option<String> 
             let why = leader.why(now, id).unwrap_or_default();
             return Some(format!("{id}: {found}. {why}"));
         }
-        owned.extend(view.tasks.keys().cloned());
+        owned.extend(view.tasks.values().flat_map(|task| task.mesos_ids()));
     }
     if let Some(task_id) = cx.processes().keys().find(|id| !owned.contains(*id)) {
         return Some(format!("{task_id} runs without an owner"));
@@ -37,13 +38,12 @@ fn app_difference(cx: &Context<'_>, view: &AppView, agents: usize) -> Option<Str
     let app = &view.definition.app;
     let wanted = match app.every_agent && app.instances > 0 {
         true => agents,
-        false => app.instances as usize,
+        false => view.instances as usize,
     };
     let tasks: Vec<_> = view.tasks.values().filter(|t| !t.is_inactive).collect();
-    let runs = |id| cx.processes().contains_key(id);
     let serving = tasks
         .iter()
-        .filter(|t| t.is_serving() && runs(&t.id))
+        .filter(|t| t.is_serving() && processes(cx, t).is_some())
         .count();
     if (serving, tasks.len()) != (wanted, wanted) {
         return Some(format!(
@@ -53,7 +53,7 @@ fn app_difference(cx: &Context<'_>, view: &AppView, agents: usize) -> Option<Str
     }
     let mut others: Vec<&Agent> = Vec::new();
     for task in tasks.iter().filter(|task| !task.is_outdated) {
-        let variables = &cx.processes()[&task.id].task.command.as_ref()?.environment;
+        let variables = &processes(cx, task)?[0].task.command.as_ref()?.environment;
         if !variables.contains(&("BUILD".into(), build_of(app).into())) {
             return Some(format!("{} runs another build", task.id));
         }
@@ -73,9 +73,9 @@ pub(super) fn remains(cx: &Context<'_>) -> Option<String> {
     let Some(stored) = cx.stored() else {
         return Some("no master leads".into());
     };
-    // The last versions of the root group are kept.
+    // The last versions of the root group are kept, and the load balancer stays registered.
     let is_history = |key: &&String| {
-        let mut kinds = ["definition:", "revision:", "group:"].into_iter();
+        let mut kinds = ["definition:", "revision:", "group:", "balancer:"].into_iter();
         kinds.any(|kind| key.starts_with(kind))
     };
     let left = stored.keys().find(|key| !is_history(key));

@@ -18,16 +18,20 @@
 //! | `tasks-are-drained`, `failures-delay-launches` | in runs without faults |
 //! | `unhealthy-tasks-are-replaced` | at each probe, in runs without faults |
 //!
+//! With the setting `adaptive`, there are [further requests and promises](adaptive).
+//!
 //! After the healing, the processes must become exactly those that are defined. After the removal
 //! of all apps, no process and no entry may remain.
 
 mod acknowledged;
+mod adaptive;
 mod apps;
 mod decisions;
 mod delays;
 mod goal;
 mod outages;
 mod placement;
+mod pods;
 mod requests;
 mod scene;
 mod truth;

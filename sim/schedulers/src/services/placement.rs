@@ -54,12 +54,15 @@ pub(super) fn listens_on(task: &TaskInfo) -> Option<u16> {
 /// The port is among the task's resources, so no other task on the agent has it.
 pub(super) fn owns_its_port(task: &TaskInfo) -> Verdict {
     let port = u64::from(listens_on(task).unwrap_or(0));
-    let is_owned = task.resources.iter().any(|item| match &item.value {
+    // The ports of a pod belong to its executor.
+    let of_executor = task.executor.iter().flat_map(|one| &one.resources);
+    let mut resources = task.resources.iter().chain(of_executor);
+    let is_owned = resources.any(|item| match &item.value {
         Value::Ranges(all) => (all.as_slice().iter()).any(|r| (r.begin..=r.end).contains(&port)),
         _ => false,
     });
     let found = || format!("{} listens on {port}, which it was not given", task.task_id);
-    is_owned
+    (is_owned || task.task_id.as_str().ends_with(super::pods::SIDE))
         .then_some(())
         .ok_or_else(|| ("services.ports-are-exclusive", found()))
 }

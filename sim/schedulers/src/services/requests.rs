@@ -1,5 +1,6 @@
 //! What the users request.
 
+use super::adaptive;
 use super::apps::{self, Behaviour, IDS, instances_max, path, pick};
 use std::sync::Arc;
 use tepui_core::rng::Rng;
@@ -16,6 +17,7 @@ pub(super) struct Requests {
     ids: Vec<&'static str>,
     /// Whether no app has a health check.
     is_unchecked: bool,
+    is_adaptive: bool,
 }
 
 pub(super) fn forced(change: Change) -> Request {
@@ -42,15 +44,19 @@ fn as_written(stored: &App) -> App {
 }
 
 impl Requests {
-    pub fn new(mut rng: Rng, is_unchecked: bool) -> Requests {
+    pub fn new(mut rng: Rng, is_unchecked: bool, is_adaptive: bool) -> Requests {
         let mut ids = IDS.to_vec();
         rng.shuffle(&mut ids);
         ids.truncate(1 + rng.below(IDS.len() as u64) as usize);
+        if is_adaptive {
+            ids = pick(&mut rng, &adaptive::CASTS).to_vec();
+        }
         Requests {
             rng,
             builds: 0,
             ids,
             is_unchecked,
+            is_adaptive,
         }
     }
 
@@ -62,13 +68,23 @@ impl Requests {
 
     /// The app as it is stored, or a new one, with some changes.
     fn changed(&mut self, id: &str, leader: &Services) -> App {
+        let mut app = self.edited(id, leader);
+        if self.is_adaptive {
+            adaptive::equip(&mut app, leader, &mut self.rng);
+        }
+        app
+    }
+
+    fn edited(&mut self, id: &str, leader: &Services) -> App {
         let behaviour = Behaviour::draw(&mut self.rng);
         let Some(view) = leader.app(&path(id)) else {
             let mut app = apps::first(id, &mut self.rng);
             if self.is_unchecked {
                 app.health_checks.clear();
             }
-            return self.rebuilt(app, behaviour);
+            // Canaries and returns need a version that has served.
+            let is_good = self.is_adaptive && self.rng.chance(3, 4);
+            return self.rebuilt(app, if is_good { Behaviour::Good } else { behaviour });
         };
         let mut app = as_written(&view.definition.app);
         if self.rng.chance(1, 3) {
@@ -133,12 +149,14 @@ impl Requests {
     fn shop(&mut self, leader: &Services) -> Change {
         let mut ids = self.ids.clone();
         ids.retain(|id| id.starts_with("/shop/") && self.rng.chance(7, 8));
+        let all = ids.iter().map(|id| self.changed(id, leader));
+        let (pods, apps) = all.partition(|app| app.pod.is_some());
         let group = GroupUpdate {
             id: path("/shop"),
-            apps: Some(ids.iter().map(|id| self.changed(id, leader)).collect()),
+            apps: Some(apps),
             groups: None,
             dependencies: None,
-            pods: None,
+            pods: Some(pods),
             enforce_role: None,
         };
         let mode = Mode::Put;
@@ -162,6 +180,8 @@ impl Requests {
             if !works(app) || !are_good {
                 let mut app = as_written(app);
                 app.instances = app.instances.min(instances_max(&app));
+                // It may have to wait for disk space, and must not return to a bad build then.
+                (app.rollout.deadline, app.rollout.auto_revert) = (None, false);
                 repaired.push(self.rebuilt(app, Behaviour::Good));
             }
         }

@@ -84,6 +84,12 @@ impl Scene<'_> {
 
     pub fn launch(&self, task: &Task) -> Verdict {
         let is_latest = task.definition.version == self.view.definition.version;
+        // While an upgrade is held, lost tasks are launched from a version that has served.
+        let may_hold =
+            self.wanted.rollout.canaries > 0 || self.deployment.is_some_and(|d| d.is_paused);
+        if may_hold && !is_latest && self.truth.have_served(&task.definition.app) > 0 {
+            return Ok(());
+        }
         if is_latest == self.is_held {
             let found = format!("{} has the version {}", task.id, task.definition.version);
             return Err(("services.deployments-keep-their-order", found));

@@ -79,6 +79,10 @@ pub(super) struct Truth {
     pub volumes: Volumes,
 }
 
+fn has_fixed_size(app: &App) -> bool {
+    !app.every_agent && app.autoscale.is_none()
+}
+
 impl Truth {
     pub fn on_request(&mut self, request: &Request) {
         match request {
@@ -128,7 +132,7 @@ impl Truth {
         let is_own = |life: &&Life| build_of(&life.app) == build_of(app);
         let lives = self.lives.values().filter(is_own);
         let count = lives.filter(|life| self.has_lasted(life, now)).count();
-        if count < app.instances as usize && !app.every_agent {
+        if count < app.instances as usize && has_fixed_size(app) {
             let found = format!(
                 "{} is deployed, but {count} of its tasks have lasted",
                 app.id
@@ -146,7 +150,7 @@ impl Truth {
             let build = app.after.as_ref().map(|after| build_of(&after.app));
             if let Some(after) = app.after.as_ref().map(|after| &after.app)
                 && before != build
-                && !after.every_agent
+                && has_fixed_size(after)
                 && self.have_served(after) < after.instances as usize
             {
                 return Err((PROMISE, format!("too few tasks of {} have served", app.id)));

@@ -2,12 +2,14 @@
 //! all tasks serve, and remove everything.
 
 use super::acknowledged::Acknowledged;
+use super::adaptive::{self, Adaptive};
 use super::apps::{path, pick};
 use super::decisions::Decisions;
 use super::requests::{Requests, forced};
 use super::truth::Truth;
 use super::{Context, enforce, goal, placement, words};
 use serde::{Deserialize, Serialize};
+use std::ops::ControlFlow;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::message::scheduler::Call;
@@ -17,7 +19,7 @@ use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
 use tepui_services::{
     Answer, AppChange, AppView, Change, Config, Error, Event, Mode, Output, PathId, ProbeOutcome,
-    ProbeResult, Reply, Request, Response, Selection, Services,
+    ProbeResult, Reply, Request, Response, Selection, Services, Task,
 };
 use tepui_sim::replicated::{Process, Users};
 
@@ -29,7 +31,8 @@ const PATIENCE: Duration = Duration::from_secs(45);
 pub(crate) struct Settings {
     /// The mean time between two requests.
     every: Duration,
-    /// How many agents the cluster has; at least four, in the racks `a` and `b`.
+    /// How many agents the cluster has; at least four, in the racks `a` and `b`. With
+    /// `adaptive`, two are enough.
     agents: usize,
     /// The scenario has no faults, which allows stricter checks.
     calm: bool,
@@ -39,6 +42,8 @@ pub(crate) struct Settings {
     unchecked: u64,
     /// For how long a task without health checks must run before it replaces another one.
     min_uptime: Duration,
+    /// Users also guard upgrades, scale by load, move tasks, and resize and take back volumes.
+    adaptive: bool,
 }
 
 impl Default for Settings {
@@ -50,6 +55,7 @@ impl Default for Settings {
             steady: false,
             unchecked: 25,
             min_uptime: Duration::from_secs(2),
+            adaptive: false,
         }
     }
 }
@@ -81,6 +87,9 @@ impl Deployers {
             }
             other => matches!(other, Request::Cancel(_)),
         };
+        if let Some(adaptive) = &mut self.decisions.adaptive {
+            adaptive.on_request(cx, &request);
+        }
         self.open = Some((cx.request(request.clone()), request));
     }
 
@@ -94,6 +103,8 @@ impl Deployers {
         match self.truth.lives.get_mut(task_id) {
             Some(life) if self.rng.chance(1, 2) => life.hiccups = 2,
             Some(life) if self.rng.chance(1, 2) => life.is_stuck = true,
+            // A pod would go on without a container that has ended with success.
+            _ if Task::instance_of(task_id) != *task_id => cx.end_process(task_id, 1),
             _ => cx.end_process(task_id, self.rng.below(2) as i32),
         }
     }
@@ -103,8 +114,15 @@ impl Deployers {
             if self.rng.chance(1, 3) {
                 self.harm(cx);
             }
-            return self.requests.draw(leader);
+            let adaptive = self.decisions.adaptive.as_mut();
+            let request = adaptive.and_then(|adaptive| adaptive.draw(cx, leader));
+            return request.or_else(|| self.requests.draw(leader));
         };
+        if let Some(adaptive) = &self.decisions.adaptive
+            && let ControlFlow::Break(request) = adaptive.settle(cx, leader, self.has_converged)
+        {
+            return request;
+        }
         if self.has_converged {
             let is_empty = leader.statistics().apps == 0;
             return (!is_empty).then(|| forced(Change::DeleteGroup(PathId::root())));
@@ -112,7 +130,7 @@ impl Deployers {
         if let Some(repair) = self.requests.repair(leader) {
             return Some(repair);
         }
-        self.has_converged = goal::difference(cx, leader).is_none();
+        self.has_converged = self.difference(cx, leader).is_none();
         if self.settings.calm || cx.now() < healed_at + PATIENCE {
             return None;
         }
@@ -159,8 +177,17 @@ impl Deployers {
         Some(Request::Kill { tasks, wipe: false })
     }
 
+    fn difference(&self, cx: &Context<'_>, leader: &Services) -> Option<String> {
+        let adaptive = || self.decisions.adaptive.as_ref()?.difference(cx, leader);
+        goal::difference(cx, leader).or_else(adaptive)
+    }
+
     fn on_accept(&mut self, cx: &mut Context<'_>, operation: &OfferOperation) {
-        for task_id in operation.tasks().iter().map(|task| &task.task_id) {
+        for task_id in operation
+            .tasks()
+            .iter()
+            .map(|task| Task::instance_of(&task.task_id))
+        {
             let mut keys = cx.stored().map(|stored| stored.keys());
             if keys
                 .as_mut()
@@ -172,9 +199,13 @@ impl Deployers {
         }
         let verdict = self.truth.volumes.on_operation(cx, operation);
         enforce(cx, verdict);
+        if let Some(adaptive) = &self.decisions.adaptive {
+            enforce(cx, adaptive.data.on_operation(operation));
+        }
     }
 
     fn on_kill(&self, cx: &mut Context<'_>, task_id: &TaskId) {
+        let task_id = &Task::instance_of(task_id);
         let Some(task) = cx.leader().and_then(|leader| leader.task(task_id)) else {
             cx.probe("services.unknown-task-killed");
             return;
@@ -194,11 +225,19 @@ impl Deployers {
 
     fn on_event(&mut self, cx: &mut Context<'_>, event: &Event) {
         match event {
+            Event::StepStarted(deployment, 0) if self.settings.adaptive => {
+                self.acknowledged.on_stored(deployment);
+            }
             Event::DeploymentSucceeded(deployment) => {
+                if let Some(adaptive) = &mut self.decisions.adaptive {
+                    adaptive.rollouts.on_success(deployment);
+                }
                 let verdict = self.truth.on_success(cx, deployment);
                 enforce(cx, verdict);
             }
-            Event::DeploymentFailed(deployment, _) if !self.may_cancel => {
+            Event::DeploymentFailed(deployment, _)
+                if !self.may_cancel && !adaptive::has_deadline(deployment) =>
+            {
                 let found = format!("{} is cancelled without force", deployment.id);
                 cx.violate("services.deployments-are-not-at-war", found);
             }
@@ -222,9 +261,11 @@ impl Users for Deployers {
 
     fn new(settings: &Settings, rng: Rng) -> Deployers {
         let is_unchecked = rng.fork("unchecked").below(100) < settings.unchecked;
+        let mut decisions = Decisions::default();
+        decisions.adaptive = (settings.adaptive).then(|| Adaptive::new(&rng));
         Deployers {
             settings: settings.clone(),
-            requests: Requests::new(rng.fork("requests"), is_unchecked),
+            requests: Requests::new(rng.fork("requests"), is_unchecked, settings.adaptive),
             rng,
             truth: Truth {
                 is_calm: settings.calm,
@@ -233,7 +274,7 @@ impl Users for Deployers {
                 ..Truth::default()
             },
             acknowledged: Acknowledged::default(),
-            decisions: Decisions::default(),
+            decisions,
             open: None,
             may_cancel: false,
             healed_at: None,
@@ -249,6 +290,7 @@ impl Users for Deployers {
             versions_max: 5,
             launch_timeout: Duration::from_secs(30),
             min_uptime: self.settings.min_uptime,
+            keep_volumes: adaptive::KEEP_VOLUMES * u32::from(self.settings.adaptive),
             ..Config::default()
         }
     }
@@ -258,7 +300,12 @@ impl Users for Deployers {
         info.capabilities.task_killing_state = true;
     }
 
-    fn on_wake(&mut self, cx: &mut Context<'_>, _token: u64) {
+    fn on_wake(&mut self, cx: &mut Context<'_>, token: u64) {
+        if let Some(adaptive) = &mut self.decisions.adaptive
+            && adaptive.load.on_wake(cx, token)
+        {
+            return;
+        }
         cx.wake_after(
             self.rng
                 .between(Duration::from_millis(20), 2 * self.settings.every),
@@ -282,6 +329,11 @@ impl Users for Deployers {
     }
 
     fn on_answer(&mut self, cx: &mut Context<'_>, id: u64, result: Result<Answer, Failure>) {
+        if let Some(adaptive) = &mut self.decisions.adaptive {
+            let open = self.open.as_ref().filter(|(open, _)| *open == id);
+            let is_accepted = matches!(result, Ok(Ok(_)));
+            adaptive.on_answer(cx, id, open.map(|(_, request)| request), is_accepted);
+        }
         let Some((_, request)) = self.open.take_if(|(open, _)| *open == id) else {
             return;
         };
@@ -327,6 +379,9 @@ impl Users for Deployers {
     fn on_leader(&mut self, cx: &mut Context<'_>, _term: u64) {
         let Some(leader) = cx.leader() else { return };
         self.decisions.on_leader(leader);
+        if let Some(adaptive) = &mut self.decisions.adaptive {
+            enforce(cx, adaptive.on_leader(leader));
+        }
         if !leader.deployments().is_empty() {
             cx.probe("services.failover-in-deployment");
         }
@@ -335,6 +390,10 @@ impl Users for Deployers {
 
     fn on_handled(&mut self, cx: &mut Context<'_>) {
         if let Some(leader) = cx.leader() {
+            if let Some(adaptive) = &mut self.decisions.adaptive {
+                let verdict = adaptive.on_step(cx, leader, &mut self.truth, &mut self.acknowledged);
+                enforce(cx, verdict);
+            }
             self.decisions.on_step(cx, leader, &mut self.truth);
             self.truth.volumes.watch(cx, leader);
         }
@@ -342,7 +401,7 @@ impl Users for Deployers {
 
     fn on_process_start(&mut self, cx: &mut Context<'_>, process: &Process) {
         let task = &process.task;
-        if let Some(life) = self.truth.lives.get_mut(&task.task_id) {
+        if let Some(life) = self.truth.lives.get_mut(&Task::instance_of(&task.task_id)) {
             life.started_at = Some(cx.now());
         }
         let verdict = self.truth.volumes.on_process_start(cx, process);
@@ -365,8 +424,12 @@ impl Users for Deployers {
     }
 
     fn on_process_end(&mut self, cx: &mut Context<'_>, process: &Process, _status: Option<i32>) {
-        if let Some(life) = self.truth.lives.get_mut(&process.task.task_id) {
-            life.ended_at = Some(cx.now());
+        if let Some(life) = self
+            .truth
+            .lives
+            .get_mut(&Task::instance_of(&process.task.task_id))
+        {
+            life.ended_at.get_or_insert(cx.now());
         }
     }
 
@@ -377,9 +440,15 @@ impl Users for Deployers {
 
     fn missing(&self, cx: &Context<'_>) -> Option<String> {
         if self.has_converged {
-            return goal::remains(cx);
+            let adaptive = || {
+                self.decisions
+                    .adaptive
+                    .as_ref()?
+                    .difference(cx, cx.leader()?)
+            };
+            return goal::remains(cx).or_else(adaptive);
         }
-        let difference = goal::difference(cx, cx.leader()?);
+        let difference = self.difference(cx, cx.leader()?);
         difference.or_else(|| Some("the users have not seen all apps serve".into()))
     }
 }

@@ -13,6 +13,11 @@ pub(super) fn request(request: &Request) -> String {
         Request::Kill { tasks, wipe: false } => format!("kill {}", selection(tasks)),
         Request::Kill { tasks, wipe: true } => format!("kill and wipe {}", selection(tasks)),
         Request::Cancel(id) => format!("cancel deployment {id}"),
+        Request::Control(id, control) => format!("{control:?} deployment {id}"),
+        Request::Move(moves) => list(moves.iter().map(|(id, to)| format!("move {id} to {to:?}"))),
+        Request::Spare(id, on) => format!("make a spare for {id} on {on}"),
+        Request::Wipe(key) => format!("wipe {key}"),
+        Request::WipeRemoved(version) => format!("wipe what was removed at {version}"),
         other => unreachable!("users do not choose {other:?}"),
     }
 }
@@ -31,9 +36,7 @@ fn change(change: &Change) -> String {
         Change::RevertGroup(id, version) => format!("revert {id} to {version}"),
         Change::Rollback(id) => format!("roll back deployment {id}"),
         Change::Return(id) => format!("return from deployment {id}"),
-        Change::Attach { volumes, .. } => {
-            format!("attach {}", list(volumes.iter().map(ToString::to_string)))
-        }
+        Change::Attach { volumes, replace } => format!("attach {volumes:?} for {replace:?}"),
     }
 }
 
@@ -52,7 +55,8 @@ fn app(app: &App) -> String {
             .iter()
             .map(|(key, value)| format!("{key}={value}")),
     );
-    format!("{id} ({count} of build {build}, {behaviour:?}, labels: {labels})")
+    let rules = super::adaptive::describe(app);
+    format!("{id} ({count} of build {build}, {behaviour:?}, labels: {labels}{rules})")
 }
 
 fn selection(tasks: &Selection) -> String {

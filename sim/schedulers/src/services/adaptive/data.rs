@@ -1,0 +1,292 @@
+//! Follows each volume, and requires a cause for every change of its state.
+
+use super::super::apps::{Behaviour, build_of};
+use super::super::pods;
+use super::super::scene::Scene;
+use super::super::truth::Truth;
+use super::super::{Context, Verdict};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_core::model::{OfferOperation, ResourceOperation, TaskState};
+use tepui_core::resources::{Resource, Resources, Scalar};
+use tepui_services::{
+    App, AppView, Change, KillCause, PathId, Request, Selection, Services, Task, Version,
+    VolumeState, VolumeView,
+};
+
+pub const KEEP_VOLUMES: Duration = Duration::from_secs(50);
+
+const KEPT: &str = "services.volumes-are-kept";
+const RESIZES: &str = "services.resizes-reserve-first";
+/// Kept volumes give way after 30 s on the leader's clock.
+const WAITED: Duration = Duration::from_millis(29_500);
+/// The disk of an agent in the scenarios.
+const DISK: Scalar = Scalar::from_units(420);
+
+type Key = Arc<str>;
+
+#[derive(Debug, Default)]
+pub struct Data {
+    /// As the leader showed them after its last step.
+    seen: BTreeMap<Key, VolumeView>,
+    /// Those on which a process has served, and the spares that were made.
+    precious: BTreeSet<Key>,
+    /// Those that a leader has dropped with a cause.
+    given_up: BTreeSet<Key>,
+    /// Since when each one belongs to no app.
+    left_at: BTreeMap<Key, Duration>,
+    /// Since when too few tasks of an app's build serve.
+    waiting: BTreeMap<PathId, Duration>,
+    /// What the last request wipes, replaces and attaches.
+    wiping: BTreeSet<Key>,
+    replacing: BTreeSet<Key>,
+    attaching: BTreeSet<Key>,
+}
+
+fn listed(leader: &Services) -> BTreeMap<Key, VolumeView> {
+    let all = leader.volumes().into_iter();
+    all.map(|view| (Arc::clone(&view.key), view)).collect()
+}
+
+fn key_of(item: &Resource) -> Option<&Key> {
+    let mut labels = item.kind.reservations.last()?.labels.iter();
+    labels.find_map(|(name, key)| (**name == *"instance").then_some(key))
+}
+
+/// The disk space of one instance.
+fn size(app: &App) -> Scalar {
+    let volumes = app.persistent_volumes();
+    Scalar::from_units(volumes.iter().map(|(_, one)| one.size_mib as u32).sum())
+        .saturating_add(app.disk)
+}
+
+impl Data {
+    pub fn on_request(&mut self, request: &Request) {
+        (self.wiping, self.replacing, self.attaching) = Default::default();
+        let keys = |wanted: &dyn Fn(&VolumeView) -> bool| {
+            let views = self.seen.values().filter(|view| wanted(view));
+            views.map(|view| Arc::clone(&view.key)).collect()
+        };
+        match request {
+            Request::Wipe(key) => self.wiping = [Arc::clone(key)].into(),
+            Request::WipeRemoved(version) => {
+                let since = |view: &VolumeView| view.kept.map(|(since, _)| Version(since));
+                self.wiping = keys(&|v| v.state == VolumeState::Kept && since(v) == Some(*version));
+            }
+            Request::Kill {
+                tasks: Selection::Tasks(ids),
+                wipe: true,
+            } => self.wiping = keys(&|view| view.task_id.iter().any(|id| ids.contains(id))),
+            Request::Change { change, .. } => match change {
+                Change::Attach { volumes, replace } => {
+                    (self.attaching, self.replacing) = (volumes.clone(), replace.clone());
+                }
+                Change::Rollback(_) => self.attaching = keys(&|v| v.state == VolumeState::Kept),
+                _ => {}
+            },
+            _ => {}
+        }
+    }
+
+    /// The tasks on replaced volumes are killed as the user has requested.
+    pub fn doom_replaced(&self, truth: &mut Truth) {
+        let replaced = self.replacing.iter().filter_map(|key| self.seen.get(key));
+        (truth.doomed).extend(replaced.filter_map(|view| view.task_id.clone()));
+    }
+
+    pub fn on_leader(&mut self, leader: &Services) -> Verdict {
+        self.seen = listed(leader);
+        self.given_up.retain(|key| !self.seen.contains_key(key));
+        let mut wanted = self.precious.difference(&self.given_up);
+        match wanted.find(|key| !self.seen.contains_key(*key)) {
+            Some(key) => Err((KEPT, format!("a new leader has no volume {key}"))),
+            None => Ok(()),
+        }
+    }
+
+    pub fn on_step(
+        &mut self,
+        cx: &mut Context<'_>,
+        leader: &Services,
+        apps: &BTreeMap<PathId, AppView>,
+        has_returned: bool,
+    ) -> Verdict {
+        let earlier = std::mem::replace(&mut self.seen, listed(leader));
+        for (key, before) in &earlier {
+            let was_attached = before.state == VolumeState::Attached;
+            let Some(view) = self.seen.get(key) else {
+                let is_named = self.wiping.contains(key) || !self.precious.contains(key);
+                if !is_named && !self.may_go(cx, before, apps) {
+                    let state = before.state;
+                    return Err((KEPT, format!("{key} is given up, and was {state:?}")));
+                }
+                self.given_up.insert(Arc::clone(key));
+                continue;
+            };
+            let is_attached = view.state == VolumeState::Attached;
+            let is_removed = !apps.contains_key(&view.definition.app.id);
+            if was_attached && !is_attached && !is_removed && !self.replacing.contains(key) {
+                return Err((KEPT, format!("{key} is taken from its app")));
+            }
+            if is_attached && !was_attached && !has_returned && !self.attaching.contains(key) {
+                return Err((KEPT, format!("{key} is given to an app without a request")));
+            }
+            if is_attached && !was_attached {
+                cx.probe("services.volume-taken-back");
+            }
+        }
+        self.note_waiting(apps, cx.now());
+        self.note_use(cx, leader)
+    }
+
+    /// Whether a volume has expired, or is in the way of an app that has waited for its space.
+    fn may_go(
+        &self,
+        cx: &mut Context<'_>,
+        volume: &VolumeView,
+        apps: &BTreeMap<PathId, AppView>,
+    ) -> bool {
+        let left_at = self.left_at.get(&volume.key);
+        let has_expired = left_at.is_some_and(|at| *at + KEEP_VOLUMES.mul_f64(0.99) <= cx.now());
+        if volume.state == VolumeState::Kept && has_expired {
+            cx.probe("services.volume-expired");
+            return true;
+        }
+        let host = volume.agent.as_ref().map(|agent| &agent.hostname);
+        let reserved = host.and_then(|host| cx.reserved_on(host));
+        let free = reserved.map_or(Scalar::ZERO, |all| DISK.saturating_sub(all.scalar("disk")));
+        let lacks_space = |(id, since): (&PathId, &Duration)| {
+            let app = apps.get(id).map(|view| &view.definition.app);
+            *since + WAITED <= cx.now() && app.is_some_and(|app| size(app) > free)
+        };
+        let gives_way = matches!(volume.state, VolumeState::Kept | VolumeState::Replaced)
+            && self.waiting.iter().any(lacks_space);
+        if gives_way {
+            cx.probe("services.volume-gave-way");
+        }
+        gives_way
+    }
+
+    fn note_waiting(&mut self, apps: &BTreeMap<PathId, AppView>, now: Duration) {
+        let waits = |view: &AppView| {
+            let serving = view.tasks.values().filter(|task| task.is_serving());
+            let short = serving.count() < view.instances as usize || view.deployment.is_some();
+            view.definition.app.is_resident() && short
+        };
+        self.waiting.retain(|id, _| apps.get(id).is_some_and(waits));
+        for (id, _) in apps.iter().filter(|(_, view)| waits(view)) {
+            self.waiting.entry(id.clone()).or_insert(now);
+        }
+    }
+
+    /// A volume becomes precious once the scheduler has stored that it was used, or was made.
+    fn note_use(&mut self, cx: &mut Context<'_>, leader: &Services) -> Verdict {
+        for (key, view) in &self.seen {
+            if view.state != VolumeState::Attached {
+                self.left_at.entry(Arc::clone(key)).or_insert(cx.now());
+            } else if cx.is_stored() {
+                self.left_at.remove(key);
+            }
+            let task = view.task_id.as_ref().and_then(|id| leader.task(id));
+            let task = task.filter(|task| task.is_serving());
+            let given = task.and_then(|task| pods::resources(cx, task));
+            let is_made = view.state == VolumeState::Spare && view.agent.is_some();
+            if cx.is_stored() && (given.is_some() || is_made) {
+                self.precious.insert(Arc::clone(key));
+            }
+            if let Some((task, given)) = task.zip(given) {
+                let app = &task.definition.app;
+                if given.scalar("mem") != app.mem || given.scalar("disk") < size(app) {
+                    return Err((RESIZES, format!("{} runs with {given}", task.id)));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub fn launch(&self, cx: &mut Context<'_>, scene: &Scene<'_>, task: &Task) -> Verdict {
+        let Some(key) = task.reservation.as_ref() else {
+            return Ok(());
+        };
+        let attached = self
+            .seen
+            .values()
+            .filter(|v| v.state == VolumeState::Attached);
+        if attached.clone().all(|view| view.key != *key) {
+            return Err((
+                KEPT,
+                format!("{} uses {key}, which is not its own", task.id),
+            ));
+        }
+        let is_idle = |v: &&VolumeView| v.task_id.is_none() && self.precious.contains(&v.key);
+        let (count, instances) = (attached.clone().count(), scene.wanted.instances as usize);
+        if let Some(idle) = attached.into_iter().find(is_idle)
+            && **key == *task.id.as_str()
+            && count > instances
+            && !scene.is_held
+        {
+            let found = format!("{} gets a new volume in place of {}", task.id, idle.key);
+            return Err((KEPT, found));
+        }
+        if self.precious.contains(key) {
+            cx.probe("services.volume-reused");
+        }
+        Ok(())
+    }
+
+    pub fn on_operation(&self, operation: &OfferOperation) -> Verdict {
+        let OfferOperation::Resources {
+            operation: ResourceOperation::Destroy { volumes },
+            ..
+        } = operation
+        else {
+            return Ok(());
+        };
+        let mut keys = volumes.iter().filter_map(key_of);
+        match keys.find(|key| self.precious.contains(*key) && !self.given_up.contains(*key)) {
+            Some(key) => Err((KEPT, format!("{key} is destroyed"))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// No task with a volume makes room for a successor that cannot fit on its agent.
+pub fn kill(scene: &Scene<'_>, task: &Task, before: &Task) -> Verdict {
+    let is_replaced = task.kill == Some(KillCause::Replaced) && task.reservation.is_some();
+    let is_running = [task, before]
+        .iter()
+        .all(|one| one.reported == TaskState::Running);
+    if is_replaced && is_running && Behaviour::of(scene.wanted) == Behaviour::Huge {
+        let (id, build) = (&task.id, build_of(scene.wanted));
+        return Err((
+            RESIZES,
+            format!("{id} is killed for build {build}, which has no room"),
+        ));
+    }
+    Ok(())
+}
+
+/// A reservation without a purpose, or one that is larger than its purpose needs.
+pub fn difference(cx: &Context<'_>, leader: &Services) -> Option<String> {
+    let volumes = listed(leader);
+    for host in cx.connected_agents() {
+        let all = cx.reserved_on(host)?;
+        for key in all.iter().filter_map(key_of) {
+            let reserved = all.filter(|item| key_of(item) == Some(key));
+            let needed: Resources = match volumes.get(key) {
+                None => Resources::EMPTY,
+                Some(view) if view.state != VolumeState::Attached => reserved.volumes(),
+                Some(view) => match view.task_id.as_ref().and_then(|id| leader.task(id)) {
+                    Some(task) => pods::resources(cx, task).unwrap_or_default(),
+                    // An instance that was scaled away keeps its place.
+                    None => continue,
+                },
+            };
+            if reserved != needed {
+                return Some(format!("{host} reserves {reserved}, and needs {needed}"));
+            }
+        }
+    }
+    None
+}

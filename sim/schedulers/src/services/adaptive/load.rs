@@ -1,0 +1,193 @@
+//! A load that changes, reports of it that go missing, and the checks of scaling.
+
+use super::super::{Context, Verdict};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tepui_core::ids::TaskId;
+use tepui_core::rng::Rng;
+use tepui_services::{AppView, PathId, Request, Services, Traffic};
+
+pub const DOWN_AFTER: Duration = Duration::from_secs(4);
+pub const SLEEP_AFTER: Duration = Duration::from_secs(8);
+/// The load that one instance should have: requests per second, and thousandths of a CPU.
+pub const REQUESTS_EACH: u32 = 10;
+const CPU_EACH: u64 = 500;
+
+const PROMISE: &str = "services.scaling-follows-the-load";
+const TOKEN: u64 = 1;
+const EVERY: Duration = Duration::from_secs(2);
+/// The age at which a report is stale, and some time for the drift of the leader's clock.
+const STALE: Duration = Duration::from_millis(20_300);
+
+#[derive(Debug)]
+struct Report {
+    sent_at: Duration,
+    answered_at: Option<Duration>,
+    is_accepted: bool,
+    /// The load, for a report of requests.
+    level: Option<u32>,
+    /// The tasks, for a report of CPUs.
+    tasks: Vec<TaskId>,
+}
+
+#[derive(Debug)]
+pub struct Load {
+    rng: Rng,
+    is_started: bool,
+    /// How many instances each app needs.
+    level: u32,
+    /// Until when requests are not counted, and until when the oldest task is not measured.
+    gaps: [Duration; 2],
+    /// Those that may be fresh, by the ids of their requests.
+    reports: BTreeMap<u64, Report>,
+}
+
+impl Load {
+    pub fn new(rng: Rng) -> Load {
+        Load {
+            rng,
+            is_started: false,
+            level: 1,
+            gaps: [Duration::ZERO; 2],
+            reports: BTreeMap::new(),
+        }
+    }
+
+    /// Returns whether the wake was for a report.
+    pub fn on_wake(&mut self, cx: &mut Context<'_>, token: u64) -> bool {
+        if token == TOKEN || !std::mem::replace(&mut self.is_started, true) {
+            cx.wake_after(EVERY, TOKEN);
+        }
+        if let Some((leader, term)) = cx.leader().zip(cx.term()).filter(|_| token == TOKEN) {
+            if !cx.is_healed() {
+                self.vary(cx);
+            }
+            self.report(cx, leader, term);
+        }
+        token == TOKEN
+    }
+
+    fn vary(&mut self, cx: &mut Context<'_>) {
+        if self.rng.chance(1, 5) {
+            self.level = self.rng.below(8).saturating_sub(2) as u32;
+            cx.note(|| format!("the load needs {} instances", self.level));
+        }
+        for (until, what) in self.gaps.iter_mut().zip(["requests", "one task"]) {
+            if self.rng.chance(1, 15) {
+                *until = cx.now() + self.rng.between(EVERY, 2 * STALE);
+                cx.note(|| format!("reports of {what} are missing until {until:?}"));
+            }
+        }
+    }
+
+    fn report(&mut self, cx: &mut Context<'_>, leader: &Services, term: u64) {
+        let now = cx.now();
+        (self.reports).retain(|_, one| one.answered_at.is_none_or(|at| at + STALE >= now));
+        let views = leader.apps(&PathId::root());
+        let scaled = views
+            .iter()
+            .filter(|v| v.definition.app.autoscale.is_some());
+        if scaled.clone().next().is_none() && leader.balancers().is_empty() {
+            return;
+        }
+        let tasks = views.iter().flat_map(|view| view.tasks.values());
+        let removed = tasks.filter(|task| task.kill.is_some());
+        let (name, removed) = (
+            String::from("edge"),
+            removed.map(|t| t.id.clone()).collect(),
+        );
+        let balancer = name.clone();
+        cx.request_in(term, Request::Balancer { name, removed });
+        let mut send = |request, level, tasks| {
+            let report = Report {
+                sent_at: now,
+                answered_at: None,
+                is_accepted: false,
+                level,
+                tasks,
+            };
+            self.reports.insert(cx.request_in(term, request), report);
+        };
+        if now >= self.gaps[0] {
+            let (rate_milli, open) = (u64::from(self.level * REQUESTS_EACH) * 1000, 0);
+            let apps = scaled.map(|v| (v.definition.app.id.clone(), Traffic { rate_milli, open }));
+            let (name, apps) = (balancer, apps.collect());
+            send(
+                Request::Traffic { name, apps },
+                Some(self.level),
+                Vec::new(),
+            );
+        }
+        let mut tasks = leader.measured_tasks();
+        tasks.sort_by_key(|task| task.staged_at);
+        let each = u64::from(self.level) * CPU_EACH / tasks.len().max(1) as u64;
+        let measured = tasks.iter().skip(usize::from(now < self.gaps[1]));
+        let ids: Vec<TaskId> = measured.map(|task| task.id.clone()).collect();
+        if !ids.is_empty() {
+            let uses = ids.iter().map(|id| (id.clone(), each)).collect();
+            send(Request::CpuUse(uses), None, ids);
+        }
+    }
+
+    pub fn on_answer(&mut self, id: u64, is_accepted: bool, now: Duration) {
+        if let Some(report) = self.reports.get_mut(&id) {
+            (report.answered_at, report.is_accepted) = (Some(now), is_accepted);
+        }
+    }
+
+    /// Call this after each step. A new version may set other instances.
+    pub fn judge(&self, cx: &mut Context<'_>, view: &AppView, before: Option<&AppView>) -> Verdict {
+        let (app, count, now) = (&view.definition.app, view.instances, cx.now());
+        let Some(rules) = app.autoscale else {
+            return Ok(());
+        };
+        let broken = |why: &str| Err((PROMISE, format!("{} scales to {count}, {why}", app.id)));
+        let is_allowed = match count {
+            0 => rules.min == 0 || app.instances == 0,
+            _ => app.instances > 0 && (rules.min..=rules.max).contains(&count),
+        };
+        if !is_allowed {
+            return broken("beyond its bounds");
+        }
+        let is_same =
+            |old: &&AppView| old.definition == view.definition && old.deployment.is_none();
+        let Some(before) = before.filter(|old| old.instances != count).filter(is_same) else {
+            return Ok(());
+        };
+        cx.probe(match count {
+            0 => "services.app-sleeps",
+            _ if before.instances == 0 => "services.app-woken",
+            _ if before.instances < count => "services.scaled-up",
+            _ => "services.scaled-down",
+        });
+        if count > before.instances {
+            return Ok(());
+        }
+        let all = self.reports.values();
+        let fresh = all.filter(|one| one.answered_at.is_none_or(|at| at + STALE >= now));
+        let is_counted = count == 0 || rules.requests.is_some();
+        if is_counted && fresh.clone().all(|one| one.level.is_none()) {
+            return broken("although no requests were counted");
+        }
+        let is_measured = |id: &&TaskId| fresh.clone().any(|one| one.tasks.contains(id));
+        let measured = before.tasks.keys().filter(is_measured).count();
+        if count > 0 && rules.cpu.is_some() && measured < before.instances as usize {
+            return broken(&format!("although only {measured} tasks were measured"));
+        }
+        let window = if count == 0 { SLEEP_AFTER } else { DOWN_AFTER }.mul_f64(0.99);
+        let recent = fresh.filter(|one| one.is_accepted && one.sent_at + window > now);
+        match recent.filter_map(|one| one.level).max() {
+            Some(level) if is_counted && level > count => broken(&format!("and needs {level}")),
+            _ => Ok(()),
+        }
+    }
+
+    /// The load is constant after the healing.
+    pub fn difference(&self, view: &AppView) -> Option<String> {
+        let app = &view.definition.app;
+        let rules = app.autoscale.filter(|_| app.instances > 0)?;
+        let needed = self.level.clamp(rules.min, rules.max);
+        let found = || format!("{} has {} instances, not {needed}", app.id, view.instances);
+        (view.instances != needed).then(found)
+    }
+}

@@ -1,0 +1,132 @@
+//! Users who also guard upgrades, scale by load, move tasks, and resize and take back volumes. The
+//! promises about launches and kills hold for all of that too. These are added:
+//!
+//! | promise | checked |
+//! |---|---|
+//! | `canaries-wait` | at each launch before a promotion, and at each kill in a pause |
+//! | `failed-upgrades-return` | at each failure: the app stays, with a build that served |
+//! | `moves-start-first` | at each kill of a task that a user has asked to move |
+//! | `scaling-follows-the-load` | at each change of the instances: bounds, and fresh, low reports |
+//! | `volumes-are-kept` | whenever a volume changes its state, is used or is destroyed |
+//! | `resizes-reserve-first` | at each kill of a task with a volume, and while its successor runs |
+//!
+//! After the healing, an upgrade with a deadline must end by itself, the instances must suit the
+//! load, and agents must have no reservation without a purpose.
+
+mod data;
+mod load;
+mod requests;
+mod rollouts;
+
+pub(super) use data::KEEP_VOLUMES;
+pub(super) use requests::{CASTS, describe, equip};
+pub(super) use rollouts::has_deadline;
+
+use super::acknowledged::Acknowledged;
+use super::scene::Scene;
+use super::truth::Truth;
+use super::{Context, Verdict};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tepui_core::rng::Rng;
+use tepui_services::{AppView, Outcome, PathId, Request, Services, Task, Tasks};
+
+#[derive(Debug)]
+pub(super) struct Adaptive {
+    rng: Rng,
+    pub data: data::Data,
+    pub load: load::Load,
+    pub rollouts: rollouts::Rollouts,
+    /// As the leader showed them after its last step.
+    seen: BTreeMap<PathId, AppView>,
+}
+
+fn views(leader: &Services) -> BTreeMap<PathId, AppView> {
+    let apps = leader.apps(&PathId::root()).into_iter();
+    (apps.map(|view| (view.definition.app.id.clone(), view))).collect()
+}
+
+impl Adaptive {
+    pub fn new(rng: &Rng) -> Adaptive {
+        Adaptive {
+            rng: rng.fork("adaptive"),
+            data: data::Data::default(),
+            load: load::Load::new(rng.fork("load")),
+            rollouts: rollouts::Rollouts::default(),
+            seen: BTreeMap::new(),
+        }
+    }
+
+    pub fn on_request(&mut self, cx: &Context<'_>, request: &Request) {
+        self.rollouts.on_request(request, cx.now());
+        self.data.on_request(request);
+    }
+
+    /// `request` is `None` for the answers to probes and reports.
+    pub fn on_answer(&mut self, cx: &Context<'_>, id: u64, request: Option<&Request>, is_ok: bool) {
+        match request {
+            Some(request) if is_ok => self.rollouts.on_accepted(request),
+            Some(_) => {}
+            None => self.load.on_answer(id, is_ok, cx.now()),
+        }
+    }
+
+    pub fn on_leader(&mut self, leader: &Services) -> Verdict {
+        self.seen = views(leader);
+        self.rollouts.on_leader();
+        self.data.on_leader(leader)
+    }
+
+    pub fn on_step(
+        &mut self,
+        cx: &mut Context<'_>,
+        leader: &Services,
+        truth: &mut Truth,
+        acknowledged: &mut Acknowledged,
+    ) -> Verdict {
+        let earlier = std::mem::replace(&mut self.seen, views(leader));
+        self.data.doom_replaced(truth);
+        let mut has_returned = false;
+        for (id, view) in &self.seen {
+            let before = earlier.get(id);
+            let setback = view.setback.as_ref();
+            if let Some(new) = setback.filter(|_| before.is_none_or(|v| v.setback != view.setback))
+            {
+                has_returned |= matches!(new.outcome, Outcome::Reverted(_));
+                (self.rollouts).on_setback(cx, view, before, truth)?;
+            }
+            self.load.judge(cx, view, before)?;
+        }
+        acknowledged.is_uncertain |= has_returned;
+        if has_returned && let Some(id) = earlier.keys().find(|id| !self.seen.contains_key(*id)) {
+            // The user's request may have removed it in the step in which the deadline passed.
+            self.rollouts.may_remove(id)?;
+        }
+        self.rollouts.on_step(leader);
+        (self.data).on_step(cx, leader, &self.seen, has_returned)
+    }
+
+    pub fn on_decisions(
+        &mut self,
+        cx: &mut Context<'_>,
+        scene: &Scene<'_>,
+        earlier: &Tasks,
+        [launched, killed]: [&[&Arc<Task>]; 2],
+    ) -> Verdict {
+        for task in launched {
+            self.rollouts.launch(cx, scene, task)?;
+            self.data.launch(cx, scene, task)?;
+        }
+        for task in killed {
+            self.rollouts.kill(cx, scene, task, &earlier[&task.id])?;
+            data::kill(scene, task, &earlier[&task.id])?;
+        }
+        Ok(())
+    }
+
+    /// What has not settled after the healing.
+    pub fn difference(&self, cx: &Context<'_>, leader: &Services) -> Option<String> {
+        (self.seen.values().find_map(|v| self.load.difference(v)))
+            .or_else(|| data::difference(cx, leader))
+    }
+}

@@ -1,0 +1,185 @@
+//! What these users add to definitions, and what they request.
+
+use super::super::Context;
+use super::super::apps::{Behaviour, STORE, path, pick};
+use super::super::pods;
+use super::super::requests::forced;
+use super::Adaptive;
+use super::load::{DOWN_AFTER, REQUESTS_EACH, SLEEP_AFTER};
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::time::Duration;
+use tepui_core::resources::Scalar;
+use tepui_core::rng::Rng;
+use tepui_services::{
+    App, Autoscale, Change, Control, PathId, Phase, Ratio, Request, Rollout, Services, Version,
+    VolumeState, VolumeView,
+};
+use tepui_workload::VolumeSource;
+
+/// The apps of one run. With few of them, runs are short and each app is changed often.
+pub const CASTS: [&[&str]; 8] = [
+    &["/web"],
+    &["/web"],
+    &[STORE],
+    &[STORE],
+    &[STORE],
+    &[STORE, "/shop/api"],
+    &["/web", "/solo"],
+    &["/logs", "/shop/api"],
+];
+
+/// Two volumes of this size fill an agent's disk.
+const SIZE_MAX: u64 = 200;
+
+fn rollout(app: &App, rng: &mut Rng) -> Rollout {
+    let deadline = pick(rng, &[None, Some(4), Some(4), Some(9)]).map(Duration::from_secs);
+    let canaries = pick(rng, &[0, 1, 1, 2]) * u32::from(!app.every_agent);
+    Rollout {
+        deadline,
+        auto_revert: deadline.is_some() && rng.chance(5, 6),
+        canaries,
+        auto_promote: (canaries > 0 && rng.chance(1, 2)).then_some(Duration::from_secs(3)),
+    }
+}
+
+fn autoscale(rng: &mut Rng) -> Autoscale {
+    let (by_cpu, by_requests) = pick(rng, &[(true, false), (false, true), (true, true)]);
+    Autoscale {
+        min: pick(rng, &[0, 0, 1, 2]),
+        max: pick(rng, &[2, 4]),
+        cpu: by_cpu.then_some(Ratio::percent(50)),
+        requests: by_requests.then_some(Ratio::percent(100 * REQUESTS_EACH)),
+        down_after: DOWN_AFTER,
+        sleep_after: SLEEP_AFTER,
+    }
+}
+
+/// Changes a definition that is about to be sent.
+pub fn equip(app: &mut App, leader: &Services, rng: &mut Rng) {
+    let stored = leader.app(&app.id).map(|view| view.definition);
+    let is_rebuilt = stored.as_ref().is_none_or(|one| one.app.env != app.env);
+    if stored.is_none() && matches!(app.id.as_str(), "/web" | STORE) && rng.chance(1, 4) {
+        pods::convert(app);
+        pods::arrange(app);
+    }
+    if stored.is_none() || rng.chance(1, 4) {
+        app.rollout = rollout(app, rng);
+        if matches!(app.id.as_str(), "/web" | "/shop/api") {
+            app.autoscale = rng.chance(2, 3).then(|| autoscale(rng));
+        }
+    }
+    if let Some(rules) = app.autoscale.filter(|_| app.instances > 0) {
+        app.instances = rules.bounded(app.instances);
+    }
+    app.dependencies.fill(path(STORE));
+    if is_rebuilt && app.is_resident() {
+        pods::set_memory(app, Scalar::from_units(pick(rng, &[64, 128, 256])));
+        for volume in app.container.iter_mut().flat_map(|one| &mut one.volumes) {
+            if let VolumeSource::Persistent(space) = &mut volume.source {
+                space.size_mib = SIZE_MAX.min(space.size_mib + pick(rng, &[0, 50, 100, 100]));
+            }
+        }
+    }
+}
+
+/// What [`equip`] has set, for the timeline.
+pub fn describe(app: &App) -> String {
+    let rollout = (app.rollout != Rollout::default()).then(|| format!(", {:?}", app.rollout));
+    let autoscale = app.autoscale.map(|rules| format!(", {rules:?}"));
+    let volumes = app.persistent_volumes().into_iter();
+    let volumes = volumes.filter(|_| app.id.as_str() == STORE);
+    let sizes = volumes.map(|(_, one)| format!(", a volume of {} MiB", one.size_mib));
+    let pod = app.pod.as_ref().map(|_| String::from(", a pod"));
+    (pod.into_iter().chain(rollout).chain(autoscale).chain(sizes)).collect()
+}
+
+fn any<T: Clone>(rng: &mut Rng, items: impl IntoIterator<Item = T>) -> Option<T> {
+    let items: Vec<T> = items.into_iter().collect();
+    (!items.is_empty()).then(|| pick(rng, &items))
+}
+
+impl Adaptive {
+    /// `None` leaves the choice to the other users.
+    pub fn draw(&mut self, cx: &Context<'_>, leader: &Services) -> Option<Request> {
+        let rng = &mut self.rng;
+        let agent_id = any(rng, cx.usable_agents().into_keys().cloned());
+        match rng.below(12) {
+            0..3 => {
+                let view = any(rng, leader.deployments())?;
+                let force = rng.chance(1, 4);
+                let control = match rng.chance(1, 2) {
+                    true => Control::Promote { force },
+                    false if view.is_paused => Control::Resume,
+                    false => Control::Pause,
+                };
+                Some(Request::Control(view.deployment.id.clone(), control))
+            }
+            3 | 4 => {
+                let tasks = self.seen.values().flat_map(|view| view.tasks.values());
+                let task = any(rng, tasks.filter(|task| task.reservation.is_none()))?;
+                let to = agent_id.filter(|id| *id != task.agent.id);
+                Some(Request::Move(vec![(task.id.clone(), to)]))
+            }
+            5 | 8 if self.seen.contains_key(&path(STORE)) => Some(match rng.chance(1, 3) {
+                true => Request::Spare(path(STORE), agent_id?),
+                false => forced(Change::DeleteApp(path(STORE))),
+            }),
+            6 | 7 => about_volumes(leader.volumes(), rng),
+            _ => None,
+        }
+    }
+
+    /// After the healing: the request that ends a wait, or `Break(None)` to let a deadline pass.
+    pub fn settle(
+        &self,
+        cx: &Context<'_>,
+        leader: &Services,
+        is_removing: bool,
+    ) -> ControlFlow<Option<Request>> {
+        // Spares never give way.
+        let is_unwanted = |one: &VolumeView| match one.state {
+            VolumeState::Attached => false,
+            VolumeState::Spare => true,
+            VolumeState::Kept | VolumeState::Replaced => is_removing,
+        };
+        if let Some(volume) = leader.volumes().into_iter().find(is_unwanted) {
+            return ControlFlow::Break(Some(Request::Wipe(volume.key)));
+        }
+        for view in leader.apps(&PathId::root()) {
+            let app = &view.definition.app;
+            let rollout = cx.leader_now().and_then(|now| leader.rollout(now, &app.id));
+            let Some((id, rollout)) = view.deployment.zip(rollout) else {
+                continue;
+            };
+            let must_fail = app.rollout.deadline.is_some() && !Behaviour::of(app).works();
+            let control = match rollout.phase {
+                Phase::Paused => Some(Control::Resume),
+                Phase::AwaitingPromotion if app.rollout.auto_promote.is_none() => {
+                    Some(Control::Promote { force: false })
+                }
+                Phase::Canaries | Phase::Rolling if must_fail => None,
+                _ => continue,
+            };
+            return ControlFlow::Break(control.map(|control| Request::Control(id, control)));
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+fn about_volumes(all: Vec<VolumeView>, rng: &mut Rng) -> Option<Request> {
+    let is_attached = |one: &VolumeView| one.state == VolumeState::Attached;
+    let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_attached);
+    let volume = any(rng, others)?;
+    Some(match rng.below(8) {
+        0 => Request::Wipe(volume.key),
+        1 => Request::WipeRemoved(Version(volume.kept?.0)),
+        _ => {
+            let replaced = any(rng, own).filter(|_| rng.chance(3, 4));
+            forced(Change::Attach {
+                volumes: BTreeSet::from([volume.key]),
+                replace: replaced.into_iter().map(|one| one.key).collect(),
+            })
+        }
+    })
+}

@@ -1,0 +1,208 @@
+//! Checks canaries, pauses, returns and moves against what users have requested.
+
+use super::super::apps::{Behaviour, build_of};
+use super::super::scene::{Scene, is_alive};
+use super::super::truth::Truth;
+use super::super::{Context, Verdict};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_core::ids::TaskId;
+use tepui_services::{
+    AppView, Change, Control, Definition, Deployment, DeploymentId, KillCause, Outcome, PathId,
+    Request, Services, Task, Version,
+};
+
+const CANARIES: &str = "services.canaries-wait";
+const RETURNS: &str = "services.failed-upgrades-return";
+/// A little less than the lease of a move.
+const MOVE_HOLDS: Duration = Duration::from_secs(55);
+
+#[derive(Debug, Default)]
+pub struct Rollouts {
+    /// The deployments of the leader's last step.
+    open: Vec<Arc<Deployment>>,
+    /// Those that a user has asked to promote, and those that undo another one.
+    free: BTreeSet<DeploymentId>,
+    paused: BTreeSet<DeploymentId>,
+    /// The configurations of good builds whose deployments have succeeded.
+    proven: BTreeSet<(PathId, Version)>,
+    /// The moves that this leader has accepted, with the times of their requests.
+    moves: BTreeMap<TaskId, Duration>,
+    /// When the last request was sent, if that was during the term of this leader.
+    sent_at: Option<Duration>,
+    is_changing: bool,
+    is_undoing: bool,
+}
+
+pub fn has_deadline(deployment: &Deployment) -> bool {
+    let mut apps = deployment.apps.iter().filter_map(|app| app.after.as_ref());
+    apps.any(|after| after.app.rollout.deadline.is_some())
+}
+
+impl Rollouts {
+    pub fn on_request(&mut self, request: &Request, now: Duration) {
+        (self.sent_at, self.is_changing, self.is_undoing) = (Some(now), false, false);
+        match request {
+            Request::Control(id, Control::Promote { .. }) => drop(self.free.insert(id.clone())),
+            Request::Control(id, Control::Resume) => drop(self.paused.remove(id)),
+            Request::Change { change, .. } => {
+                self.is_changing = !matches!(change, Change::Apps { .. } | Change::Restart(_));
+                self.is_undoing = matches!(change, Change::Rollback(_));
+            }
+            _ => {}
+        }
+    }
+
+    pub fn on_accepted(&mut self, request: &Request) {
+        match (request, self.sent_at) {
+            (Request::Control(id, Control::Pause), _) => drop(self.paused.insert(id.clone())),
+            (Request::Move(moves), Some(at)) => {
+                (self.moves).extend(moves.iter().map(|(id, _)| (id.clone(), at)));
+            }
+            _ => {}
+        }
+    }
+
+    pub fn on_leader(&mut self) {
+        self.moves.clear();
+        self.sent_at = None;
+    }
+
+    pub fn on_step(&mut self, leader: &Services) {
+        let open = leader.deployments().into_iter();
+        self.open = open.map(|view| view.deployment).collect();
+    }
+
+    pub fn on_success(&mut self, deployment: &Deployment) {
+        for after in deployment.apps.iter().filter_map(|app| app.after.as_ref()) {
+            let (app, config) = (&after.app, after.last_config_change_at);
+            let is_checked = !app.health_checks.is_empty() && !app.every_agent;
+            let has_served = app.instances > 0 && is_checked && Behaviour::of(app).works();
+            if has_served && config == after.version {
+                self.proven.insert((app.id.clone(), config));
+            }
+        }
+    }
+
+    /// The proven version that the deployment replaces by another build.
+    fn replaced<'a>(&self, deployment: &'a Deployment, id: &PathId) -> Option<&'a Definition> {
+        let app = deployment.apps.iter().find(|app| app.id == *id)?;
+        let (before, after) = app.before.as_ref().zip(app.after.as_ref())?;
+        let is_proven = (self.proven).contains(&(id.clone(), before.last_config_change_at));
+        (is_proven && build_of(&before.app) != build_of(&after.app)).then_some(before)
+    }
+
+    pub fn may_remove(&self, id: &PathId) -> Verdict {
+        let found = || (RETURNS, format!("a return has removed {id}"));
+        self.is_changing.then_some(()).ok_or_else(found)
+    }
+
+    /// Call this when an app has a new setback, before [`Self::on_step`].
+    pub fn on_setback(
+        &mut self,
+        cx: &mut Context<'_>,
+        view: &AppView,
+        before: Option<&AppView>,
+        truth: &Truth,
+    ) -> Verdict {
+        let (app, setback) = (
+            &view.definition.app,
+            view.setback.as_ref().expect("it is new"),
+        );
+        if !matches!(setback.outcome, Outcome::Reverted(_) | Outcome::Failed) {
+            (self.free).extend(setback.successor.clone().filter(|_| self.is_undoing));
+            return Ok(());
+        }
+        self.free.extend(setback.successor.clone());
+        let failed = self.open.iter().find(|one| one.id == setback.deployment);
+        // An app that the deployment has removed returns as it was.
+        let Some((failed, before)) = failed.zip(before) else {
+            return Ok(());
+        };
+        let (id, build) = (&app.id, build_of(app));
+        let is_reverted = setback.outcome != Outcome::Failed;
+        if is_reverted && truth.have_served(app) == 0 {
+            let found = format!("{id} returns to build {build}, which has never served");
+            return Err((RETURNS, found));
+        }
+        let must =
+            is_reverted || (failed.apps.len() == 1 && before.definition.app.rollout.auto_revert);
+        if let Some(good) = self.replaced(failed, id).filter(|_| must)
+            && build_of(&good.app) != build
+        {
+            let found = format!("{id} has build {build}, not {}", build_of(&good.app));
+            return Err((RETURNS, found));
+        }
+        cx.probe(match is_reverted {
+            true => "services.upgrade-returned",
+            false => "services.upgrade-failed",
+        });
+        Ok(())
+    }
+
+    pub fn launch(&self, cx: &mut Context<'_>, scene: &Scene<'_>, task: &Task) -> Verdict {
+        let (app, build) = (scene.wanted, build_of(scene.wanted));
+        let (canaries, deployment) = (app.rollout.canaries as usize, scene.deployment);
+        let held = deployment.filter(|one| canaries > 0 && !self.free.contains(&one.deployment.id));
+        let before = held.and_then(|one| self.replaced(&one.deployment, &app.id));
+        if before.is_none_or(|before| before.app.instances == 0) || scene.is_held {
+            return Ok(());
+        }
+        if build_of(&task.definition.app) != build {
+            cx.probe("services.old-version-refilled");
+            return Ok(());
+        }
+        let lives = scene.truth.lives.values();
+        let mut served = lives.filter(|life| build_of(&life.app) == build && life.has_served());
+        // The leader's clock may drift.
+        let is_promoted = app.rollout.auto_promote.is_some_and(|after| {
+            served.any(|life| life.launched_at + after.mul_f64(0.99) <= scene.now)
+        });
+        let is_new = |one: &&Arc<Task>| {
+            let stays = is_alive(one) && !one.is_evacuating && !one.is_misplaced;
+            stays && !one.is_outdated && build_of(&one.definition.app) == build
+        };
+        let count = scene.view.tasks.values().filter(is_new).count();
+        if count > canaries && !is_promoted {
+            let found = format!("{} is canary {count} of {canaries}", task.id);
+            return Err((CANARIES, found));
+        }
+        cx.probe("services.canary-launched");
+        Ok(())
+    }
+
+    pub fn kill(
+        &self,
+        cx: &mut Context<'_>,
+        scene: &Scene<'_>,
+        task: &Task,
+        before: &Task,
+    ) -> Verdict {
+        if task.kill != Some(KillCause::Replaced) {
+            return Ok(());
+        }
+        if let Some(id) = &scene.view.deployment {
+            let is_early = self.paused.contains(id) && !task.is_evacuating && !task.is_misplaced;
+            let found = || (CANARIES, format!("{} is replaced in a pause", task.id));
+            return (!is_early).then_some(()).ok_or_else(found);
+        }
+        let asked_at = self.moves.get(&task.id);
+        let instances = scene.wanted.instances as usize;
+        if asked_at.is_none_or(|at| *at + MOVE_HOLDS < scene.now)
+            || scene.wanted.upgrade.capacity(instances) == instances
+            || !(before.is_serving() && task.reported == before.reported)
+            || task.is_healthy() == Some(false)
+        {
+            return Ok(());
+        }
+        cx.probe("services.task-moved");
+        let serves = |one: &&Arc<Task>| is_alive(one) && scene.truth.may_serve(&one.id, scene.now);
+        let left = scene.view.tasks.values().filter(serves).count();
+        if left < instances {
+            let found = format!("after {} has left, {left} of {instances} serve", task.id);
+            return Err(("services.moves-start-first", found));
+        }
+        Ok(())
+    }
+}
