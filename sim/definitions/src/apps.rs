@@ -18,7 +18,7 @@ use tepui_sim::scenario::{AppStep, Apps, BadSetting, Behaviour, Scenario, apply,
 use tepui_sim_schedulers::own::{AppOrder, AppScript, AppSettings, refusal};
 use tepui_workload::SecretVersions;
 
-/// Reads an app, a group or a list of them.
+/// Reads an app, a pod, a group or a list of them.
 ///
 /// # Errors
 /// Each field that Marathon's API cannot read. The scheduler's own rules are not checked.
@@ -33,7 +33,8 @@ pub fn apps(json: &Value) -> Result<Vec<App>, String> {
 
 fn each_app(change: &mut Change, act: &mut dyn FnMut(&mut App)) {
     fn in_group(group: &mut GroupUpdate, act: &mut dyn FnMut(&mut App)) {
-        group.apps.iter_mut().flatten().for_each(&mut *act);
+        let members = group.apps.iter_mut().chain(&mut group.pods);
+        members.flatten().for_each(&mut *act);
         for inner in group.groups.iter_mut().flatten() {
             in_group(inner, act);
         }
@@ -68,13 +69,19 @@ impl Reader {
         let (mut apps, mut singles) = (Vec::new(), Vec::new());
         for source in sources {
             let read = app_or_group(&source.json);
-            let (mut change, hints) = read.map_err(|why| source.error(&why))?;
-            source.keep_hints(hints, &mut self.hints)?;
+            let (mut change, mut hints) = read.map_err(|why| source.error(&why))?;
             each_app(&mut change, &mut |app| {
+                hints.extend(app.autoscale.map(|_| {
+                    format!(
+                        "{}: no load is simulated, so autoscale keeps its instances",
+                        app.id
+                    )
+                }));
                 ids.push(app.id.clone());
                 let secrets = app.secrets.names().into_iter();
                 (self.secrets).extend(secrets.map(|name| (name.to_owned(), 1)));
             });
+            source.keep_hints(hints, &mut self.hints)?;
             match change {
                 Change::Apps { apps: one, .. } => {
                     apps.extend(one);
@@ -241,8 +248,13 @@ fn place(
                 let (id, count) = (&app.id, counted(&app.instances, "instance"));
                 too_many = Some(format!("placed: {id} has {count}, not {placed}"));
             } else if placed < app.instances {
-                apps.push((app.id.clone(), AppChange::Scale(app.instances)));
-                app.instances = placed;
+                // The placed instances may be fewer than its bounds allow.
+                let rest = match app.autoscale {
+                    Some(_) => AppChange::Replace(Arc::new(app.clone())),
+                    None => AppChange::Scale(app.instances),
+                };
+                apps.push((app.id.clone(), rest));
+                (app.instances, app.autoscale) = (placed, None);
             }
         });
     }

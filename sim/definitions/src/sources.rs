@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
-use tepui_page::schedulers::Change;
+use tepui_page::schedulers::{Change, read_yaml};
 use tepui_sim::scenario::{Action, AppStep, Behaviour, Scenario, Workload, nearest};
 use tepui_sim::units::Chance;
 
@@ -73,12 +73,12 @@ pub(crate) fn split(mut json: Value) -> Vec<Value> {
     }
 }
 
-fn read(path: &Path) -> Result<Value, String> {
+fn read(path: &Path) -> Result<Vec<Value>, String> {
     let mut bytes = Vec::new();
     let file = File::open(path).map(|file| file.take(FILE_BYTES_MAX + 1));
     let read = file.and_then(|mut file| file.read_to_end(&mut bytes));
     match read.map_err(|error| format!("cannot be read: {error}"))? as u64 {
-        0..=FILE_BYTES_MAX => tepui_base::json_file::parse(&bytes),
+        0..=FILE_BYTES_MAX => tepui_base::json_file::parse_or(&bytes, read_yaml),
         _ => Err("it is over the limit of 64 MiB".into()),
     }
 }
@@ -86,13 +86,13 @@ fn read(path: &Path) -> Result<Value, String> {
 /// The definitions of `files`, which are relative to `folder`, and then the inline ones.
 ///
 /// # Errors
-/// If a file cannot be read, or is not JSON.
+/// If a file cannot be read, or is neither JSON nor YAML.
 pub fn collect(folder: &Path, files: &[String], inline: &[Value]) -> Result<Vec<Source>, String> {
     let mut documents = Vec::new();
     for path in files.iter().map(|file| folder.join(file)) {
         let origin = path.display().to_string();
-        let json = read(&path).map_err(|why| format!("{origin}: {why}"))?;
-        documents.push((origin, json));
+        let all = read(&path).map_err(|why| format!("{origin}: {why}"))?;
+        documents.extend(all.into_iter().map(|json| (origin.clone(), json)));
     }
     documents.extend(inline.iter().map(|one| ("definitions".into(), one.clone())));
     let mut sources = Vec::new();

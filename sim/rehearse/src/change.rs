@@ -1,17 +1,17 @@
 //! The change that is rehearsed, with all names resolved.
 
 use crate::copy::Originals;
+use crate::file::{definitions, is_group, is_job, same_program, stripped};
 use crate::flags::{Flags, Programs};
-use crate::strip::{self, PROGRAM, items};
+use crate::strip::{self, PROGRAM};
 use crate::twin::Twin;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_base::cli::Failure;
 use tepui_commands::code;
 use tepui_core::rng::SplitMix64;
-use tepui_page::schedulers;
 use tepui_services::{App, PathId};
 use tepui_what_if::Loss;
 
@@ -69,26 +69,6 @@ fn absolute(id: &str) -> String {
     format!("/{}", id.trim_matches('/'))
 }
 
-/// Whether a file defines a job. `tepui run` decides in the same way.
-pub fn is_job(definition: &Value) -> bool {
-    definition.get("id").is_none() && definition.get("name").is_some()
-}
-
-/// A sentence about misspelt keys of a file, which change nothing.
-pub fn ignored_keys(definition: Value) -> Option<String> {
-    match is_job(&definition) {
-        true => schedulers::Change::PutJob { definition }.ignored_keys(),
-        false => schedulers::Change::put_app_or_group(definition).ignored_keys(),
-    }
-}
-
-fn is_group(definition: &Value) -> bool {
-    definition
-        .get("apps")
-        .or(definition.get("groups"))
-        .is_some()
-}
-
 impl Change {
     /// `originals` is `None` for a saved copy.
     pub fn of(
@@ -117,7 +97,8 @@ impl Change {
             has_rivals: false,
         };
         if let Some((path, file)) = flags.file.as_ref().zip(file) {
-            let defined = change.define(file, twin, originals);
+            let mut all = definitions(file).iter();
+            let defined = all.try_for_each(|one| change.define(one, twin, originals));
             defined.map_err(|why| Failure::usage(format!("{}: {why}", path.display())))?;
         }
         change.add_named(flags, twin)?;
@@ -146,10 +127,27 @@ impl Change {
             let mut app = service.app.clone();
             match count {
                 Some(count) => {
+                    if let Some(rules) = app
+                        .autoscale
+                        .filter(|r| count > 0 && r.bounded(count) != count)
+                    {
+                        let (least, most) = rules.awake().into_inner();
+                        let text = format!("autoscale allows {least} to {most} instances of {id}");
+                        return Err(Failure::usage(text));
+                    }
                     app.instances = count;
                     self.scale.push((id.clone(), count));
                 }
-                None => (self.definitions).push(strip::apps()(&service.definition, NEW_PROGRAM)),
+                None => {
+                    // A restart keeps the version, and so has no canaries. It wakes a sleeping app.
+                    (app.rollout.canaries, app.rollout.auto_promote) = (0, None);
+                    if let Some(rules) = app.autoscale.filter(|_| service.defined > 0) {
+                        app.instances = rules.bounded(app.instances);
+                    }
+                    let mut definition = strip::apps()(&service.definition, NEW_PROGRAM);
+                    strip::settle(&mut definition, &app);
+                    self.definitions.push(definition);
+                }
             }
             if self.after.insert(id.clone(), app).is_some() {
                 return Err(Failure::usage(format!(
@@ -188,29 +186,33 @@ impl Change {
             tepui_definitions::job(file)?;
             let mut job = strip::jobs()(file);
             job["disabled"] = false.into();
-            self.job = Some(job);
-            return Ok(());
+            return match self.job.replace(job) {
+                Some(_) => {
+                    Err("a rehearsal has at most one job: put the others in other files".into())
+                }
+                None => Ok(()),
+            };
         }
         let id = file["id"].as_str();
         let id = id.ok_or("an app or a group needs an \"id\", a job a \"name\"")?;
-        let new = tepui_definitions::apps(file)?;
-        self.after = new
-            .into_iter()
-            .map(|app| (app.id.to_string(), app))
-            .collect();
-        let command = |id: &PathId| {
-            let old = originals.and_then(|all| tepui_definitions::apps(all.get(id.as_str())?).ok());
-            match old
-                .as_ref()
-                .and_then(|old| old.first())
-                .zip(self.after.get(id.as_str()))
-            {
-                Some((old, new)) if same_program(old, new) => PROGRAM,
-                _ => NEW_PROGRAM,
+        for mut app in tepui_definitions::apps(file)? {
+            let old = twin.apps.get(app.id.as_str());
+            // As in the scheduler, the same `instances` leave the number that the load has chosen.
+            let kept =
+                old.filter(|old| old.app.autoscale.is_some() && old.defined == app.instances);
+            if let Some((old, rules)) = kept.zip(app.autoscale).filter(|_| app.instances > 0) {
+                app.instances = rules.bounded(old.app.instances);
             }
+            self.after.insert(app.id.to_string(), app);
+        }
+        let read = |id: &PathId| {
+            let new = self.after.get(id.as_str())?;
+            let old = originals.and_then(|all| tepui_definitions::apps(all.get(id.as_str())?).ok());
+            let is_same = old.iter().flatten().any(|old| same_program(old, new));
+            Some((new, if is_same { PROGRAM } else { NEW_PROGRAM }))
         };
-        self.definitions
-            .push(stripped(file, &PathId::root(), &command));
+        let definition = stripped(file, &PathId::root(), &read);
+        self.definitions.push(definition);
         // A group replaces all that it contained.
         let prefix = format!("{}/", absolute(id).trim_end_matches('/'));
         let members = twin
@@ -320,60 +322,6 @@ impl Change {
             (None, None) => promised,
         }
     }
-}
-
-/// Whether the settings that are stripped, and that replace instances, are equal.
-fn same_program(old: &App, new: &App) -> bool {
-    let parts = |app: &App| {
-        let checks = Vec::from_iter(app.health_checks.iter().map(|one| {
-            let path = one.path.as_deref().filter(|path| *path != "/");
-            (path, &one.command, one.ignore_http_1xx, one.ipv6)
-        }));
-        let labels = Vec::from_iter(app.ports.iter().map(|port| &port.labels));
-        let user = app.user.as_deref().unwrap_or_default();
-        let launch = (
-            &app.cmd,
-            &app.args,
-            user,
-            &app.env,
-            &app.fetch,
-            &app.executor,
-        );
-        let container = (
-            &app.container,
-            &app.network,
-            &app.linux,
-            app.tty,
-            &app.secrets,
-        );
-        format!("{launch:?}{container:?}{checks:?}{labels:?}")
-    };
-    parts(old) == parts(new)
-}
-
-/// Strips an app, or a group with all that it contains. The reader has accepted it.
-fn stripped(
-    definition: &Value,
-    parent: &PathId,
-    command: &dyn Fn(&PathId) -> &'static str,
-) -> Value {
-    let id = parent.join(definition["id"].as_str().unwrap_or_default());
-    let id = id.unwrap_or_else(|_| parent.clone());
-    if !is_group(definition) {
-        return strip::apps()(definition, command(&id));
-    }
-    let mut group = json!({ "id": id.as_str() });
-    for key in ["apps", "groups", "dependencies"] {
-        let members = items(&definition[key]).iter().map(|one| match key {
-            "apps" => stripped(one, &id, command),
-            // A group without members would be taken for an app.
-            "groups" if is_group(one) => stripped(one, &id, command),
-            "groups" => json!({ "id": one["id"] }),
-            _ => one.clone(),
-        });
-        group[key] = members.collect();
-    }
-    group
 }
 
 fn hosts(names: &[String], twin: &Twin) -> Result<Hosts, Failure> {

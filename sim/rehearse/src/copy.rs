@@ -83,12 +83,24 @@ pub fn take(get: Get<'_>, selectors: [&str; 2]) -> Result<(Value, Originals), Fa
     if let Some((framework, apps)) = list(get, "apps", selectors[0])? {
         let strip = strip::apps();
         let kept = apps.iter().map(|app| {
-            let (whole, status) = (&app["definition"], &app["progress"]["status"]);
-            originals.insert(
-                whole["id"].as_str().unwrap_or_default().into(),
-                whole.clone(),
-            );
-            json!({ "definition": strip(whole, PROGRAM), "status": status })
+            let (listed, progress) = (&app["definition"], &app["progress"]);
+            let whole = progress.get("spec").unwrap_or(listed);
+            let id = listed["id"].as_str().unwrap_or_default();
+            originals.insert(id.into(), whole.clone());
+            let pod = progress.get("spec").and_then(|pod| {
+                let app = tepui_definitions::apps(pod).ok()?.pop()?;
+                let mut flat = strip::pod_as_app(pod, &app);
+                for key in ["instances", "rollout", "autoscale"] {
+                    flat[key] = listed[key].clone();
+                }
+                Some(flat)
+            });
+            let definition = strip(pod.as_ref().unwrap_or(listed), PROGRAM);
+            let mut item = json!({ "definition": definition, "status": progress["status"] });
+            if let Some(count) = progress["autoscale"]["instances"].as_u64() {
+                item["scaled_to"] = count.into();
+            }
+            item
         });
         copy["apps"] = json!({ "framework_id": framework, "items": Value::from_iter(kept) });
     }
@@ -108,11 +120,12 @@ pub fn take(get: Get<'_>, selectors: [&str; 2]) -> Result<(Value, Originals), Fa
     Ok((copy, originals))
 }
 
-/// Reads a file with JSON of at most `most` bytes.
+/// Reads a file with JSON or YAML of at most `most` bytes. Several documents become a list.
 pub fn read_json(path: &Path, most: u64) -> Result<Value, Failure> {
     let bytes = read_bytes(path, most).map_err(|error| Failure::usage(error.to_string()))?;
-    tepui_base::json_file::parse(&bytes)
-        .map_err(|why| Failure::usage(format!("cannot read {}: {why}", path.display())))
+    let documents = tepui_base::json_file::parse_or(&bytes, tepui_page::schedulers::read_yaml)
+        .map_err(|why| Failure::usage(format!("cannot read {}: {why}", path.display())))?;
+    Ok(<[Value; 1]>::try_from(documents).map_or_else(Value::Array, |[one]| one))
 }
 
 /// Reads a saved copy.

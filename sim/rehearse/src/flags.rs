@@ -26,7 +26,7 @@ const TIME_MAX: Duration = Duration::from_secs(24 * 3600);
 #[command(group(ArgGroup::new("change").required(true).multiple(true)
     .args(["file", "scale", "restart", "drain", "lose", "lose_any", "save"])))]
 pub struct Flags {
-    /// JSON with the new definition of an app, a group or a job, as for `tepui run`.
+    /// JSON or YAML with new definitions of apps, pods, groups or a job, as for `tepui run`.
     pub(crate) file: Option<PathBuf>,
     /// Scale an app. Like the next three flags, it can be repeated.
     #[arg(long, value_name = "APP=COUNT", value_parser = named_count)]

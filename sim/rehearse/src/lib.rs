@@ -5,13 +5,14 @@
 //! |---|---|
 //! | `copy`, `strip` | reads a cluster, and drops all that could be secret |
 //! | `twin` | the planner's snapshot of that copy, with its apps and jobs |
-//! | `flags`, `change` | what the user asks |
+//! | `flags`, `file`, `change` | what the user asks |
 //! | `scenario` | one run as the text of a scenario, which is all that the simulator receives |
 //! | `runs`, `rehearsal` | runs seeds, and finds the smallest run that goes wrong |
 //! | `remedies`, `words` | what would help; the sentences |
 
 mod change;
 mod copy;
+mod file;
 mod flags;
 mod rehearsal;
 mod remedies;
@@ -65,7 +66,7 @@ fn rehearse(flags: &Flags, say: Say<'_>, watch: &dyn Fn(Arc<AtomicBool>)) -> Res
         Some(path) => (path.display().to_string(), copy::load(path)?, None),
         None => {
             let mut selectors = ["", ""];
-            selectors[usize::from(file.as_ref().is_some_and(change::is_job))] =
+            selectors[usize::from(file.as_ref().is_some_and(file::is_job))] =
                 flags.framework.as_deref().unwrap_or_default();
             let (copy, originals) =
                 daily::reading(&flags.to, &mut |get| copy::take(get, selectors))?;
@@ -92,7 +93,9 @@ fn rehearse(flags: &Flags, say: Say<'_>, watch: &dyn Fn(Arc<AtomicBool>)) -> Res
         let text = "The file replaces all instances: a copy has no commands to compare it with.";
         twin.doubts.push(text.into());
     }
-    twin.doubts.extend(file.and_then(change::ignored_keys));
+    let definitions = file.iter().flat_map(file::definitions).cloned();
+    twin.doubts
+        .extend(definitions.filter_map(file::ignored_keys));
     let interrupted = Arc::new(AtomicBool::new(false));
     watch(Arc::clone(&interrupted));
     let cores = || std::thread::available_parallelism().map_or(1, usize::from);
@@ -174,13 +177,7 @@ fn conclude(
             None => "To see this run, add --html FILE or --scenario FILE.".into(),
         });
     }
-    let (verdict, code) = match shown.wrong {
-        Some(Wrong::Broken(_)) => ("simulation_failed", runs::BROKEN),
-        Some(Wrong::NotDone(_)) => ("not_done", code::FAILED),
-        Some(Wrong::TooFew(_)) => ("too_few_serve", code::FAILED),
-        None if (rehearsal.count as u64) < outputs.runs => ("interrupted", code::INTERRUPTED),
-        None => ("fits", code::DONE),
-    };
+    let (verdict, code) = verdict(rehearsal, outputs.runs);
     if outputs.json {
         let mut all = as_json(rehearsal);
         all["verdict"] = verdict.into();
@@ -188,6 +185,20 @@ fn conclude(
         say(&all.to_string());
     }
     Ok(code)
+}
+
+/// The verdict of `--json`, and the exit code. `runs` were requested.
+fn verdict(rehearsal: &Rehearsal, runs: u64) -> (&'static str, u8) {
+    let shown = rehearsal.shown();
+    match shown.wrong {
+        Some(Wrong::Broken(_)) => ("simulation_failed", runs::BROKEN),
+        Some(Wrong::NotDone(_)) => ("not_done", code::FAILED),
+        Some(Wrong::Failed(_)) => ("deployment_failed", code::FAILED),
+        Some(Wrong::TooFew(_)) => ("too_few_serve", code::FAILED),
+        None if (rehearsal.count as u64) < runs => ("interrupted", code::INTERRUPTED),
+        None if shown.returned.is_some() => ("returned", code::DONE),
+        None => ("fits", code::DONE),
+    }
 }
 
 fn as_json(rehearsal: &Rehearsal) -> Value {

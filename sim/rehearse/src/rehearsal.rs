@@ -168,7 +168,7 @@ impl Rehearsal {
         let mut all: Vec<&Played> = self.runs.iter().filter(|run| run.wrong.is_some()).collect();
         all.sort_by_key(|run| match run.wrong {
             Some(Wrong::Broken(_)) => (0, run.events),
-            Some(Wrong::NotDone(_)) => (1, run.events),
+            Some(Wrong::NotDone(_) | Wrong::Failed(_)) => (1, run.events),
             _ => (2, run.events),
         });
         all

@@ -34,7 +34,7 @@ pub fn find(player: &Player<'_>, change: &Change, failed: &[&Played]) -> Vec<Str
             !player.is_interrupted() && player.one(other, run.seed).is_ok_and(is_better)
         })
     };
-    let is_stuck = matches!(run.wrong, Some(Wrong::NotDone(_)));
+    let is_stuck = matches!(run.wrong, Some(Wrong::NotDone(_) | Wrong::Failed(_)));
     let mut trials = of_definition(change, run, is_stuck);
     if is_stuck {
         trials.extend(fewer(change, run));

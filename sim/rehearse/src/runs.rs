@@ -41,6 +41,8 @@ pub enum Wrong {
     TooFew(String),
     /// It was not done in time. The text says what was missing.
     NotDone(String),
+    /// Its deployment missed its deadline. The text says how it ended, and why.
+    Failed(String),
     /// The simulator found an error in itself or in the core, or could not build the cluster.
     Broken(String),
 }
@@ -52,6 +54,8 @@ pub struct Played {
     /// The seed that the simulator received.
     pub draw: u64,
     pub wrong: Option<Wrong>,
+    /// Why the deployment failed, if it has undone itself.
+    pub returned: Option<String>,
     /// From the beginning of the change until it was done, or the run ended.
     pub took: Duration,
     /// From the same beginning until a number of serving instances last changed.
@@ -153,8 +157,12 @@ impl Player<'_> {
         // That the rivals still wait is not the fault of the change.
         let is_excused =
             |wrong: &Wrong| change.has_rivals && is_done && matches!(wrong, Wrong::NotDone(_));
+        let mut judged = outcome.judged.iter();
+        let returned =
+            judged.find_map(|one| one.found.strip_prefix("returned after ")?.split_once(". "));
         Played {
             seed,
+            returned: returned.map(|(_, why)| why.to_owned()),
             draw: outcome.seed,
             last_change: last_change.since(begin.min(last_change)),
             wrong: wrong(outcome, &apps).filter(|wrong| !is_excused(wrong)),
@@ -198,6 +206,19 @@ fn wrong(outcome: &Outcome, apps: &BTreeMap<String, Serving>) -> Option<Wrong> {
         .iter()
         .filter(|(id, _)| broken(&format!("serving: {id} ")).is_some());
     let short = short.min_by_key(|(_, serving)| serving.least);
+    let mut steps = ["deploy ", "scale "].into_iter().filter_map(broken);
+    let failed = steps.find_map(|step| {
+        let (how, why) = step.found.split_once(". ")?;
+        match how.split_once(" after ")?.0 {
+            "failed" => Some(format!("fails. {why}")),
+            "returned" => Some(format!("fails, and undoes itself. {why}")),
+            _ => None,
+        }
+    });
+    let is_sound = matches!(outcome.verdict, Verdict::Liveness | Verdict::Expectation);
+    if let Some(text) = failed.filter(|_| is_sound && broken("placed").is_none()) {
+        return Some(Wrong::Failed(text));
+    }
     Some(match (outcome.verdict, broken("placed"), short) {
         (Verdict::Passed, ..) => return None,
         (_, Some(placed), _) => Wrong::Broken(placed.found.clone()),

@@ -79,7 +79,7 @@ pub fn jobs<'a>(twin: &'a Twin, change: &'a Change, seed: u64) -> Vec<&'a Value>
 pub fn text(twin: &Twin, change: &Change, seed: u64, draw: u64) -> String {
     let apps = simulated(twin, change, seed);
     let mut is_simulated = vec![false; twin.snapshot.running.len()];
-    for task in apps.values().flat_map(|service| &service.tasks) {
+    for task in apps.values().copied().flat_map(Service::all_tasks) {
         is_simulated[*task] = true;
     }
     let stage = Stage {
@@ -267,6 +267,8 @@ impl Stage<'_> {
                 definition["instances"] = count.into();
             }
             definition["dependencies"] = json!([]);
+            // Its deadline is not meant for the time in which its instances are placed.
+            definition["rollout"] = json!({});
             definitions.push(definition);
             if !service.tasks.is_empty() {
                 placed.insert((*id).into(), agents(self.twin.homes(service)));

@@ -4,7 +4,10 @@
 //! copy, a scenario or a page.
 
 use serde_json::{Map, Value, json};
+use tepui_core::resources::Scalar;
 use tepui_plan::input::{APPLICATION_LABEL, COST_LABEL};
+use tepui_services::{App, Rollout};
+use tepui_workload::{Constraint, Port, TaskAmounts};
 
 /// Replaces every command.
 pub const PROGRAM: &str = "program";
@@ -32,6 +35,8 @@ const APP: &str = r#"{"id":1,"instances":1,"cpus":1,"mem":1,"disk":1,"gpus":1,"r
     "ports":1,"requirePorts":1,"portDefinitions":{"port":1,"name":1,"protocol":1},
     "networks":{"mode":1,"name":1},"ipAddress":{"networkName":1},
     "labels":{"TEPUI_EVERY_AGENT":1,"MARATHON_SINGLE_INSTANCE_APP":1},
+    "rollout":{"deadlineSeconds":1,"autoRevert":1,"canaries":1,"autoPromoteSeconds":1},
+    "autoscale":{"minInstances":1,"maxInstances":1,"cpu":1,"requestsPerSecond":1},
     "healthChecks":{"protocol":1,"path":"/","command":{"value":"check"},"portIndex":1,"port":1,
         "gracePeriodSeconds":1,"intervalSeconds":1,"timeoutSeconds":1,"delaySeconds":1,
         "maxConsecutiveFailures":1},
@@ -125,6 +130,72 @@ pub fn apps() -> impl Fn(&Value, &str) -> Value {
         }
         app
     }
+}
+
+/// Gives a stripped definition the instances and the rollout of `app`, and no `autoscale`.
+pub fn settle(definition: &mut Value, app: &App) {
+    let Some(keys) = definition.as_object_mut() else {
+        return;
+    };
+    keys.retain(|key, _| key != "autoscale" && key != "rollout");
+    keys.insert("instances".into(), app.instances.into());
+    let rollout = app.rollout;
+    if rollout != Rollout::default() {
+        let mut rules = json!({
+            "deadlineSeconds": rollout.deadline.map(|time| time.as_secs_f64()),
+            "autoPromoteSeconds": rollout.auto_promote.map(|time| time.as_secs_f64()),
+            "autoRevert": rollout.auto_revert, "canaries": rollout.canaries,
+        });
+        (rules.as_object_mut().into_iter()).for_each(|keys| keys.retain(|_, one| !one.is_null()));
+        keys.insert("rollout".into(), rules);
+    }
+}
+
+/// An app that is placed and replaced like the pod `app`, which was read from `pod`. It has the
+/// resources of all containers, and the health check that begins last.
+pub fn pod_as_app(pod: &Value, app: &App) -> Value {
+    let scheduling = &pod["scheduling"];
+    let parts = app.pod.iter().flat_map(|pod| {
+        let containers = pod.containers.iter().map(|one| one.amounts);
+        containers.chain([pod.executor])
+    });
+    let sum = |amount: fn(TaskAmounts) -> Scalar| {
+        let amounts = parts.clone().map(amount);
+        amounts.fold(Scalar::ZERO, Scalar::saturating_add).to_f64()
+    };
+    let gpus = parts
+        .clone()
+        .map(|one| one.gpus)
+        .fold(0, u32::saturating_add);
+    let ports = Port::needed(&app.ports);
+    let checks = app.health_checks.iter().max_by_key(|one| one.delay);
+    let checks = checks.map(|one| {
+        json!({
+            "protocol": "COMMAND", "command": { "value": "check" },
+            "delaySeconds": one.delay.as_secs(), "gracePeriodSeconds": one.grace_period.as_secs(),
+            "intervalSeconds": one.interval.as_secs(), "timeoutSeconds": one.timeout.as_secs(),
+            "maxConsecutiveFailures": one.max_consecutive_failures,
+        })
+    });
+    let volumes = app.persistent_volumes().into_iter().map(|(name, space)| {
+        json!({ "containerPath": name, "mode": "RW", "persistent": { "size": space.size_mib } })
+    });
+    json!({
+        "id": app.id.as_str(), "instances": app.instances, "labels": pod["labels"],
+        "rollout": pod["rollout"], "autoscale": pod["autoscale"],
+        "cpus": sum(|one| one.cpus), "mem": sum(|one| one.mem), "disk": sum(|one| one.disk),
+        "gpus": gpus, "healthChecks": Vec::from_iter(checks),
+        "portDefinitions": Value::from_iter(ports.iter().map(|port| json!({ "port": port }))),
+        "requirePorts": ports.iter().any(|port| *port != 0),
+        "container": { "type": "MESOS", "volumes": Value::from_iter(volumes) },
+        "constraints": Value::from_iter(app.constraints.iter().map(Constraint::parts)),
+        "acceptedResourceRoles": scheduling["placement"]["acceptedResourceRoles"],
+        "upgradeStrategy": scheduling["upgrade"], "killSelection": scheduling["killSelection"],
+        "unreachableStrategy": scheduling["unreachableStrategy"],
+        "backoffSeconds": app.backoff.first.as_secs_f64(),
+        "backoffFactor": app.backoff.factor.to_f64(),
+        "maxLaunchDelaySeconds": app.backoff.max.as_secs_f64(),
+    })
 }
 
 /// A function that strips the definition of a job. Without its schedule, the job runs once.

@@ -319,3 +319,110 @@ fn each_setting_of_a_health_check_replaces_instances() {
         assert_ne!(stripped(&new), stripped(&old), "{key}");
     }
 }
+
+#[test]
+fn a_broken_version_undoes_itself_and_canaries_are_promoted() {
+    let folder = Folder::with(with_room);
+    let mut shop = shop(1.0);
+    shop["rollout"] = json!({ "deadlineSeconds": 30, "canaries": 1 });
+    folder.write("shop.json", &shop);
+    let parts = ["Undoes itself", "At least 4 of 4 of /shop", "within 30 s"];
+    folder.expect("@shop.json --never-healthy", 0, &parts);
+    folder.expect(
+        "@shop.json",
+        0,
+        &["Fits.", "Canaries of /shop are promoted"],
+    );
+    let full = Folder::with(|_| {});
+    full.write("shop.json", &shop);
+    let parts = ["fails, and undoes itself", "too few cpus", "Add 1 agent"];
+    full.expect("@shop.json", 1, &parts);
+}
+
+#[test]
+fn an_app_that_scales_by_load_keeps_its_instances() {
+    let rules = json!({ "maxInstances": 6, "cpu": 0.5 });
+    let folder = Folder::with(|copy| {
+        with_room(copy);
+        let item = &mut copy["apps"]["items"][1];
+        (item["definition"]["autoscale"], item["scaled_to"]) = (rules.clone(), 4.into());
+        item["definition"]["instances"] = 1.into();
+    });
+    let mut shop = shop(1.0);
+    (shop["autoscale"], shop["instances"]) = (rules, 1.into());
+    folder.write("shop.json", &shop);
+    folder.expect(
+        "@shop.json",
+        0,
+        &["At least 4 of 4", "No load is simulated"],
+    );
+    folder.expect("--scale /shop=7", 2, &["allows 1 to 6"]);
+}
+
+/// The copy, in which `/api` has the definition `api`, as the leader lists it.
+fn listing(api: &Value, progress: &Value, edit: impl FnOnce(&mut Value)) -> Folder {
+    Folder::with(|copy| {
+        edit(copy);
+        let state = copy.clone();
+        let get = &mut |path: &str| {
+            let page = match path.starts_with("/tepui/v1/apps") {
+                true => json!({ "items": [{ "definition": api, "progress": progress }] }),
+                false => state.clone(),
+            };
+            Ok::<_, Failure>(page.to_string().into_bytes())
+        };
+        copy["apps"]["items"][0] = copy::take(get, ["", ""]).unwrap().0["apps"]["items"][0].take();
+    })
+}
+
+#[test]
+fn a_pod_from_a_yaml_file_needs_room_for_all_its_containers() {
+    let container = |name| {
+        json!({ "name": name, "image": { "kind": "DOCKER", "id": "hunter2" },
+        "resources": { "cpus": 0.2 } })
+    };
+    let spec = json!({ "id": "/api", "containers": [container("a"), container("b")] });
+    let listed = json!({ "id": "/api", "instances": 2 });
+    let folder = listing(&listed, &json!({ "spec": spec }), |copy| {
+        let tasks = copy["frameworks"][1]["tasks"].as_array_mut().unwrap();
+        for mut task in tasks.clone() {
+            if let Some(id) = task["id"].as_str().filter(|id| id.starts_with("api.")) {
+                (task["id"], task["resources"]) = (format!("{id}_b").into(), json!({ "mem": 1 }));
+                tasks.push(task);
+            }
+        }
+    });
+    assert!(!folder.read("copy.json").contains("hunter2"));
+    for (cpus, code, part) in [(0.3, 0, "At least 2 of 2"), (0.8, 1, "too few cpus")] {
+        let container = |name| {
+            format!(
+                "- name: {name}\n  exec: {{ command: {{ shell: x }} }}\n  \
+                 resources: {{ cpus: {cpus} }}\n"
+            )
+        };
+        let pod = format!(
+            "id: /api\nscaling: {{ instances: 2 }}\ncontainers:\n{}{}",
+            container("a"),
+            container("b")
+        );
+        let text = pod + "---\nid: /other\ncmd: x\ncpus: 0.1\n";
+        std::fs::write(folder.path("pod.yaml"), text).unwrap();
+        folder.expect("@pod.yaml --within 1min", code, &[part, "2 apps"]);
+    }
+}
+
+#[test]
+fn an_app_with_a_volume_grows_only_if_its_hosts_have_room() {
+    let db = |cpus: f64| {
+        let volume = json!({ "containerPath": "data", "mode": "RW", "persistent": { "size": 10 } });
+        json!({ "id": "/api", "cmd": "x", "instances": 2, "cpus": cpus,
+            "container": { "volumes": [volume] } })
+    };
+    let folder = listing(&db(0.5), &Value::Null, |copy| {
+        copy["frameworks"][1]["roles"] = json!(["web"]);
+    });
+    for (cpus, code, part) in [(1.0, 0, "Fits."), (2.0, 1, "waits for another 1.5 cpus")] {
+        folder.write("db.json", &db(cpus));
+        folder.expect("@db.json --within 1min", code, &[part]);
+    }
+}

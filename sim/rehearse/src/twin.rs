@@ -15,13 +15,24 @@ const AGENTS_MAX: usize = 5_000;
 
 /// An app of the cluster.
 pub struct Service {
-    /// Stripped.
+    /// Stripped, and without `autoscale`.
     pub definition: Value,
+    /// With the instances that autoscaling has chosen.
     pub app: App,
+    /// The instances in its definition.
+    pub defined: u32,
     /// As in `running` or `deploying`.
     pub status: String,
     /// The indices of its instances in [`Snapshot::running`].
     pub tasks: Vec<usize>,
+    /// Those of a pod's containers, apart from the first of each instance.
+    pub further_tasks: Vec<usize>,
+}
+
+impl Service {
+    pub fn all_tasks(&self) -> impl Iterator<Item = &usize> {
+        self.tasks.iter().chain(&self.further_tasks)
+    }
 }
 
 /// A job that stands for all jobs with the same size and constraints.
@@ -111,9 +122,15 @@ impl Twin {
         for item in items(&copy["apps"]["items"]) {
             // A copy can have been edited.
             let definition = strip(&item["definition"], PROGRAM);
-            for app in tepui_definitions::apps(&definition)? {
+            for mut app in tepui_definitions::apps(&definition)? {
+                let (mut definition, defined) = (definition.clone(), app.instances);
+                let scaled = item["scaled_to"].as_u64().zip(app.autoscale);
+                app.instances = scaled.map_or(defined, |(n, rules)| n.min(rules.max.into()) as u32);
+                strip::settle(&mut definition, &app);
                 let service = Service {
-                    definition: definition.clone(),
+                    definition,
+                    defined,
+                    further_tasks: Vec::new(),
                     status: item["status"].as_str().unwrap_or("running").to_owned(),
                     tasks: Vec::new(),
                     app,
@@ -125,12 +142,17 @@ impl Twin {
         // A task that is being killed uses its resources, but is no instance.
         let tasks = tasks.filter(|task| task["state"] != "TASK_KILLING");
         let own: BTreeSet<&str> = tasks.filter_map(|task| task["id"].as_str()).collect();
+        let mut instances = BTreeSet::new();
         for (index, running) in self.snapshot.running.iter().enumerate() {
             let name = &*running.task.name;
-            if let Some((flat, _)) = name.rsplit_once('.').filter(|_| own.contains(name))
+            if let Some((flat, rest)) = name.rsplit_once('.').filter(|_| own.contains(name))
                 && let Some(service) = self.apps.get_mut(&format!("/{}", flat.replace('_', "/")))
             {
-                service.tasks.push(index);
+                // The id of a container is that of its instance, with `_NAME`.
+                match instances.insert((flat, rest.split('_').next())) {
+                    true => service.tasks.push(index),
+                    false => service.further_tasks.push(index),
+                }
             }
         }
         Ok(())

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tepui_core::words::by_number;
 use tepui_page::text::{counted, ended};
+use tepui_services::App;
 
 /// At most this many apps or hosts are named one by one.
 const NAMED: usize = 5;
@@ -65,6 +66,14 @@ pub fn fits(worst: &Played, runs: usize, times: [Duration; 2]) -> String {
         true => format!("done after {median}"),
         false => format!("done after {median} (at most {longest})"),
     };
+    if let Some(why) = &worst.returned {
+        let serve = weakest(worst).map_or(String::new(), |(id, serving, size)| {
+            let least = serving.least.min(size);
+            let serve = by_number(&least, "serves", "serve");
+            format!(" At least {least} of {size} of {id} {serve} in {which}.")
+        });
+        return format!("Undoes itself, and is {done}.{serve} {}", ended(why));
+    }
     let Some((id, serving, size)) = weakest(worst) else {
         return format!("Fits. In {which}, it is {done}.");
     };
@@ -109,6 +118,7 @@ pub fn goes_wrong(change: &Change, run: &Played, wrong: &Wrong) -> String {
                 ended(why)
             )
         }
+        Wrong::Failed(how) => format!("Goes wrong: {what} {}", ended(how)),
         Wrong::TooFew(id) => {
             let Serving {
                 least,
@@ -192,7 +202,10 @@ pub fn assumed(twin: &Twin, change: &Change, run: &Played, runs: usize) -> Vec<S
         _ => all.push("A lost host never returns, and is not marked gone by an operator.".into()),
     }
     let apps = simulated(twin, change, run.seed);
-    let tasks: usize = apps.values().map(|service| service.tasks.len()).sum();
+    let tasks: usize = apps
+        .values()
+        .map(|service| service.all_tasks().count())
+        .sum();
     let job_runs = jobs(twin, change, run.seed).len();
     all.push(format!(
         "Simulated: {}, {} and {}. Other tasks ({}) keep their resources, and none start.",
@@ -202,8 +215,33 @@ pub fn assumed(twin: &Twin, change: &Change, run: &Played, runs: usize) -> Vec<S
         snapshot.running.len() - tasks,
     ));
     all.push("Masters and schedulers have their default settings, and do not fail.".into());
+    all.extend(adaptive(twin, change, run));
     all.extend(doubts(twin, change, run.seed));
     all
+}
+
+/// What the rehearsal does in place of a user, and of the load.
+fn adaptive(twin: &Twin, change: &Change, run: &Played) -> Vec<String> {
+    let names = |wanted: &dyn Fn(&App) -> bool| {
+        let app = |id: &String| {
+            change
+                .after
+                .get(id)
+                .or(twin.apps.get(id).map(|one| &one.app))
+        };
+        let ids = run.apps.keys().filter(|id| app(id).is_some_and(wanted));
+        Some(some(&Vec::from_iter(ids.map(|id| &**id)))).filter(|names| !names.is_empty())
+    };
+    let manual = names(&|app| {
+        let is_new = change.after.contains_key(app.id.as_str()) && !change.definitions.is_empty();
+        is_new && app.rollout.canaries > 0 && app.rollout.auto_promote.is_none()
+    });
+    let promoted = manual.map(|ids| {
+        format!("Canaries of {ids} are promoted as soon as they serve. You need `tepui promote`.")
+    });
+    let scaled = names(&|app| app.autoscale.is_some())
+        .map(|ids| format!("No load is simulated, so autoscale keeps the instances of {ids}."));
+    promoted.into_iter().chain(scaled).collect()
 }
 
 fn doubts(twin: &Twin, change: &Change, seed: u64) -> Vec<String> {
@@ -223,7 +261,7 @@ fn doubts(twin: &Twin, change: &Change, seed: u64) -> Vec<String> {
     let of_apps: BTreeSet<usize> = twin
         .apps
         .values()
-        .flat_map(|one| one.tasks.clone())
+        .flat_map(|one| one.all_tasks().copied())
         .collect();
     let running = twin.snapshot.running.iter().enumerate();
     let others =

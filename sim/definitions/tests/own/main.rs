@@ -1,5 +1,6 @@
 //! Runs scenarios with their own apps and jobs.
 
+mod adaptive;
 mod behaviours;
 mod incidents;
 mod refusals;

@@ -1,16 +1,22 @@
 //! Executes the steps that change apps, and measures their deployments.
 
-use super::{AppOrder, AppUsers, Context};
+use super::{AppOrder, AppUsers, Context, Due};
 use crate::own::requests::Answered;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_services::{AppChange, Change, Error, Mode, PathId, Reply, Services};
+use tepui_services::{
+    AppChange, Change, Control, Error, Mode, Outcome, PathId, Phase, Reply, Request, Services,
+    Version,
+};
 use tepui_sim::replicated::Finding;
+use tepui_sim::scenario::Behaviour;
 use tepui_sim::units::show_duration;
 
 /// So many results of steps are listed. A step may be repeated without end.
 const FINDINGS_MAX: usize = 100;
+/// How soon a user promotes canaries that serve.
+const PROMOTES_WITHIN: Duration = Duration::from_secs(1);
 
 /// What a request belongs to.
 #[derive(Debug)]
@@ -18,6 +24,7 @@ pub(super) enum Label {
     Start,
     /// The last one of [`Changes::open`].
     Step,
+    Promotion,
 }
 
 /// A step whose deployment has not ended.
@@ -29,6 +36,34 @@ struct Open {
     apps: BTreeSet<PathId>,
     /// False if the scheduler had these definitions already.
     has_effect: bool,
+    /// The root's version before the step.
+    after: Version,
+    /// Whether the scenario gives it a program that does not work.
+    is_meant_to_fail: bool,
+}
+
+impl Open {
+    /// How its deployment has ended, and whether that fails the run.
+    fn result(&self, leader: &Services, took: Duration) -> (String, bool) {
+        let setbacks = self.apps.iter().filter_map(|id| leader.app(id)?.setback);
+        let failures = setbacks.filter(|one| {
+            one.version > self.after
+                && matches!(one.outcome, Outcome::Failed | Outcome::Reverted(_))
+        });
+        let took = show_duration(took);
+        // An app that stays as it failed counts more than one that returns.
+        match failures.max_by_key(|one| one.outcome == Outcome::Failed) {
+            Some(one) if one.outcome == Outcome::Failed => {
+                (format!("failed after {took}. {}", one.why), true)
+            }
+            Some(one) => (
+                format!("returned after {took}. {}", one.why),
+                !self.is_meant_to_fail,
+            ),
+            None if self.has_effect => (format!("done after {took}"), false),
+            None => ("nothing changed, so no task was replaced".into(), false),
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -36,6 +71,8 @@ pub(super) struct Changes {
     /// The steps that wait for earlier requests, by their index, and since when.
     pub due: VecDeque<(usize, Duration)>,
     open: Vec<Open>,
+    /// Whether a [`Due::Promote`] is planned.
+    is_watching: bool,
     pub done: u64,
     pub longest: Duration,
     pub findings: Vec<Finding>,
@@ -89,11 +126,8 @@ impl AppUsers {
             let took = cx.now() - open.since;
             self.changes.done += 1;
             self.changes.longest = self.changes.longest.max(took);
-            let found = match open.has_effect {
-                true => format!("done after {}", show_duration(took)),
-                false => "nothing changed, so no task was replaced".into(),
-            };
-            self.changes.record(cx, open.name, found, false);
+            let (found, is_broken) = open.result(leader, took);
+            self.changes.record(cx, open.name, found, is_broken);
             cx.occur("deployment-done");
         }
         while self.start.is_done()
@@ -102,13 +136,49 @@ impl AppUsers {
         {
             self.begin_step(cx, leader, index, since);
         }
+        let mut afters = running
+            .iter()
+            .flat_map(|view| &view.deployment.apps)
+            .flat_map(|app| &app.after);
+        if afters.any(|after| after.app.rollout.canaries > 0)
+            && !std::mem::replace(&mut self.changes.is_watching, true)
+        {
+            self.plan(cx, PROMOTES_WITHIN, Due::Promote);
+        }
+    }
+
+    /// Promotes the canaries that serve, and that would wait for ever.
+    pub(super) fn promote(&mut self, cx: &mut Context<'_>) {
+        self.changes.is_watching = false;
+        let Some((leader, now)) = cx.leader().zip(cx.leader_now()) else {
+            return;
+        };
+        let waits = |id: &&PathId| {
+            let rollout = leader.rollout(now, id);
+            rollout.is_some_and(|one| {
+                one.phase == Phase::AwaitingPromotion && one.promotes_in.is_none()
+            })
+        };
+        let mut apps = self.changes.open.iter().flat_map(|open| &open.apps);
+        let waiting = apps.find(waits).and_then(|id| leader.app(id)?.deployment);
+        match waiting.filter(|_| self.requests.is_empty()) {
+            Some(id) => {
+                let request = Request::Control(id, Control::Promote { force: false });
+                self.requests.push(cx, Label::Promotion, request);
+            }
+            None => self.proceed(cx),
+        }
     }
 
     fn begin_step(&mut self, cx: &mut Context<'_>, leader: &Services, i: usize, since: Duration) {
-        let script = Arc::clone(&self.script);
+        let (script, mut is_meant_to_fail) = (Arc::clone(&self.script), false);
         let (verb, apps, changes) = match &script.steps[&i] {
             AppOrder::Deploy(changes, behave) => {
                 self.programs.on_deploy(leader, &script, behave);
+                let fails = |one: &Behaviour| {
+                    one.never_healthy || one.runs_for.or(one.hangs_after).is_some()
+                };
+                is_meant_to_fail = behave.values().any(fails);
                 ("deploy", behave.keys().collect(), changes.clone())
             }
             AppOrder::Scale(id, instances) => {
@@ -138,6 +208,9 @@ impl AppUsers {
             since,
             apps,
             has_effect: false,
+            after: (leader.group(&PathId::root()))
+                .map_or_else(Version::default, |root| root.version),
+            is_meant_to_fail,
         });
         cx.gauge("deployments".into(), self.changes.open.len());
         for open in cancelled {
@@ -154,6 +227,14 @@ impl AppUsers {
     pub(super) fn on_answered(&mut self, cx: &mut Context<'_>, one: Answered<Services, Label>) {
         if let Some(leader) = cx.leader() {
             self.serving.on_changed(leader);
+        }
+        if matches!(one.label, Label::Promotion) {
+            // It is refused while the canaries of another app do not serve, and is then repeated.
+            if matches!(one.answer, Ok(Ok(_))) {
+                let found = "as soon as they served, because autoPromoteSeconds is not set".into();
+                (self.changes).record(cx, "canaries promoted".into(), found, false);
+            }
+            return;
         }
         let is_step = matches!(one.label, Label::Step);
         // The first attempt may have made the change.

@@ -23,7 +23,7 @@ use tepui_core::model::{FrameworkInfo, TaskState};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
 use tepui_services::{
-    Answer, Change, Config, Event, Output, PathId, ProbeResult, Request, Services,
+    Answer, Change, Config, Event, Output, PathId, ProbeResult, Request, Services, Task,
 };
 use tepui_sim::replicated::{Cue, Finding, Process, ReplicatedLogic, Users};
 use tepui_sim::scenario::Behaviour;
@@ -109,6 +109,8 @@ enum Due {
     Start,
     /// The process becomes healthy, or hangs.
     Health(TaskId),
+    /// The next look whether canaries wait for a user.
+    Promote,
     /// A probe of the leader of this term times out.
     Timeout(u64, ProbeResult),
 }
@@ -176,6 +178,7 @@ impl Users for AppUsers {
     fn on_wake(&mut self, cx: &mut Context<'_>, token: u64) {
         match self.agenda.take(token) {
             Some(Due::Start) => self.begin(cx),
+            Some(Due::Promote) => self.promote(cx),
             Some(Due::Health(task_id)) => self.recount(cx, &task_id, "hangs"),
             Some(Due::Timeout(term, result)) => drop(cx.request_in(term, Request::Probed(result))),
             None => {
@@ -203,6 +206,7 @@ impl Users for AppUsers {
                 _ => {}
             },
             Output::Event(_, Event::DeploymentSucceeded(_)) => self.proceed(cx),
+            Output::Event(_, Event::DeploymentFailed(..)) => self.proceed(cx),
             Output::Event(..) => {}
         }
     }
@@ -210,7 +214,8 @@ impl Users for AppUsers {
     fn on_call(&mut self, cx: &mut Context<'_>, _term: u64, call: &Call) {
         // The kill of such a task has no event.
         if let Call::Kill { task_id, .. } = call
-            && (cx.leader()).is_some_and(|leader| leader.task(task_id).is_none())
+            && (cx.leader())
+                .is_some_and(|leader| leader.task(&Task::instance_of(task_id)).is_none())
         {
             cx.note(|| format!("the scheduler kills {task_id}, which it has given up before"));
         }
@@ -232,8 +237,15 @@ impl Users for AppUsers {
             Some(status) => format!("exits with status {status}"),
             None => "ends with its container or its host".into(),
         };
-        self.stop_serving(cx, &process.task.task_id, &what);
-        self.serving.forget(&process.task.task_id);
+        let id = Task::instance_of(&process.task.task_id);
+        let is_last = self.serving.on_end(&id);
+        // A pod goes on without a container that has done its work.
+        if is_last || status != Some(0) {
+            self.stop_serving(cx, &id, &what);
+        }
+        if is_last {
+            self.serving.forget(&id);
+        }
     }
 
     fn on_cue(&mut self, cx: &mut Context<'_>, cue: Cue<'_>) {
@@ -242,10 +254,16 @@ impl Users for AppUsers {
                 self.changes.due.push_back((index, cx.now()));
                 self.proceed(cx);
             }
-            Cue::Signalled(task_id) => self.stop_serving(cx, task_id, "receives SIGTERM"),
+            Cue::Signalled(task_id) => {
+                self.stop_serving(cx, &Task::instance_of(task_id), "receives SIGTERM");
+            }
             Cue::Network if self.script.clients_at.is_some() => {
                 for task_id in cx.processes().keys() {
-                    self.recount(cx, task_id, "is cut off from the clients");
+                    self.recount(
+                        cx,
+                        &Task::instance_of(task_id),
+                        "is cut off from the clients",
+                    );
                 }
             }
             Cue::Step(_) | Cue::Network => {}

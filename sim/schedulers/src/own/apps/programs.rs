@@ -23,14 +23,16 @@ pub(super) struct Programs {
     known: BTreeMap<PathId, Vec<(Arc<App>, Behaviour)>>,
     /// For a definition that is not known yet, if a step has deployed the app.
     newest: BTreeMap<PathId, Behaviour>,
-    /// The definitions of the tasks whose processes have not started.
-    launched: BTreeMap<TaskId, Arc<App>>,
+    /// The definitions of the tasks whose processes have not started, each with the index of its
+    /// container in a pod.
+    launched: BTreeMap<TaskId, (Arc<App>, usize)>,
 }
 
 impl Programs {
     pub fn on_launch(&mut self, task: &Task) {
-        let app = Arc::clone(&task.definition.app);
-        self.launched.insert(task.id.clone(), app);
+        for (index, id) in task.mesos_ids().into_iter().enumerate() {
+            (self.launched).insert(id, (Arc::clone(&task.definition.app), index));
+        }
     }
 
     /// Call this before the new definitions are sent.
@@ -62,9 +64,12 @@ impl Programs {
 }
 
 /// The health check that the agent makes, with its timeout.
-fn agent_check(app: &App, is_placed: bool) -> Option<(HealthPolicy, Duration)> {
+fn agent_check(app: &App, container: usize, is_placed: bool) -> Option<(HealthPolicy, Duration)> {
     let mut checks = app.health_checks.iter();
-    let check = checks.find(|check| check.protocol.is_by_agent())?;
+    let check = match &app.pod {
+        Some(pod) => checks.nth(pod.health_check_of(container)?)?,
+        None => checks.find(|check| check.protocol.is_by_agent())?,
+    };
     let policy = HealthPolicy {
         // A placed instance has run for long.
         delay: if is_placed {
@@ -84,17 +89,19 @@ fn agent_check(app: &App, is_placed: bool) -> Option<(HealthPolicy, Duration)> {
 
 impl AppUsers {
     pub(super) fn start_program(&mut self, cx: &mut Context<'_>, process: &Process) {
-        let task_id = &process.task.task_id;
-        let app = self.programs.launched.remove(task_id);
-        let app = app.expect("a launch is released together with its event");
+        let task_id = &Task::instance_of(&process.task.task_id);
+        let launched = self.programs.launched.remove(&process.task.task_id);
+        let (app, container) = launched.expect("a launch is released together with its event");
         let behaviour = self.programs.behaviour(&self.script, &app);
-        let script = app.cmd.as_deref().and_then(|line| Script::parse(line).ok());
+        let command = (app.pod.as_ref()).map_or(&app.cmd, |pod| &pod.containers[container].cmd);
+        let script = command.as_deref().and_then(|line| Script::parse(line).ok());
         let mut program = crate::own::program(&behaviour, script, process, &mut self.rng);
-        let is_placed = self.start.on_process(&app.id, process);
+        let is_placed = self.serving.is_placed(task_id);
+        let is_placed = is_placed.unwrap_or_else(|| self.start.on_process(&app.id, process));
         if is_placed {
             program.healthy.start = cx.now();
         }
-        if let Some((policy, timeout)) = agent_check(&app, is_placed) {
+        if let Some((policy, timeout)) = agent_check(&app, container, is_placed) {
             (program.watch.health, program.check_timeout) = (Some(policy), timeout);
         }
         for at in [program.healthy.start, program.healthy.end] {
@@ -102,7 +109,7 @@ impl AppUsers {
                 self.plan(cx, at - cx.now(), Due::Health(task_id.clone()));
             }
         }
-        self.serving.add(process, &app.id, program.healthy.clone());
+        (self.serving).add(process, &app, program.healthy.clone(), is_placed);
         self.recount(cx, task_id, "starts");
         cx.run_program(process, program);
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
-use tepui_services::{AppView, PathId, Services};
+use tepui_services::{App, AppView, PathId, Services, Task};
 use tepui_sim::node::NodeIndex;
 use tepui_sim::replicated::{Finding, Process};
 use tepui_sim::units::show_duration;
@@ -17,7 +17,12 @@ const APPS_SHOWN: usize = 3;
 struct Instance {
     app: PathId,
     host: NodeIndex,
+    /// When all of its processes answer. Only a pod has more than one.
     healthy: Range<Duration>,
+    /// How many of them have not started, and how many run.
+    unstarted: usize,
+    running: usize,
+    is_placed: bool,
     is_stopping: bool,
     serves: bool,
 }
@@ -63,7 +68,7 @@ pub(super) struct Serving {
 fn wanted(view: &AppView) -> usize {
     let app = &view.definition.app;
     if !app.every_agent || app.instances == 0 {
-        return app.instances as usize;
+        return view.instances as usize;
     }
     let tasks = view.tasks.values();
     let reachable = tasks.filter(|task| task.unreachable_since.is_none());
@@ -88,15 +93,35 @@ impl Serving {
         }
     }
 
-    pub fn add(&mut self, process: &Process, app: &PathId, healthy: Range<Duration>) {
-        let instance = Instance {
-            app: app.clone(),
+    pub fn add(&mut self, process: &Process, app: &App, healthy: Range<Duration>, is_placed: bool) {
+        let entry = self
+            .instances
+            .entry(Task::instance_of(&process.task.task_id));
+        let one = entry.or_insert_with(|| Instance {
+            app: app.id.clone(),
             host: process.host,
-            healthy,
+            healthy: healthy.clone(),
+            unstarted: app.pod.as_ref().map_or(1, |pod| pod.containers.len()),
+            running: 0,
+            is_placed,
             is_stopping: false,
             serves: false,
-        };
-        (self.instances).insert(process.task.task_id.clone(), instance);
+        });
+        one.healthy = one.healthy.start.max(healthy.start)..one.healthy.end.min(healthy.end);
+        (one.unstarted, one.running) = (one.unstarted - 1, one.running + 1);
+    }
+
+    /// `None` until the instance's first process has started.
+    pub fn is_placed(&self, task_id: &TaskId) -> Option<bool> {
+        Some(self.instances.get(task_id)?.is_placed)
+    }
+
+    /// A process has ended. Returns whether it was the instance's last one.
+    pub fn on_end(&mut self, task_id: &TaskId) -> bool {
+        self.instances.get_mut(task_id).is_none_or(|one| {
+            one.running -= 1;
+            one.running + one.unstarted == 0
+        })
     }
 
     pub fn forget(&mut self, task_id: &TaskId) {
@@ -198,7 +223,8 @@ impl AppUsers {
             return;
         };
         let is_reached = (serving.clients).is_none_or(|node| cx.are_linked(node, instance.host));
-        let serves = is_reached && !instance.is_stopping && instance.healthy.contains(&now);
+        let is_whole = instance.unstarted == 0 && !instance.is_stopping;
+        let serves = is_reached && is_whole && instance.healthy.contains(&now);
         if std::mem::replace(&mut instance.serves, serves) == serves {
             return;
         }
