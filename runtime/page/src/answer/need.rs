@@ -58,6 +58,8 @@ pub struct Place {
     pub former_agent_id: Option<String>,
     pub framework_id: String,
     pub executor_id: String,
+    /// The task of a pod's container. It has a sandbox of its own, inside that of the executor.
+    pub member: Option<String>,
     /// Below the sandbox, without `..`; empty for the sandbox itself.
     pub path: String,
 }

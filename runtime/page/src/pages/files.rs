@@ -5,6 +5,7 @@ use super::sandboxes::search_first;
 use super::tasks::unknown;
 use crate::answer::{Answer, Context, Entry, Given, Need, Part, Place, Refusal, Text};
 use crate::html as h;
+use crate::model::app_of;
 use crate::view::{self, TaskDetail};
 use askama::Template;
 use askama::filters::Safe;
@@ -79,11 +80,14 @@ fn place(context: &Context<'_>) -> Result<(TaskDetail, Place), Refusal> {
         return Err(Refusal::Failed(text));
     }
     let known = context.cluster.tasks().get(framework_id, task_id);
+    let container = task_id.strip_prefix(&*task.executor_id);
+    let is_member = container.is_some_and(|name| name.starts_with('_'));
     let place = Place {
         former_agent_id: known.and_then(|known| known.former_agent_id.as_deref().map(String::from)),
         agent_id: task.row.agent_id.to_string(),
         framework_id: framework_id.to_string(),
         executor_id: task.executor_id.to_string(),
+        member: (is_member && app_of(task_id).is_some()).then(|| task_id.to_string()),
         path,
     };
     Ok((task, place))

@@ -69,7 +69,9 @@ fn locate(mirror: &Mirror, place: &Place) -> Result<(String, String), String> {
     let sandbox = format!("/frameworks/{framework_id}/executors/{executor_id}/runs/latest");
     let former = place.former_agent_id.as_ref();
     let agent = former.map(|id| format!("/slaves/{id}")).unwrap_or_default();
-    Ok((address, format!("{agent}{sandbox}/{path}")))
+    let member = place.member.as_ref().map(|id| format!("/tasks/{id}"));
+    let member = member.unwrap_or_default();
+    Ok((address, format!("{agent}{sandbox}{member}/{path}")))
 }
 
 async fn get(address: &str, caller: &Caller, url: &str) -> Result<Response, String> {
