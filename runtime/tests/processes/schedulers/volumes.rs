@@ -10,6 +10,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
+use tepui_testkit::client::Api;
 use tepui_testkit::http::{Connection, Response};
 
 fn app(id: &str, cmd: &str, mem: u32, size: u32) -> Value {
