@@ -1,6 +1,7 @@
 //! The life of executors' containers: launch, shutdown, destruction, exit.
 
 use super::executor_run::{ExecutorRun, ExecutorState};
+use super::link::Link;
 use super::node::{AgentNode, Timer};
 use super::{ContainerLaunch, Context, Effect, Notice, Probe, Write};
 use crate::ids::{ContainerId, ExecutorId, FrameworkId, UpdateId};
@@ -294,7 +295,10 @@ impl AgentNode {
                 executor_id: executor_id.clone(),
                 status: status.unwrap_or(-1),
             };
-            self.tell_master(message, cx);
+            match self.registration.link {
+                Link::Asking(_) => self.registration.untold_exits.push(message),
+                _ => self.tell_master(message, cx),
+            }
         }
         self.tell_if_empty(cx);
     }

@@ -4,9 +4,11 @@ use super::Config;
 use crate::detector::watch::LeaderWatch;
 use crate::detector::{Backoff, Detector};
 use crate::ids::Peer;
+use crate::message::agent::ToMaster;
 use crate::rng::Rng;
 use crate::time::doubled;
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +40,9 @@ pub(super) struct Registration {
     pub(super) address: String,
     pub(super) detector: Detector,
     pub(super) watch: LeaderWatch,
+    /// The ends of executors since the agent sent its report on this connection, at most one for
+    /// each executor in that report. The master hears of them once it has accepted the agent.
+    pub(super) untold_exits: Vec<ToMaster>,
     rng: Rng,
     peers: u64,
     ping_timeout: Duration,
@@ -61,6 +66,7 @@ impl Registration {
             link: Link::Idle,
             address: String::new(),
             watch: LeaderWatch::default(),
+            untold_exits: Vec::new(),
             detector: Detector::new(config.masters.clone(), backoff, rng.fork("detector")),
             rng: rng.fork("registration"),
             peers: 0,

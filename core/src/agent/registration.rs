@@ -79,6 +79,7 @@ impl AgentNode {
         let address = self.registration.detector.target();
         self.registration.link = Link::Connecting(peer);
         self.registration.address.clone_from(&address);
+        self.registration.untold_exits.clear();
         self.registration.watch.expect_answer(cx.now.mono);
         self.arm_watch();
         let deadline = cx.now.mono + self.config.connect_timeout;
@@ -307,6 +308,9 @@ impl AgentNode {
         let tasks = self.checkpoint.tasks().count();
         cx.notice(Notice::Reregistered { ballot, tasks });
         self.resume_updates(cx);
+        for message in core::mem::take(&mut self.registration.untold_exits) {
+            self.tell_master(message, cx);
+        }
         for (framework_id, task_id) in reconcile {
             self.answer_unknown(&framework_id, &task_id, cx);
         }

@@ -89,6 +89,25 @@ fn an_executor_that_ends_ends_its_tasks() {
 }
 
 #[test]
+fn the_end_of_an_executor_during_a_registration_is_told_after_it() {
+    let (mut bench, peer) = Bench::registered();
+    bench.run(peer, &[task("a", Some("e"))]);
+    let container = bench.container("e");
+    bench.subscribe("e");
+    // The report that the agent sends now still lists the executor.
+    bench.master(peer, ToAgent::Ping { registered: false });
+    let message = ToMaster::ExecutorExited {
+        framework_id: framework_id(),
+        executor_id: ExecutorId::new("e").unwrap(),
+        status: 1,
+    };
+    let exited = Effect::ToMaster { peer, message };
+    assert!(!bench.exited(&container, Some(1)).contains(&exited));
+    let said = bench.master(peer, reregistered(5, vec![]));
+    assert!(said.contains(&exited), "{said:?}");
+}
+
+#[test]
 fn tasks_of_one_executor_share_one_container() {
     let (mut bench, peer) = Bench::registered();
     let said = bench.run(peer, &[task("a", Some("e")), task("b", Some("e"))]);

@@ -49,6 +49,8 @@ pub struct Executor {
     pub info: Arc<ExecutorInfo>,
     /// Whether the allocator counts the executor's resources as used.
     pub charged: bool,
+    /// Whether its agent did not report it, and it is kept only since its launch may be on its way.
+    pub is_presumed: bool,
 }
 
 /// The state of an agent's pings.

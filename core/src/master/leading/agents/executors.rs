@@ -5,7 +5,7 @@ use super::super::out::Out;
 use super::super::tasks::role_of;
 use super::agent::Executor;
 use crate::ids::{AgentId, ExecutorId, FrameworkId};
-use crate::master::arena::{AgentIndex, FrameworkIndex};
+use crate::master::arena::{AgentIndex, FrameworkIndex, TaskIndex};
 use crate::message::Reject;
 use crate::message::agent::ToAgent;
 use crate::message::scheduler::Event;
@@ -24,7 +24,11 @@ impl Leading {
         charged: bool,
         out: &mut Out<'_>,
     ) {
-        let mut executor = Executor { info, charged };
+        let mut executor = Executor {
+            info,
+            charged,
+            is_presumed: false,
+        };
         if !charged {
             let owner = &self.frameworks[framework].info;
             let role = role_of(&executor.info.resources, owner);
@@ -62,6 +66,32 @@ impl Leading {
                 .recover(framework, agent, &role, resources, None);
         }
         true
+    }
+
+    /// Removes a presumed executor whose last task its agent does not know. The launch was lost, so
+    /// the agent will never report the executor's end.
+    pub(in super::super) fn remove_presumed_executor(&mut self, task: TaskIndex) {
+        let record = &self.tasks[task];
+        let (Some(agent), Some(id)) = (record.agent, record.executor_id()) else {
+            return;
+        };
+        let key = (record.framework, id.clone());
+        let executor = self.agents[agent].executors.get(&key);
+        if executor.is_some_and(|executor| executor.is_presumed)
+            && !self.executors_in_use(agent).any(|used| used == (key.0, id))
+        {
+            self.remove_executor(agent, key.0, &key.1);
+        }
+    }
+
+    /// The executor of each task on an agent that has not ended.
+    pub(super) fn executors_in_use(
+        &self,
+        agent: AgentIndex,
+    ) -> impl Iterator<Item = (FrameworkIndex, &ExecutorId)> {
+        let tasks = self.tasks.on_agent(agent).iter().map(|at| &self.tasks[*at]);
+        let live = tasks.filter(|task| !task.state.is_terminal());
+        live.filter_map(|task| Some((task.framework, task.executor_id()?)))
     }
 
     /// Sends a scheduler's message for one of its executors to the executor's agent.

@@ -368,6 +368,16 @@ impl Agents {
         assert!(before.is_none(), "an executor runs once on an agent");
     }
 
+    pub fn presume_executor(
+        &mut self,
+        index: AgentIndex,
+        key: &(FrameworkIndex, ExecutorId),
+        is_presumed: bool,
+    ) {
+        let executor = self.arena[index].executors.get_mut(key);
+        executor.expect("the caller has found it").is_presumed = is_presumed;
+    }
+
     pub fn remove_executor(
         &mut self,
         index: AgentIndex,

@@ -434,25 +434,18 @@ impl Leading {
             }
             seen.insert(key);
         }
-        let record = &self.agents[agent];
         // If an executor's launch is still on its way, its task is in the records but not in the
         // report.
-        for task in self.tasks.on_agent(agent) {
-            let task = &self.tasks[*task];
-            if !task.state.is_terminal()
-                && let Some(executor) = task.executor_id()
-            {
-                seen.insert((task.framework, executor.clone()));
+        let in_use = self.executors_in_use(agent);
+        let in_use: BTreeSet<_> = in_use.map(|(owner, id)| (owner, id.clone())).collect();
+        let known: Vec<_> = self.agents[agent].executors.keys().cloned().collect();
+        for key in known {
+            let is_reported = seen.contains(&key);
+            if is_reported || in_use.contains(&key) {
+                self.agents.presume_executor(agent, &key, !is_reported);
+            } else {
+                self.remove_executor(agent, key.0, &key.1);
             }
-        }
-        let over: Vec<_> = record
-            .executors
-            .keys()
-            .filter(|key| !seen.contains(*key))
-            .cloned()
-            .collect();
-        for (framework, executor) in over {
-            self.remove_executor(agent, framework, &executor);
         }
     }
 }

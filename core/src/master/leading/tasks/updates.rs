@@ -97,6 +97,9 @@ impl Leading {
         }
         if !latest.is_terminal() {
             self.find_executor(task, out);
+        } else if status.update_id.is_none() {
+            // Only the answer about an unknown task has no id.
+            self.remove_presumed_executor(task);
         }
     }
 
@@ -216,7 +219,9 @@ impl Leading {
         let (framework, executor) = (record.framework, record.info.executor.clone());
         if let (Some(agent), Some(executor)) = (record.agent, executor) {
             let key = (framework, executor.executor_id.clone());
-            if !self.agents[agent].executors.contains_key(&key) {
+            if self.agents[agent].executors.contains_key(&key) {
+                self.agents.presume_executor(agent, &key, false);
+            } else {
                 self.add_executor(agent, framework, executor, false, out);
             }
         }

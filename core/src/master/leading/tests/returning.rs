@@ -406,6 +406,7 @@ fn executors_are_what_the_agent_says_unless_their_launch_is_on_its_way() {
     assert_eq!(names(&harness), ["idle", "launched"]);
     let dropped = status("t", &agent, TaskState::Dropped, None);
     harness.update(1, &framework, dropped);
+    assert_eq!(names(&harness), ["idle"], "its launch was lost");
     report.executors.clear();
     harness.agent(1, ToMaster::Reregister(Arc::new(report)));
     assert_eq!(names(&harness), [""; 0]);
