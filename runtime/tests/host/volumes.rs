@@ -1,9 +1,14 @@
 //! Tasks find their persistent volumes.
 
 use super::Host;
+use super::docker::docker;
+use super::images::{container, image, is_possible};
+use super::installed::Registry;
 use crate::support::framework::{Framework, amount, default_executor, little, task};
+use crate::support::needs::available;
 use crate::support::until;
 use serde_json::{Value, json};
+use tepui_testkit::docker::Engine;
 
 const ROLE: &str = "web";
 
@@ -69,6 +74,41 @@ fn a_task_is_not_ended_for_what_its_volume_contained_before() {
     let failed = framework.until("second", "TASK_FAILED");
     let why = failed["message"].as_str().unwrap();
     assert!(why.ends_with("exceeds quota (2MB)"), "{why}");
+}
+
+#[test]
+fn an_image_mounts_a_volume_by_its_path_in_the_sandbox() {
+    if !is_possible() || !available(&["dockerd"]) {
+        return;
+    }
+    let registry = Registry::start();
+    let image = image(&registry);
+    let engine = Engine::start(false).unwrap();
+    let socket = format!("--docker_socket={}", engine.socket().display());
+    let host = Host::start(&[&socket]);
+    let mut framework = subscribe(&host);
+    let offer = framework.offer();
+    let volume = disk(4.0, Some("v"));
+    let reserve = json!({ "type": "RESERVE", "reserve": { "resources": [disk(4.0, None)] } });
+    let create = json!({ "type": "CREATE", "create": { "volumes": [volume] } });
+    framework.accept(&offer, &json!([reserve, create]));
+    let resources = [little(), vec![volume]].concat();
+    for (name, mut container) in [("own", container(&image)), ("engine", docker(&image))] {
+        container["volumes"] = json!([
+            { "container_path": "/store", "host_path": "data", "mode": "RW" },
+            { "container_path": "/part", "host_path": "./data/part/", "mode": "RW" },
+        ]);
+        let line = format!("echo {name} >> /store/all && echo {name} >> /part/all");
+        let mut task = task(name, &line, &resources);
+        task["container"] = container;
+        task["command"]["user"] = json!("root");
+        launch_on_volume(&mut framework, task);
+        framework.until(name, "TASK_FINISHED");
+    }
+    for file in ["all", "part/all"] {
+        let path = host.path(format!("agent/volumes/roles/{ROLE}/v/{file}"));
+        assert_eq!(std::fs::read_to_string(path).unwrap(), "own\nengine\n");
+    }
 }
 
 #[test]

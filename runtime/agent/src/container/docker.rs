@@ -227,6 +227,7 @@ impl Containers {
             .map_err(|error| format!("cannot close the sandbox to other users: {error}"))?;
         let work_dir = settings.work_dir.root();
         for found in volumes::find(work_dir, &task.resources, &prepared.user)? {
+            lead_into(&found, &mut info);
             let volume = host_volume(&found.folder, found.path, found.read_only);
             info.volumes.push(volume);
             host_paths.push(found.folder);
@@ -350,6 +351,29 @@ impl Containers {
         };
         docker.running.lock().insert(id.to_owned(), running.clone());
         Ok(follow(id, file, running))
+    }
+}
+
+/// Lets the volumes that name a persistent one by its path in the sandbox mount its folder. The
+/// engine would find only an empty mount point in the sandbox.
+fn lead_into(found: &volumes::Found<'_>, info: &mut v1::ContainerInfo) {
+    // With a driver, a relative path is the name of one of its volumes.
+    let has_driver = (info.docker.iter()).any(|docker| docker.volume_driver.is_some());
+    for volume in &mut info.volumes {
+        let own = volume
+            .source
+            .as_ref()
+            .and_then(|of| of.sandbox_path.as_ref());
+        let own = own.filter(|own| own.r#type != Some(volume::source::sandbox_path::Type::Parent));
+        let from = own.and_then(|own| own.path.as_deref());
+        let from = from.or(volume.host_path.as_deref().filter(|_| !has_driver));
+        let target = volume.container_path.as_deref().unwrap_or_default();
+        if let Some(rest) = from.and_then(|from| found.rest_of(from))
+            && target.starts_with('/')
+        {
+            let read_only = found.read_only || volume.mode == Some(volume::Mode::Ro);
+            *volume = host_volume(&found.folder.join(rest), target, read_only);
+        }
     }
 }
 

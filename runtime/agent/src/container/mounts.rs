@@ -27,8 +27,12 @@ pub(super) struct Place<'a> {
     pub(super) inside: &'a Path,
     /// The sandbox of the container around it.
     pub(super) outer: Option<&'a Path>,
-    /// The agent's work directory, and the resources of the executor around it.
-    pub(super) outer_volumes: Option<(&'a Path, &'a Resources)>,
+    /// The agent's work directory.
+    pub(super) work_dir: &'a Path,
+    /// Its resources, with its persistent volumes.
+    pub(super) volumes: Option<&'a Resources>,
+    /// The resources of the executor around it.
+    pub(super) outer_volumes: Option<&'a Resources>,
     /// Whether it has a root file system of its own.
     pub(super) has_root: bool,
     /// The owner of new folders.
@@ -54,7 +58,7 @@ impl Place<'_> {
             )),
             (None, None) => Err(String::from("it needs a 'host_path' or a 'source'")),
             (Some(from), None) if from.starts_with('/') => self.of_host(from, (path, volume)),
-            (Some(from), None) => self.of_own_sandbox(from, path),
+            (Some(from), None) => self.of_own_sandbox(from, (path, volume)),
             (None, Some(source)) => self.of_source(source, (path, volume)),
         };
         let mount = mount.map_err(|error| format!("volume '{path}': {error}"))?;
@@ -87,9 +91,9 @@ impl Place<'_> {
                     Some(sandbox_path::Type::Parent) => self
                         .outer
                         .ok_or("SANDBOX_PATH volume PARENT type only works for nested container")?,
-                    _ => return self.of_own_sandbox(&from, path),
+                    _ => return self.of_own_sandbox(&from, (path, volume)),
                 };
-                if let Some(mount) = self.of_outer_volume(&from, (path, volume))? {
+                if let Some(mount) = self.of_volume(self.outer_volumes, &from, (path, volume))? {
                     return Ok(mount);
                 }
                 self.of_sandbox((around, around), &from, path)
@@ -123,40 +127,62 @@ impl Place<'_> {
         }))
     }
 
-    /// The executor's persistent volume at `from`, if it has one. The link to it in the executor's
-    /// sandbox leads out of that folder, so it cannot be mounted through the link.
-    fn of_outer_volume(
+    /// The persistent volume among `resources` that is at `from` of their sandbox, or the folder in
+    /// it that is there. On the host, the sandbox has only a link or an empty mount point for it.
+    fn of_volume(
         &self,
+        resources: Option<&Resources>,
         from: &str,
         (path, volume): (&str, &v1::Volume),
     ) -> Result<Option<Mount>, String> {
-        let Some((root, resources)) = self.outer_volumes else {
+        let Some(resources) = resources else {
             return Ok(None);
         };
-        let all = volumes::find(root, resources, self.user)?;
-        let Some(found) = all.into_iter().find(|found| found.path == from) else {
+        let all = volumes::find(self.work_dir, resources, self.user)?;
+        let mut holders = all.iter();
+        let Some((found, rest)) = holders.find_map(|one| Some((one, one.rest_of(from)?))) else {
             return Ok(None);
         };
         let is_writable = !found.read_only && volume.mode != Some(VolumeMode::Ro);
-        // The executor has no user, so the first task that mounts the folder receives it.
-        if std::fs::metadata(&found.folder).is_ok_and(|folder| folder.uid() == 0) {
+        // The executor of a group has no user, so the first task that mounts the folder gets it.
+        let is_roots = std::fs::metadata(&found.folder).is_ok_and(|folder| folder.uid() == 0);
+        if is_roots && !found.read_only {
             self.user.give(&found.folder)?;
         }
-        Ok(Some(Mount::Bind(Bind {
-            source: found.folder,
+        let bind = Bind {
+            source: found.folder.clone(),
             target: self.target(path, true)?,
             read_only: !is_writable,
             owned: self.has_root && is_writable,
             ..Bind::default()
+        };
+        if rest.as_os_str().is_empty() {
+            return Ok(Some(Mount::Bind(bind)));
+        }
+        if !found.read_only {
+            create(&found.folder, &rest.to_string_lossy(), true, self.user)?;
+        }
+        // Tasks write to the volume, so links in it must not lead out of it.
+        Ok(Some(Mount::Bind(Bind {
+            source: Path::new("/").join(rest),
+            within: Some(found.folder.clone()),
+            ..bind
         })))
     }
 
-    fn of_own_sandbox(&self, from: &str, path: &str) -> Result<Mount, String> {
-        match path.starts_with('/') {
-            true => self.of_sandbox((self.sandbox, Path::new(OWN_SANDBOX)), from, path),
-            false => Err(String::from(
+    fn of_own_sandbox(
+        &self,
+        from: &str,
+        (path, volume): (&str, &v1::Volume),
+    ) -> Result<Mount, String> {
+        if !path.starts_with('/') {
+            return Err(String::from(
                 "'container_path' is relative for SANDBOX_PATH volume SELF type",
-            )),
+            ));
+        }
+        match self.of_volume(self.volumes, from, (path, volume))? {
+            Some(mount) => Ok(mount),
+            None => self.of_sandbox((self.sandbox, Path::new(OWN_SANDBOX)), from, path),
         }
     }
 

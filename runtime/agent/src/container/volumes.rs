@@ -161,6 +161,19 @@ pub struct Found<'a> {
     pub read_only: bool,
 }
 
+impl Found<'_> {
+    /// Where `path` of the sandbox is in this volume, if it is the volume's path or below it.
+    #[must_use]
+    pub fn rest_of<'p>(&self, path: &'p str) -> Option<&'p Path> {
+        fn plain(path: &str) -> &Path {
+            Path::new(path).strip_prefix(".").unwrap_or(Path::new(path))
+        }
+        // An absolute path is one of the host.
+        let rest = plain(path).strip_prefix(plain(self.path)).ok();
+        rest.filter(|_| !path.starts_with('/'))
+    }
+}
+
 /// The volumes among `resources`. Those that are used for the first time are created.
 ///
 /// # Errors
