@@ -122,7 +122,7 @@ impl Publisher<'_> {
                 task::ip_addresses(json, task);
                 json.put("ports", &task.host_ports);
                 json.put("version", Timestamp::from(task.definition.version));
-            })
+            });
         };
         if task.containers.is_empty() {
             update(&task.id, task.state());
@@ -168,7 +168,7 @@ impl Publisher<'_> {
         let actions = plan.steps.get(step).map_or(&[][..], Vec::as_slice);
         self.with_plan(kind, plan, |json| {
             json.object("currentStep", |json| {
-                deployment::step(json, plan, actions, false)
+                deployment::step(json, plan, actions, false);
             });
         });
     }

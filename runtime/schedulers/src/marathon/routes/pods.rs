@@ -78,7 +78,7 @@ pub async fn of_one(call: &Call, id: &str, part: &PodPart) -> Answer {
             Ok(response)
         }
         PodPart::Definition => Ok(json(write::object(|json| {
-            pod::shown(json, &view.definition, call.embeds("tepui"))
+            pod::shown(json, &view.definition, call.embeds("tepui"));
         }))),
         PodPart::Status => {
             let size = 2000 * view.tasks.len();

@@ -24,7 +24,7 @@ pub fn steps(json: &mut Object<'_>, deployment: &Deployment, as_apps: bool) {
 
 pub fn step(json: &mut Object<'_>, plan: &Deployment, actions: &[Action], as_apps: bool) {
     json.objects("actions", actions, |json, one| {
-        action(json, plan, one, as_apps)
+        action(json, plan, one, as_apps);
     });
 }
 

@@ -23,7 +23,7 @@ pub fn group(
     // sent the answer back.
     if embed.apps {
         json.objects("apps", of_kind(false), |json, definition| {
-            app(json, definition)
+            app(json, definition);
         });
     }
     if embed.groups {

@@ -28,7 +28,7 @@ pub fn shown(json: &mut Object<'_>, definition: &Definition, with_tepui: bool) {
             member(json, own);
             let ports = &app.ports[pod.ports_of(index)];
             json.objects("endpoints", ports, |json, port| {
-                endpoint(json, port, definition)
+                endpoint(json, port, definition);
             });
             checks(json, app, pod, index);
         },
@@ -111,7 +111,7 @@ fn member(json: &mut Object<'_>, own: &PodContainer) {
     json.objects("artifacts", &own.fetch, app::file);
     if let Some(grace) = own.kill_grace {
         json.object("lifecycle", |json| {
-            json.put("killGracePeriodSeconds", Number::seconds(grace))
+            json.put("killGracePeriodSeconds", Number::seconds(grace));
         });
     }
     json.put_some("tty", own.tty.then_some(true));
