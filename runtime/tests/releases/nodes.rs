@@ -89,6 +89,8 @@ impl Nodes {
             let log = File::options().create(true).append(true).open(log);
             let mut command = self.command(binary);
             command.args(self.arguments(name).split(' '));
+            // As a flag, former releases would refuse it.
+            command.env("TEPUI_KEEP_VOLUMES", "36500days");
             let child = command.stdout(Stdio::null()).stderr(log.unwrap()).spawn();
             assert!(self.running.insert(name, child.unwrap()).is_none());
         }

@@ -1,0 +1,4 @@
+# A definition in YAML.
+id: /new/yaml
+cmd: exit 1
+rollout: {deadlineSeconds: 10}
