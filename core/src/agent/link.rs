@@ -41,7 +41,7 @@ pub(super) struct Registration {
     pub(super) detector: Detector,
     pub(super) watch: LeaderWatch,
     /// The ends of executors since the agent sent its report on this connection, at most one for
-    /// each executor in that report. The master hears of them once it has accepted the agent.
+    /// each executor in that report. They are sent once the master has accepted the agent.
     pub(super) untold_exits: Vec<ToMaster>,
     rng: Rng,
     peers: u64,

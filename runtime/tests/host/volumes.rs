@@ -84,7 +84,7 @@ fn an_image_mounts_a_volume_by_its_path_in_the_sandbox() {
     let registry = Registry::start();
     let image = image(&registry);
     let engine = Engine::start(false).unwrap();
-    let socket = format!("--docker_socket={}", engine.socket().display());
+    let socket = format!("--docker_socket={}", engine.socket());
     let host = Host::start(&[&socket]);
     let mut framework = subscribe(&host);
     let offer = framework.offer();

@@ -322,8 +322,14 @@ impl<'a> Draft<'a> {
     }
 
     /// Undoes a deployment. `groups` has the earlier dependencies of the groups that it changed.
-    pub fn undo(&mut self, apps: &[AppDifference], groups: &[(PathId, Option<Vec<PathId>>)]) {
+    pub fn undo(
+        &mut self,
+        apps: &[AppDifference],
+        groups: &[(PathId, Option<Vec<PathId>>)],
+        enforced: &[(PathId, bool)],
+    ) {
         self.keeps_roles = true;
+        self.enforced.extend(enforced.iter().cloned());
         for difference in apps {
             if let Some(before) = &difference.before {
                 let app = self.recall(before);

@@ -7,6 +7,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use tepui_core::resources::Role;
+use tepui_workload::VolumeSource;
 
 /// The most hints for one request.
 const HINTS_MAX: usize = 100;
@@ -32,6 +33,7 @@ impl Draft<'_> {
     pub(super) fn take_hints(&mut self) -> Vec<String> {
         let hints = core::mem::take(&mut self.hints).into_iter();
         let hints = hints.chain(self.unknown_dependencies());
+        let hints = hints.chain(self.wanted().flat_map(mounts_beside_volumes));
         hints.chain(self.shared_ports()).take(HINTS_MAX).collect()
     }
 
@@ -88,4 +90,24 @@ impl Draft<'_> {
         }
         hints
     }
+}
+
+/// A relative `hostPath` beside persistent volumes is meant to name one of them.
+fn mounts_beside_volumes(app: &App) -> Vec<String> {
+    let persistent = app.persistent_volumes();
+    let is_beside = |from: &str| {
+        let first = from.split('/').find(|part| *part != ".");
+        !from.starts_with('/') && persistent.iter().all(|(name, _)| Some(&**name) != first)
+    };
+    let volumes = app.container.iter().flat_map(|one| &one.volumes);
+    let volumes = volumes.filter(|_| !persistent.is_empty() && app.pod.is_none());
+    let hints = volumes.filter_map(|volume| match &volume.source {
+        VolumeSource::Host(from) if is_beside(from) => Some(format!(
+            "{}: the hostPath {from} names none of its persistent volumes, so what is written to \
+             {} is lost with each task.",
+            app.id, volume.container_path
+        )),
+        _ => None,
+    });
+    hints.collect()
 }

@@ -31,6 +31,8 @@ pub struct Proposal {
     pub ranks: Vec<u32>,
     /// The earlier dependencies of the groups that differ; `None` for new groups.
     pub groups_before: Vec<(PathId, Option<Vec<PathId>>)>,
+    /// Whether those of them that existed enforced their roles.
+    pub enforced_before: Vec<(PathId, bool)>,
     /// Those groups, and all groups whose version changes because a member differs.
     pub(super) groups: BTreeMap<PathId, Option<GroupInfo>>,
     /// Whether it changes the enforcement of a role, or gives an app a role that is not enforced.
@@ -58,6 +60,7 @@ impl Draft<'_> {
             apps: differences(catalog, core::mem::take(&mut self.apps), version)?,
             ranks: Vec::new(),
             groups_before: Vec::new(),
+            enforced_before: Vec::new(),
             groups: BTreeMap::new(),
             chooses_roles: false,
         };
@@ -68,6 +71,8 @@ impl Draft<'_> {
                 || stored.is_some_and(|info| info.enforce_role != enforce_role)
             {
                 proposal.groups_before.push((id.clone(), before.cloned()));
+                let enforced = stored.map(|info| (id.clone(), info.enforce_role));
+                proposal.enforced_before.extend(enforced);
                 let info = after.map(|dependencies| GroupInfo {
                     dependencies,
                     version,

@@ -137,9 +137,9 @@ impl App {
         self.id == other.id || own.is_some() && own == theirs
     }
 
-    /// The first setting of this app that the former release cannot store, by its name in JSON.
+    /// The settings of this app that the former release cannot store, by their names in JSON.
     #[must_use]
-    pub fn newest_setting(&self) -> Option<&'static str> {
+    pub fn newest_settings(&self) -> Vec<&'static str> {
         let settings = [
             ("containers", self.pod.is_some()),
             ("check", self.check.is_some()),
@@ -160,9 +160,8 @@ impl App {
                 self.health_checks.iter().any(|check| check.ipv6),
             ),
         ];
-        settings
-            .into_iter()
-            .find_map(|(name, is_set)| is_set.then_some(name))
+        let set = settings.into_iter().filter(|(_, is_set)| *is_set);
+        set.map(|(name, _)| name).collect()
     }
 
     /// An app with Marathon's defaults. It is invalid until it has a command or an image.

@@ -19,6 +19,9 @@ use tepui_core::wire::{self, DecodeError};
 /// The earlier dependencies of groups; `None` for a group that did not exist.
 type GroupsBefore = Vec<(PathId, Option<Vec<PathId>>)>;
 
+/// Whether those of these groups that existed enforced their roles.
+type EnforcedBefore = Vec<(PathId, bool)>;
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Deployments {
     running: BTreeMap<DeploymentId, Running>,
@@ -30,6 +33,7 @@ pub struct Deployments {
 pub struct Running {
     pub plan: Arc<Deployment>,
     pub groups_before: GroupsBefore,
+    pub enforced_before: EnforcedBefore,
     pub brakes: Brakes,
     step: usize,
     /// The apps whose action in this step is not finished.
@@ -56,6 +60,8 @@ struct Record {
     /// Unused. Some builds have stored this, so no other field may take its place.
     #[serde(default)]
     is_rollback: bool,
+    #[serde(default)]
+    enforced_before: EnforcedBefore,
 }
 
 #[cfg(test)]
@@ -122,7 +128,8 @@ impl Deployments {
                 steps: record.steps,
                 apps,
             });
-            deployments.insert(plan, record.groups_before, step, archive);
+            let groups = (record.groups_before, record.enforced_before);
+            deployments.insert(plan, groups, step, archive);
         }
         for (name, bytes) in keys::with_prefix(entries, BRAKES) {
             // An earlier release may have ended the deployment, and left this entry.
@@ -136,7 +143,7 @@ impl Deployments {
     fn insert(
         &mut self,
         plan: Arc<Deployment>,
-        groups_before: GroupsBefore,
+        (groups_before, enforced_before): (GroupsBefore, EnforcedBefore),
         step: usize,
         archive: &mut Archive,
     ) {
@@ -147,6 +154,7 @@ impl Deployments {
         let mut running = Running {
             plan,
             groups_before,
+            enforced_before,
             brakes: Brakes::default(),
             step,
             open: BTreeSet::new(),
@@ -162,7 +170,7 @@ impl Deployments {
     pub fn start(
         &mut self,
         plan: Arc<Deployment>,
-        groups_before: GroupsBefore,
+        (groups_before, enforced_before): (GroupsBefore, EnforcedBefore),
         archive: &mut Archive,
         writes: &mut Writes,
     ) {
@@ -177,9 +185,11 @@ impl Deployments {
             apps: plan.apps.iter().map(versions).collect(),
             groups_before,
             is_rollback: false,
+            enforced_before,
         };
         writes.put(key(DEPLOYMENT, &plan.id), wire::encode(&record));
-        self.insert(plan, record.groups_before, 0, archive);
+        let groups = (record.groups_before, record.enforced_before);
+        self.insert(plan, groups, 0, archive);
     }
 
     /// Returns whether the brakes have changed.

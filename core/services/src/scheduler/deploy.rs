@@ -32,7 +32,8 @@ impl Services {
             entry.or_insert_with(|| Service::new(id.clone()));
             self.with(id, turn, |one, cx| one.add_config(after.version, cx));
         }
-        let (archive, groups) = (&mut self.catalog.archive, proposal.groups_before);
+        let archive = &mut self.catalog.archive;
+        let groups = (proposal.groups_before, proposal.enforced_before);
         (self.deployments).start(Arc::clone(plan), groups, archive, turn.step);
         if self.begin_step(&plan.id, turn) {
             self.end_steps(&plan.id, turn);

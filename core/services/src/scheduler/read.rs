@@ -193,11 +193,10 @@ impl Services {
     #[must_use]
     pub fn why(&self, now: Now, id: &PathId) -> Option<String> {
         let service = self.services.get(id)?;
-        let sleeping = || service.load(now).filter(|load| load.is_sleeping);
         (service.why_on_hold(now))
             .or_else(|| self.why_pending(now, id))
             .or_else(|| self.why_set_back(id))
-            .or_else(|| sleeping().map(|load| load.sentence))
+            .or_else(|| service.why_scaled(now))
     }
 
     /// Explains a failed deployment, until the app is changed again.

@@ -216,10 +216,10 @@ impl Services {
                 let running = self.deployments.get(id);
                 let running = running.ok_or_else(|| Error::NoDeployment(id.clone()))?;
                 let apps = match change {
-                    Change::Return(_) => &self.returns(&running.plan, now),
-                    _ => &running.plan.apps,
+                    Change::Return(_) => self.returns(&running.plan, now),
+                    _ => self.rollbacks(&running.plan, now),
                 };
-                draft.undo(apps, &running.groups_before);
+                draft.undo(&apps, &running.groups_before, &running.enforced_before);
             }
             Change::Attach { volumes, replace } => {
                 draft.revive(&*self.check_attach(volumes, replace)?);

@@ -29,10 +29,10 @@ impl Services {
         let difference = running.difference(id).filter(|_| can_hold);
         let served = difference.and_then(|app| self.last_served(app, now));
         let before = difference.and_then(|app| app.before.as_ref());
-        let had_instances = before.is_some_and(|before| before.app.instances > 0);
+        let instances = before.map_or(0, |before| before.app.instances);
         let rolling = Rolling::new(rules, brakes.is_paused, brakes.is_return);
         if let Some(service) = self.services.get_mut(id) {
-            service.guide(rolling, served, had_instances);
+            service.guide(rolling, served, instances);
         }
     }
 
@@ -50,6 +50,23 @@ impl Services {
         core::iter::once(Arc::clone(before))
             .chain(older)
             .find(has_served)
+    }
+
+    /// What [`Change::Rollback`] undoes. It has no canaries, so it skips a version that has failed
+    /// or was never promoted.
+    pub(super) fn rollbacks(&self, plan: &Deployment, now: Now) -> Vec<AppDifference> {
+        let back = |app: &AppDifference| {
+            let both = app.before.as_ref().zip(self.services.get(&app.id));
+            let skipped = both.filter(|(before, service)| {
+                service.distrusted().contains(&before.last_config_change_at)
+            });
+            let served = skipped.and_then(|_| self.last_served(app, now));
+            AppDifference {
+                before: served.or_else(|| app.before.clone()),
+                ..app.clone()
+            }
+        };
+        plan.apps.iter().map(back).collect()
     }
 
     /// What [`Change::Return`] undoes. A new app stays, so that no volume is removed with it.

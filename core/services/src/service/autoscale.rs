@@ -4,6 +4,7 @@
 //! after all measurements were fresh and low for a while. Each decision follows a report, so an app
 //! without reports stays as it is. The number is stored, but is no version of the app.
 
+use super::tasks::Class;
 use super::{Context, Service};
 use crate::api::{LoadView, Traffic};
 use crate::definition::{Autoscale, Definition};
@@ -19,6 +20,8 @@ use tepui_core::time::{Now, Time};
 const FRESH: Duration = Duration::from_secs(20);
 /// The load may exceed the target by this many percent. So noise at a boundary adds no instance.
 const TOLERANCE_PERCENT: u64 = 10;
+
+const SUITED: &str = "Its instances suit its load.";
 
 /// The measurements of one app. They are not stored.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -77,11 +80,22 @@ impl Service {
     pub(super) fn rebound(&mut self, before: Option<&Definition>) {
         self.load = None;
         let both = before.zip(self.active.as_deref());
-        let both = both.filter(|(before, after)| before.app.instances == after.app.instances);
+        let both = both.filter(|(before, _)| before.app.instances > 0);
         let (Some((before, after)), Some(rules)) = (both, self.autoscale()) else {
             self.scaled = None;
+            self.reporters.clear();
             return;
         };
+        // Labels choose the load balancers of an app.
+        if before.app.labels != after.app.labels {
+            self.reporters.clear();
+        }
+        if before.app.instances != after.app.instances {
+            // Nothing was measured that would allow fewer.
+            let present = self.scaled.unwrap_or(before.app.instances);
+            self.scaled = Some(rules.bounded(present.max(after.app.instances)));
+            return;
+        }
         // A sleeping app wakes for a new version, so that the deployment shows whether that works.
         let may_sleep = rules.min == 0 && after.adopts(before);
         self.scaled = self.scaled.map(|count| match count {
@@ -114,8 +128,16 @@ impl Service {
         if self.autoscale().is_some() {
             let load = self.load.get_or_insert_default();
             (load.traffic).insert(Arc::clone(balancer), (traffic, cx.now.mono));
+            if self.reporters.insert(Arc::clone(balancer)) {
+                self.store(cx);
+            }
             self.follow_load(cx);
         }
+    }
+
+    /// How many of the wanted instances have a task. The others may never find room.
+    fn placed(&self) -> u32 {
+        self.tasks.count(Class::is_instance).min(self.wanted()) as u32
     }
 
     /// The use of CPUs, the rate of requests, and the open requests.
@@ -126,11 +148,14 @@ impl Service {
         // A task that starts is busy with that, and not with requests.
         let serving = self.tasks.all().values().filter(|task| task.is_serving());
         let mut cpu = Sum::of(serving.map(|task| load.cpu.get(&task.id).copied()), now);
-        // The load of a missing instance may be lost with it.
-        cpu.is_complete &= cpu.parts as usize >= self.wanted();
+        // The load of an instance that does not serve is unknown.
+        cpu.is_complete &= cpu.parts >= u64::from(self.placed());
         let traffic = |part: fn(&Traffic) -> u64| {
-            let reports = load.traffic.values();
-            Sum::of(reports.map(|(one, at)| Some((part(one), *at))), now)
+            let reports = self.reporters.iter().map(|name| load.traffic.get(name));
+            Sum::of(
+                reports.map(|one| one.map(|(one, at)| (part(one), *at))),
+                now,
+            )
         };
         [cpu, traffic(|one| one.rate_milli), traffic(|one| one.open)]
     }
@@ -141,6 +166,7 @@ impl Service {
         };
         load.cpu.retain(|id, _| self.tasks.get(id).is_some());
         (load.traffic).retain(|name, _| cx.shared.balancers.has(name));
+        self.reporters.retain(|name| cx.shared.balancers.has(name));
         let (wanted, now) = (self.wanted() as u32, cx.now.mono);
         let [cpu, rate, open] = self.sums(cx.now);
         let cpus = self.active.as_ref().map_or(0, |one| one.app.cpus.milli());
@@ -154,18 +180,20 @@ impl Service {
             rules.bounded(each.max().unwrap_or(0))
         };
         // A deployment needs its instances to show that they serve.
-        let may_fall = self.action.is_none() && cx.shared.is_informed;
+        let enough = needed(100).max(self.action.as_ref().map_or(0, |_| self.placed()));
         let is_complete = targets.iter().flatten().all(|(sum, _)| sum.is_complete);
-        let is_low = may_fall && is_complete && needed(100) < wanted;
+        let may_fall = is_complete && cx.shared.is_informed;
+        let is_low = may_fall && enough < wanted;
         let is_asked = rate.milli > 0 || open.milli > 0;
-        let is_idle = may_fall && rules.min == 0 && rate.is_complete && !is_asked;
+        let may_sleep = may_fall && rules.min == 0 && self.action.is_none() && enough <= 1;
+        let is_idle = may_sleep && rate.is_complete && !is_asked;
         let Some(load) = &mut self.load else { return };
         // What happened between two distant reports is unknown.
         if now.since(core::mem::replace(&mut load.judged_at, now)) > FRESH {
             (load.low, load.idle_since) = (None, None);
         }
         let (since, peak) = load.low.unwrap_or((now, 0));
-        load.low = is_low.then(|| (since, peak.max(needed(100))));
+        load.low = is_low.then(|| (since, peak.max(enough)));
         load.idle_since = load.idle_since.or(Some(now)).filter(|_| is_idle);
         let next = match (load.idle_since, load.low) {
             _ if wanted == 0 => needed(100) * u32::from(is_asked),
@@ -179,6 +207,13 @@ impl Service {
             self.scaled = Some(next);
             self.store(cx);
         }
+    }
+
+    /// Why the app sleeps, or has instances that its load may not ask for.
+    pub fn why_scaled(&self, now: Now) -> Option<String> {
+        let is_least = self.wanted() as u32 == self.autoscale()?.bounded(0);
+        let sentence = self.load(now).map(|load| load.sentence);
+        sentence.filter(|sentence| !is_least && sentence != SUITED)
     }
 
     pub fn load(&self, now: Now) -> Option<LoadView> {
@@ -199,7 +234,7 @@ impl Service {
                 format!("It scales down to {peak} in {seconds} s, if the load stays low.")
             }
             None if wanted == rules.max => "It has its maxInstances.".into(),
-            None => "Its instances suit its load.".into(),
+            None => SUITED.into(),
         };
         Some(LoadView {
             is_sleeping: wanted == 0,

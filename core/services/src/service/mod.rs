@@ -34,7 +34,7 @@ pub use spec::spare_needs;
 use crate::api::{ActionKind, Event, Failure, Setback, Task};
 use crate::definition::{Definition, PathId, Version};
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -80,6 +80,8 @@ pub struct Service {
     distrusted: Vec<Version>,
     /// The instances that autoscaling has chosen.
     scaled: Option<u32>,
+    /// The load balancers that have counted its requests. Each must report before it scales down.
+    reporters: BTreeSet<Arc<str>>,
     load: Option<Box<autoscale::Load>>,
     moves: BTreeMap<TaskId, moves::Move>,
     room: resize::Room,
@@ -105,6 +107,7 @@ impl Service {
             setback: None,
             distrusted: Vec::new(),
             scaled: None,
+            reporters: BTreeSet::new(),
             load: None,
             moves: BTreeMap::new(),
             room: resize::Room::default(),

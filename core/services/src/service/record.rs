@@ -8,7 +8,7 @@ use crate::definition::{Definition, PathId, Version};
 use crate::keys::{self, RESERVATION, SERVICE, TASK, VACANCY, key};
 use crate::{Writes, corrupt};
 use alloc::borrow::Cow;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -35,6 +35,8 @@ struct ServiceRecord {
     distrusted: Vec<Version>,
     #[serde(default)]
     scaled: Option<u32>,
+    #[serde(default)]
+    reporters: BTreeSet<Arc<str>>,
 }
 
 /// See [`Task`].
@@ -142,6 +144,7 @@ impl Service {
             setback: self.setback.clone(),
             distrusted: self.distrusted.clone(),
             scaled: self.scaled,
+            reporters: self.reporters.clone(),
         };
         cx.step.put(key(SERVICE, &self.id), wire::encode(&record));
     }
@@ -169,6 +172,7 @@ pub fn restore(
         service.setback = record.setback;
         service.distrusted = record.distrusted;
         service.scaled = record.scaled;
+        service.reporters = record.reporters;
         service.restore_delay(record.delay, now, shared);
         services.insert(id, service);
     }

@@ -26,6 +26,8 @@ pub struct Rolling {
     /// The last version that served. Lost tasks are launched from it while the upgrade is held.
     fallback: Option<Arc<Definition>>,
     is_refilling: bool,
+    /// The app's instances before the deployment.
+    instances_before: u32,
     /// The most wanted tasks that have served at once.
     best: usize,
     /// From when the deadline counts; `None` while the app waits for nothing that can fail.
@@ -80,22 +82,25 @@ impl Service {
         self.rolling = None;
     }
 
-    /// `served` is the last version that served. `was_running` tells whether the app had instances
-    /// before the deployment.
-    pub fn guide(
-        &mut self,
-        mut rolling: Rolling,
-        served: Option<Arc<Definition>>,
-        was_running: bool,
-    ) {
+    /// `served` is the last version that served. `instances` are those before the deployment.
+    pub fn guide(&mut self, mut rolling: Rolling, served: Option<Arc<Definition>>, instances: u32) {
         let is_restart = self.action() == Some(ActionKind::Restart);
         rolling.fallback = served.filter(|one| is_restart && self.outdates(one));
         let both = self.active.as_ref().zip(rolling.fallback.as_ref());
         // Canaries protect a version that works from one that differs.
-        if !was_running || both.is_none_or(|(active, served)| active.app.same_tasks(&served.app)) {
+        if instances == 0 || both.is_none_or(|(active, served)| active.app.same_tasks(&served.app))
+        {
             rolling.rules.canaries = 0;
         }
+        rolling.instances_before = instances;
         self.rolling = Some(Box::new(rolling));
+    }
+
+    /// The number of instances beyond which a paused deployment launches none.
+    pub(super) fn paused_at(&self) -> Option<usize> {
+        let rolling = self.rolling.as_ref().filter(|one| one.is_paused)?;
+        // What the load asks for is no part of the deployment.
+        (self.scaled.is_none()).then_some(rolling.instances_before as usize)
     }
 
     pub fn is_paused(&self) -> bool {
@@ -137,7 +142,8 @@ impl Service {
         let goal = canaries.max(new + self.upgraded_idle()).min(wanted);
         let former_max = capacity - goal;
         if cx.shared.is_informed {
-            self.kill_replaced(|c| c.must_move, usize::MAX, (min_healthy, order), cx);
+            let floor = self.floor_of_moves(min_healthy, capacity);
+            self.kill_replaced(|c| c.must_move, usize::MAX, (floor, order), cx);
             let excess = self.tasks.count(is_former).saturating_sub(former_max);
             let excess = if self.is_paused() { 0 } else { excess };
             self.kill_replaced(is_former, excess, (min_healthy, order), cx);

@@ -63,10 +63,9 @@ impl Service {
             self.steer_held(app, min_healthy, cx);
             return false;
         }
-        // A move is not urgent, so it starts first wherever the strategy has room for that.
         let is_restart = self.action() == Some(ActionKind::Restart);
-        if !self.moves.is_empty() && !is_restart && capacity > wanted {
-            min_healthy = wanted;
+        if !is_restart {
+            min_healthy = self.floor_of_moves(min_healthy, capacity);
         }
         let is_kept = |class: Class| class.is_instance() && !is_old(class);
         if cx.shared.is_informed {
@@ -78,7 +77,8 @@ impl Service {
         let old = self.tasks.count(|c| c.is_instance() && is_old(c));
         let ending = self.tasks.count(|c| c.condition == Condition::Ending);
         let pending = (self.tasks).count(|c| is_kept(c) && c.condition != Condition::Serving);
-        self.missing = wanted.saturating_sub(kept);
+        let goal = self.paused_at().map_or(wanted, |most| most.min(wanted));
+        self.missing = goal.saturating_sub(kept);
         if is_restart || old > 0 || app.is_resident() || app.is_single_instance() {
             let is_stuck = is_tight && old > 0 && ending + pending == 0 && kept + old >= capacity;
             let limit = capacity + usize::from(is_stuck && !app.is_resident());
@@ -91,6 +91,15 @@ impl Service {
         kept - pending + moving >= wanted
             && kept <= wanted
             && ending + self.tasks.count(is_unwanted) == 0
+    }
+
+    /// How many tasks must serve while some are moved. A move is not urgent, so it starts first
+    /// wherever the strategy has room for that.
+    pub(super) fn floor_of_moves(&self, min_healthy: usize, capacity: usize) -> usize {
+        match !self.moves.is_empty() && capacity > self.wanted() {
+            true => self.wanted(),
+            false => min_healthy,
+        }
     }
 
     /// Kills old tasks, as far as `min_healthy` others remain.

@@ -71,15 +71,37 @@ fn missing_measurements_never_scale_down() {
 }
 
 #[test]
-fn the_use_of_cpus_counts_downwards_only_for_all_tasks() {
+fn a_new_leader_waits_for_each_balancer_before_it_scales_down() {
     let mut bench = Bench::new();
     let mut web = scaling(1);
-    web.autoscale = web.autoscale.map(|rules| Autoscale {
-        cpu: Some(Ratio::percent(50)),
-        requests: None,
-        ..rules
-    });
+    web.autoscale.as_mut().expect("set").down_after = 4 * SECOND;
     bench.deploy(&web);
+    assert_eq!(load(&mut bench, Some(50), 2), 5);
+    let (name, removed) = (String::from("other"), Vec::new());
+    let (rate_milli, open) = (40_000, 0);
+    let apps = vec![(path("/web"), Traffic { rate_milli, open })];
+    let other = Request::Balancer {
+        name: name.clone(),
+        removed,
+    };
+    for request in [other, Request::Traffic { name, apps }] {
+        bench.request(request).expect("accepted");
+    }
+    bench.fail_over();
+    bench.start();
+    assert_eq!(load(&mut bench, Some(0), 20), 5);
+    assert!(
+        bench.why("/web").contains("is missing"),
+        "{}",
+        bench.why("/web")
+    );
+    assert_eq!(load(&mut bench, Some(0), 20), 1);
+}
+
+#[test]
+fn the_use_of_cpus_counts_downwards_only_for_all_tasks() {
+    let mut bench = Bench::new();
+    bench.deploy(&by_cpu(1));
     for (milli, skipped, instances) in [(1400, 0, 3), (100, 1, 3), (100, 0, 1)] {
         for _ in 0..if milli > 1000 { 1 } else { 10 } {
             let tasks = bench.services.measured_tasks().into_iter().skip(skipped);
@@ -90,6 +112,59 @@ fn the_use_of_cpus_counts_downwards_only_for_all_tasks() {
         bench.settle();
         assert_eq!(bench.task_ids("/web").len(), instances);
     }
+}
+
+fn by_cpu(min: u32) -> App {
+    let mut web = scaling(min);
+    web.autoscale = web.autoscale.map(|rules| Autoscale {
+        cpu: Some(Ratio::percent(50)),
+        requests: None,
+        ..rules
+    });
+    web
+}
+
+#[test]
+fn instances_that_found_no_room_are_given_up_when_the_load_falls() {
+    let mut bench = Bench::new();
+    bench.deploy(&by_cpu(1));
+    // No offer comes after the first task.
+    for (milli, instances) in [(9_000, 5), (100, 1)] {
+        for _ in 0..10 {
+            let uses = vec![(bench.task_ids("/web")[0].clone(), milli)];
+            bench.request(Request::CpuUse(uses)).expect("accepted");
+            bench.wait(4 * SECOND);
+        }
+        assert_eq!(bench.view("/web").instances, instances);
+    }
+}
+
+#[test]
+fn a_deployment_does_not_wait_for_instances_that_are_no_longer_needed() {
+    let mut bench = Bench::new();
+    bench.deploy(&scaling(1));
+    bench.change(put(&with_cmd(&scaling(1), "two")));
+    assert_eq!(load(&mut bench, Some(50), 2), 5);
+    assert_eq!(load(&mut bench, Some(0), 40), 1);
+}
+
+#[test]
+fn an_app_whose_cpus_are_not_measured_does_not_sleep() {
+    let mut bench = Bench::new();
+    bench.deploy(&by_cpu(0));
+    assert_eq!(load(&mut bench, Some(0), 100), 1);
+}
+
+#[test]
+fn a_higher_minimum_removes_no_instance() {
+    let mut bench = Bench::new();
+    bench.deploy(&scaling(1));
+    assert_eq!(load(&mut bench, Some(50), 2), 5);
+    bench.deploy(&App {
+        instances: 2,
+        ..scaling(2)
+    });
+    assert_eq!(bench.task_ids("/web").len(), 5);
 }
 
 #[test]

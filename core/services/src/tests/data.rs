@@ -340,3 +340,19 @@ fn a_spare_is_made_and_replaces_a_volume() {
     host.run(1);
     assert_eq!(host.reserved(), [1, 100, 100]);
 }
+
+#[test]
+fn a_relative_host_path_beside_the_volumes_gets_a_hint() {
+    for (from, hints) in [("data", 0), ("./data/in", 0), ("/srv", 0), ("dta", 1)] {
+        let mut db = sized("/db", 100, 100);
+        let volumes = &mut db.container.as_mut().expect("set").volumes;
+        assert_eq!(volumes[0].container_path, "data");
+        volumes.push(Volume {
+            container_path: "/store".into(),
+            source: VolumeSource::Host(from.into()),
+            read_only: false,
+        });
+        let changed = Bench::new().try_change(put(&db), false).expect("valid");
+        assert_eq!(changed.hints.len(), hints, "{from}: {:?}", changed.hints);
+    }
+}

@@ -119,3 +119,24 @@ fn a_rollback_undoes_a_change_of_role_in_a_group_that_enforces_it() {
     bench.change(Change::Rollback(id));
     assert!(!bench.view("/shop/web").definition.app.has_group_role);
 }
+
+#[test]
+fn a_rollback_of_a_removal_restores_the_enforcement() {
+    let mut bench = bench(false);
+    bench.deploy(&app("/shop/web", 1));
+    let group = GroupUpdate {
+        id: path("/shop"),
+        apps: None,
+        groups: None,
+        dependencies: None,
+        pods: None,
+        enforce_role: Some(true),
+    };
+    let mode = Mode::Update;
+    bench.change(Change::Group { group, mode });
+    let id = bench.change(Change::DeleteGroup(path("/shop"))).id.clone();
+    bench.fail_over();
+    bench.change(Change::Rollback(id));
+    bench.change(put(&app("/shop/new", 1)));
+    assert!(bench.view("/shop/new").definition.app.has_group_role);
+}

@@ -226,3 +226,52 @@ fn a_move_starts_first_on_its_target_and_ends_with_its_lease() {
     bench.settle();
     assert_eq!(bench.task_ids("/web"), vec![successor.task_id.clone()]);
 }
+
+#[test]
+fn a_rollback_skips_a_version_that_was_never_promoted() {
+    let (mut bench, _) = upgrading(&guarded(1));
+    bench.settle();
+    let third = bench.try_change(put(&with_cmd(&guarded(1), "three")), true);
+    let id = third.expect("forced").deployment.id.clone();
+    bench.change(Change::Rollback(id));
+    assert_eq!(current(&bench), "one");
+}
+
+#[test]
+fn a_paused_deployment_adds_no_instances() {
+    let mut bench = Bench::new();
+    bench.deploy(&app("/web", 1));
+    let id = bench.change(put(&app("/web", 3))).id.clone();
+    control(&mut bench, &id, Control::Pause).expect("accepted");
+    assert_eq!(bench.offer().len(), 0);
+    control(&mut bench, &id, Control::Resume).expect("accepted");
+    assert_eq!(bench.offer().len(), 2);
+}
+
+#[test]
+fn a_move_starts_first_during_a_pause() {
+    let mut web = guarded(0);
+    web.upgrade.minimum_health_capacity = Ratio::percent(50);
+    let mut bench = Bench::new();
+    bench.deploy(&web);
+    web.rollout.canaries = 1;
+    let id = bench.change(put(&with_cmd(&web, "two"))).id.clone();
+    control(&mut bench, &id, Control::Pause).expect("accepted");
+    let moved = running(&bench, "one")[0].clone();
+    let request = Request::Move(vec![(moved.clone(), None)]);
+    bench.request(request).expect("accepted");
+    assert!(running(&bench, "one").contains(&moved));
+    assert_eq!(bench.count("/web", |task| task.kill.is_some()), 0);
+}
+
+#[test]
+fn a_deadline_before_the_first_health_check_is_refused() {
+    let mut web = guarded(0);
+    web.health_checks = vec![HealthCheck {
+        protocol: HealthProtocol::MesosTcp,
+        delay: MINUTE,
+        ..HealthCheck::default()
+    }];
+    let error = Bench::new().try_change(put(&web), false).unwrap_err();
+    assert_eq!(paths(&error), ["/rollout/deadlineSeconds"]);
+}

@@ -39,8 +39,8 @@ fn a_deployment_continues_with_or_without_the_field_that_some_builds_had() {
         let (_, stored) = entries
             .find(|(key, _)| key.starts_with(DEPLOYMENT))
             .unwrap();
-        // The record's length follows the version, and the field is its last byte.
-        let mut bytes = [&stored[..stored.len() - 1], is_rollback].concat();
+        // The record's length follows the version, and the field is the last byte but one.
+        let mut bytes = [&stored[..stored.len() - 2], is_rollback].concat();
         assert_eq!(usize::from(stored[2]), stored.len() - 3);
         bytes[2] = (bytes.len() - 3) as u8;
         *stored = bytes.into();

@@ -38,7 +38,11 @@ fn a_broken_version_returns_and_a_good_one_is_promoted() {
     assert!(says(&site, &["apps"]).contains("paused"));
     says(&site, &["resume", "web", "--yes"]);
     assert_eq!(app()["tasksRunning"], 3);
-    let (code, _, errors) = run(&site, &["promote", "web", "--yes"]);
+    says(&site, &["pause", "web", "--yes"]);
+    // It does not wait, since the deployment stays paused.
+    says(&site, &["promote", "web", "--yes"]);
+    assert_eq!(app()["tasksRunning"], 3);
+    let (code, _, errors) = run(&site, &["resume", "web", "--yes"]);
     assert!(
         code == 0 && errors.contains("Done. /web: 2 of 2"),
         "{errors}"

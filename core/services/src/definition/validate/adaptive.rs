@@ -12,14 +12,21 @@ impl Rules<'_> {
         let (app, rollout) = (self.app, self.app.rollout);
         let path = "/rollout/deadlineSeconds";
         if let Some(deadline) = rollout.deadline {
-            self.require(deadline >= SECOND, path, "must be at least 1");
-            let trial = self.config.min_uptime;
-            let message = format!(
-                "must be above {}: without health checks, a new task serves only after that time",
-                trial.as_secs_f64()
-            );
-            let is_reachable = deadline > trial || !app.health_checks.is_empty();
-            self.require(is_reachable, path, &message);
+            let checks = app.health_checks.iter();
+            let delays = checks.filter(|check| check.protocol.is_by_agent());
+            let (first, why) = match delays.map(|check| check.delay).max() {
+                Some(delay) => (delay, "with the delaySeconds of its health check"),
+                None if app.health_checks.is_empty() => {
+                    (self.config.min_uptime, "without health checks")
+                }
+                None => (Duration::ZERO, ""),
+            };
+            let seconds = first.as_secs_f64();
+            let message = match first < SECOND {
+                true => "must be at least 1".into(),
+                false => format!("must be above {seconds}: {why}, no new task serves earlier"),
+            };
+            self.require(deadline > first && deadline >= SECOND, path, &message);
         }
         self.require(
             !rollout.auto_revert || rollout.deadline.is_some(),

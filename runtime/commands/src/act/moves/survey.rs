@@ -67,7 +67,8 @@ impl Definition {
 
     /// Whether its strategy allows no instance beyond the wanted number.
     pub fn kills_first(&self) -> bool {
-        self.upgrade_strategy["maximumOverCapacity"].as_f64() == Some(0.0)
+        let over = self.upgrade_strategy["maximumOverCapacity"].as_f64();
+        over.is_some_and(|over| over * (self.instances as f64) < 1.0)
     }
 
     /// The ports of the host that an instance needs. 0 is any port.

@@ -39,7 +39,11 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Sto
     for app in one.current.apps.iter().take(NAMED) {
         plan.say(format!("Now {}: {}.", app.id, app.summary()));
     }
-    if !matches!(change, Change::Pause { .. }) {
+    if matches!(change, Change::Promote { .. }) && one.has_phase("paused") {
+        // To wait for its end would be to wait for another command.
+        let resume = command(["resume", change.name()]);
+        plan.say(format!("It stays paused until `{resume}`."));
+    } else if !matches!(change, Change::Pause { .. }) {
         plan.apps = one.remaining().take(NAMED).collect();
         plan.continued = Done {
             deployment: Some(one.id),
@@ -60,7 +64,10 @@ fn find(to: &mut Connection<'_>, name: &str) -> Result<Deployment, Stop> {
     all.retain(|one| one.id == name || one.apps.iter().any(is_named));
     let (count, next) = match <[Deployment; 1]>::try_from(all) {
         Ok([one]) => return Ok(one),
-        Err(none) if none.is_empty() => ("No deployment is", "Look at the list of apps."),
+        Err(none) if none.is_empty() => (
+            "No deployment is",
+            "`tepui apps` shows the state of each app.",
+        ),
         Err(_) => ("Several deployments are", "Name one app."),
     };
     Err(Refusal::NotFound(format!("{count} under way for {id}."), next.to_string()).into())

@@ -1,7 +1,7 @@
 //! Reads `rollout` and `autoscale`, from their keys or from the labels that stand for them.
 
 use super::{Field, Problems};
-use tepui_services::{App, Autoscale, Rollout};
+use tepui_services::{App, Autoscale, PathId, Rollout};
 
 /// Has `rollout` as JSON, for clients that fail on keys that they do not know.
 pub const ROLLOUT_LABEL: &str = "TEPUI_ROLLOUT";
@@ -14,12 +14,14 @@ const AUTOSCALE_KEYS: &str = "minInstances, maxInstances, cpu, requestsPerSecond
 
 /// Call it after the labels and the instances of `app` were read.
 pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
-    if let Some(rollout) = setting(json, "rollout", app.labels.remove(ROLLOUT_LABEL), rollout) {
+    let (label, id) = (app.labels.remove(ROLLOUT_LABEL), &app.id);
+    if let Some(rollout) = setting(json, (id, "rollout", ROLLOUT_KEYS), label, rollout) {
         app.rollout = rollout;
     }
     let label = app.labels.remove(AUTOSCALE_LABEL);
     let read = |json: &Field<'_>| (autoscale(json), json.at("currentInstances").count());
-    let Some((rules, shown)) = setting(json, "autoscale", label, read) else {
+    let found = setting(json, (id, "autoscale", AUTOSCALE_KEYS), label, read);
+    let Some((rules, shown)) = found else {
         return;
     };
     app.autoscale = rules;
@@ -36,12 +38,22 @@ pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
 /// `None` if neither the key nor the label is given.
 fn setting<T>(
     json: &Field<'_>,
-    key: &str,
+    (id, key, keys): (&PathId, &str, &str),
     label: Option<String>,
     read: impl Fn(&Field<'_>) -> T,
 ) -> Option<T> {
-    if !json.at(key).is_missing() {
-        return json.at(key).object().map(read);
+    let given = json.at(key);
+    if let Some(all) = given.value().as_object()
+        && (all.is_empty() || keys.split(", ").any(|one| all.contains_key(one)))
+    {
+        return Some(read(&given));
+    }
+    // Unknown keys are accepted, so definitions may have one of this name for another program.
+    if !given.is_missing() {
+        json.hint(
+            id,
+            &format!("{key} is ignored, because it has none of {keys}"),
+        );
     }
     let refuse = |why: String| {
         json.at("labels")

@@ -214,7 +214,9 @@ fn group(json: &Field<'_>, own: PathId, listed: &BTreeSet<PathId>) -> GroupUpdat
         dependencies: given("dependencies")
             .map(|list| list.items().filter_map(dependency).collect()),
         pods: (!pods.is_missing()).then(|| pods.objects().map(pod).collect()),
-        enforce_role: json.at("enforceRole").flag(),
+        enforce_role: Some(json.at("enforceRole"))
+            .filter(|one| !one.is_empty())
+            .and_then(|one| one.flag()),
         id: own,
     }
 }

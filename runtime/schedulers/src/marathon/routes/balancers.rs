@@ -30,9 +30,10 @@ pub async fn report(call: &Call) -> Answer {
         let removed = removed.collect();
         let traffic = root.at("traffic");
         let apps = traffic.entries().filter_map(|(id, one)| {
-            let rate = one.object()?.at("requestsPerSecond").within(0.0, 1e12);
+            let rate = one.object()?.at("requestsPerSecond");
+            let rate = rate.required().within(0.0, 1e12)?;
             let traffic = Traffic {
-                rate_milli: (rate.unwrap_or(0.0) * 1000.0).ceil() as u64,
+                rate_milli: (rate * 1000.0).ceil() as u64,
                 open: one.at("open").count().unwrap_or(0).into(),
             };
             Some((PathId::parse(id).ok()?, traffic))

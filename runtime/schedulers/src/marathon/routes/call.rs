@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use tepui_base::access::Caller;
 use tepui_core::time::Now;
-use tepui_services::{Change, Changed, Definition, PathId, Reply, Request, Services};
+use tepui_services::{App, Change, Changed, PathId, Reply, Request, Services};
 
 pub type Answer = Result<Response, Error>;
 
@@ -186,19 +186,17 @@ impl Call {
         let Reply::Changed(changed) = self.ask(request).await? else {
             unreachable!("the answer to a change is Reply::Changed");
         };
-        let setting = |one: &Option<Arc<Definition>>| one.as_ref()?.app.newest_setting();
-        // An app that has such a setting already can still be scaled and mended.
-        let mut apps = changed
-            .deployment
-            .apps
-            .iter()
-            .filter(|app| setting(&app.before).is_none());
-        let Some((id, name)) = apps.find_map(|app| Some((&app.id, setting(&app.after)?))) else {
+        let apps = changed.deployment.apps.iter();
+        let mut added = apps.filter_map(|app| {
+            let before = app.before.as_ref().map(|one| &*one.app);
+            Some((&app.id, added_setting(before, &app.after.as_ref()?.app)?))
+        });
+        let Some((id, name)) = added.next() else {
             return Ok(());
         };
         let text = format!(
             "{id} cannot have {name} until the masters and all instances of `tepui service` are \
-             upgraded, because an earlier release would drop it"
+             upgraded, because an earlier release would not follow it"
         );
         Err(Error::invalid_at("/", text))
     }
@@ -293,4 +291,47 @@ pub async fn aside<T: Send + 'static>(
 ) -> Result<T, Error> {
     let done = crate::instance::aside(bytes, work).await;
     done.map_err(|_| Error::new(StatusCode::SERVICE_UNAVAILABLE, "This instance is ending."))
+}
+
+/// The first setting that a change adds, and that the former release cannot follow.
+fn added_setting(before: Option<&App>, after: &App) -> Option<&'static str> {
+    let sizes = |app: &App| (app.cpus, app.mem, app.disk, app.persistent_volumes());
+    // The former release would kill the task, and never find room in its reservation.
+    if before.is_some_and(|before| before.is_resident() && sizes(before) != sizes(after)) {
+        return Some("another size");
+    }
+    // An app that has such a setting already can still be scaled and mended.
+    let present = before.map(App::newest_settings).unwrap_or_default();
+    let mut wanted = after.newest_settings().into_iter();
+    wanted.find(|name| !present.contains(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tepui_core::resources::Scalar;
+    use tepui_workload::{Container, PersistentVolume, Volume, VolumeSource};
+
+    #[test]
+    fn each_added_setting_and_a_resize_need_the_upgrade() {
+        let mut before = App::new(PathId::parse("/db").unwrap());
+        before.tty = true;
+        let mut after = before.clone();
+        after.mem = Scalar::from_units(7);
+        assert_eq!(added_setting(Some(&before), &after), None);
+        after.rollout.canaries = 1;
+        assert_eq!(added_setting(Some(&before), &after), Some("rollout"));
+        let volume = Volume {
+            container_path: "data".into(),
+            source: VolumeSource::Persistent(PersistentVolume::default()),
+            read_only: false,
+        };
+        before.container = Some(Container {
+            volumes: vec![volume],
+            ..Container::default()
+        });
+        after = before.clone();
+        after.mem = Scalar::from_units(7);
+        assert_eq!(added_setting(Some(&before), &after), Some("another size"));
+    }
 }

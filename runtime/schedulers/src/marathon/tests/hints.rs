@@ -46,6 +46,12 @@ only its first COMMAND or MESOS_* health check
 {"readinessChecks": [{"portName": "default"}], "networks": [{"mode": "container/bridge"}]}
 {"container": {"portMappings": [{"name": "default"}, null]}}
 -
+{"autoscale": {"min": 1, "max": 5}}
+{"instances": 1}
+autoscale is ignored
+{"rollout": "canary"}
+{"instances": 1}
+rollout is ignored
 {"tty": {}, "storeUrls": "", "container": {"type": "MESOS", "linuxInfo": false}}
 {"tty": null, "container": {"linuxInfo": null}}
 -

@@ -237,6 +237,8 @@ async fn a_callback_receives_an_event_again_after_its_failure() {
 async fn a_load_balancer_registers_by_its_name() {
     let api = Api::start();
     api.expect(422, "POST /v2/balancers", "{}").await;
+    let without_rate = json!({ "name": "edge", "traffic": { "/web": { "open": 4 } } });
+    api.expect(422, "POST /v2/balancers", without_rate).await;
     let report = json!({ "name": "edge", "removed": ["web.ended"] });
     api.expect(204, "POST /v2/balancers", report).await;
     assert_eq!(

@@ -209,8 +209,8 @@ fn resuming_takes_the_latest_definitions_and_names_skipped_runs() {
 fn a_refused_resume_starts_the_definition_here() {
     let site = Cluster::start(1, 0);
     let service = site.service(&["--mesos_role=store"]);
-    let with = |flag: &str, mem: u32| {
-        let volume = json!({ "containerPath": "data", "mode": "RW", "persistent": { "size": 8 } });
+    let with = |flag: &str, path: &str, mem: u32| {
+        let volume = json!({ "containerPath": path, "mode": "RW", "persistent": { "size": 8 } });
         let apps = json!({ "apps": [
             { "id": "/db", "cmd": "x", "mem": mem,
               "container": { "type": "MESOS", "volumes": [volume] },
@@ -233,7 +233,7 @@ fn a_refused_resume_starts_the_definition_here() {
     create("own", 10000);
     create("port", 10500);
     create("secret", 10501);
-    let (code, rows) = with("--suspended", 32);
+    let (code, rows) = with("--suspended", "data", 32);
     assert_eq!(code, Some(0), "{rows:#?}");
     let rewritten = "app /db created suspended; 1 instance in Marathon; its volumes start empty: \
                      copy the data; taskLostBehavior is WAIT_FOREVER here";
@@ -242,12 +242,12 @@ fn a_refused_resume_starts_the_definition_here() {
     let before = counts.map(|(id, _)| settled(&service.api, id, 0));
     settled(&service.api, "own", 0);
 
-    let (code, rows) = with("--resume", 64);
+    let (code, rows) = with("--resume", "other", 64);
     assert_eq!(code, Some(0), "{rows:#?}");
     assert_rows(
         &rows,
         &[
-            "app /db resumed kept the definition here: Resident Tasks may not change",
+            "app /db resumed kept the definition here: container/volumes: Persistent volumes can not",
             "app /port resumed kept the definition here: /own has the service port 10000",
             "app /secret resumed kept the definition here: secrets/s/source:",
             "app /web resumed 1 instance",

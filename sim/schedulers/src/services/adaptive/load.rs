@@ -171,7 +171,13 @@ impl Load {
         }
         let is_measured = |id: &&TaskId| fresh.clone().any(|one| one.tasks.contains(id));
         let measured = before.tasks.keys().filter(is_measured).count();
-        if count > 0 && rules.cpu.is_some() && measured < before.instances as usize {
+        // An instance without a task has no load.
+        let placed = before
+            .tasks
+            .values()
+            .filter(|task| task.kill.is_none() && !task.is_inactive);
+        let placed = placed.count().clamp(1, before.instances as usize);
+        if rules.cpu.is_some() && measured < placed {
             return broken(&format!("although only {measured} tasks were measured"));
         }
         let window = if count == 0 { SLEEP_AFTER } else { DOWN_AFTER }.mul_f64(0.99);
