@@ -26,12 +26,34 @@ const WAKING_MIN: Duration = Duration::from_millis(10);
 /// A probe is repeated if it has no result this long after its timeout.
 const LOST_AFTER: Duration = Duration::from_secs(5);
 
-fn check_ids(task: &Task) -> impl Iterator<Item = CheckId> + use<'_> {
-    let checks = task.definition.app.health_checks.iter().enumerate();
-    let own = checks.filter(|(_, check)| !check.protocol.is_by_agent());
-    let readiness = (!task.is_ready).then_some(CheckId::Readiness);
-    own.map(|(index, _)| CheckId::Health(index))
-        .chain(readiness)
+fn check_ids(task: &Task) -> impl Iterator<Item = CheckId> + use<> {
+    let health = (0..task.definition.app.health_checks.len()).map(CheckId::Health);
+    health.chain((!task.is_ready).then_some(CheckId::Readiness))
+}
+
+fn can_sleep(task: &Task) -> bool {
+    let rules = task.definition.app.autoscale;
+    rules.is_some_and(|one| one.min == 0)
+}
+
+/// Whether the leader makes this health check. An agent waits for the check's delay, and then for
+/// whole intervals. A request may be waiting for an app that can sleep, so the leader makes that
+/// check too, until it has a result.
+fn is_probed(task: &Task, index: usize) -> bool {
+    let protocol = task.definition.app.health_checks[index].protocol;
+    let is_awaited = can_sleep(task) && task.health[index].alive.is_none();
+    !protocol.is_by_agent() || (is_awaited && protocol != HealthProtocol::Command)
+}
+
+/// The time until the next probe of a task that has not passed yet.
+fn eager_interval(task: &Task, check: &HealthCheck, now: Now) -> Duration {
+    let age = task.started_at.map(|at| elapsed(at, now));
+    let least = match can_sleep(task) {
+        true => WAKING_MIN,
+        false => EAGER_MIN,
+    };
+    let eager = (age.unwrap_or_default() / 4).clamp(least, EAGER_MAX);
+    check.interval.min(eager)
 }
 
 fn is_in_grace(task: &Task, index: usize, now: Now) -> bool {
@@ -49,6 +71,7 @@ impl Service {
         }
         for check in check_ids(task) {
             let wait = match check {
+                CheckId::Health(index) if !is_probed(task, index) => continue,
                 // After a failover the probes of all tasks would otherwise be due at once.
                 CheckId::Health(index) if task.health[index].alive.is_some() => {
                     let interval = task.definition.app.health_checks[index].interval;
@@ -164,6 +187,9 @@ impl Service {
     ) -> Option<Duration> {
         let task = Arc::clone(self.tasks.get(task_id)?);
         let check = &task.definition.app.health_checks[index];
+        if !is_probed(&task, index) {
+            return None;
+        }
         let failure = match outcome {
             ProbeOutcome::Connected => None,
             ProbeOutcome::Response(response) => match response.status {
@@ -173,6 +199,14 @@ impl Service {
             },
             ProbeOutcome::Failed(why) => Some(why),
         };
+        if check.protocol.is_by_agent() {
+            // Only the agent's failures count: the leader may have no route to the task.
+            if failure.is_some() {
+                return Some(eager_interval(&task, check, cx.now));
+            }
+            self.record_health(&task, index, None, cx);
+            return None;
+        }
         if let Some(cause) = &failure
             && is_in_grace(&task, index, cx.now)
         {
@@ -180,15 +214,7 @@ impl Service {
             self.tasks.modify(task_id, |task| {
                 task.health[index].last_failure_cause = Some(shortened(cause));
             });
-            let age = task.started_at.map(|at| elapsed(at, cx.now));
-            let can_sleep = task
-                .definition
-                .app
-                .autoscale
-                .is_some_and(|one| one.min == 0);
-            let least = if can_sleep { WAKING_MIN } else { EAGER_MIN };
-            let eager = (age.unwrap_or_default() / 4).clamp(least, EAGER_MAX);
-            return Some(check.interval.min(eager));
+            return Some(eager_interval(&task, check, cx.now));
         }
         let after = self.record_health(&task, index, failure.as_deref(), cx)?;
         let (failures, most) = (
@@ -355,8 +381,8 @@ fn health_probe(id: ProbeId, task: &Task, check: &HealthCheck) -> Option<Probe> 
     Some(Probe {
         id,
         protocol: match check.protocol {
-            HealthProtocol::Http => ProbeProtocol::Http,
-            HealthProtocol::Https => ProbeProtocol::Https,
+            HealthProtocol::Http | HealthProtocol::MesosHttp => ProbeProtocol::Http,
+            HealthProtocol::Https | HealthProtocol::MesosHttps => ProbeProtocol::Https,
             _ => ProbeProtocol::Tcp,
         },
         host: host.into(),

@@ -203,3 +203,36 @@ fn contradicting_settings_are_refused() {
     ];
     assert_eq!(paths(&error), expected);
 }
+
+#[test]
+fn the_first_result_of_an_app_that_can_sleep_does_not_wait_for_the_agent() {
+    let checked = |min| App {
+        health_checks: vec![HealthCheck {
+            protocol: HealthProtocol::MesosHttp,
+            grace_period: Duration::ZERO,
+            ..HealthCheck::default()
+        }],
+        ..scaling(min)
+    };
+    let mut bench = Bench::new();
+    bench.change(put(&checked(0)));
+    bench.start();
+    for _ in 0..4 {
+        bench.wait(SECOND / 2);
+        assert_eq!(bench.probes.len(), 1);
+        bench.answer_probes(500);
+    }
+    assert_eq!(bench.count("/web", |task| task.is_healthy().is_none()), 1);
+    bench.wait(SECOND);
+    bench.answer_probes(200);
+    assert_eq!(bench.view("/web").counts.healthy, 1);
+    bench.fail_over();
+    bench.wait(120 * SECOND);
+    assert_eq!(bench.probes.len(), 0);
+
+    let mut bench = Bench::new();
+    bench.change(put(&checked(1)));
+    bench.start();
+    bench.wait(SECOND);
+    assert_eq!(bench.probes.len(), 0);
+}

@@ -55,7 +55,9 @@ fn an_app_grows_with_its_requests_sleeps_and_is_woken() {
     let tcp = sleeper(&json!({ "HAPROXY_0_MODE": "tcp" }));
     api.put("/v2/apps/web", &web).expect(201);
     api.put("/v2/apps/tcp", &tcp).expect(201);
-    let pod = pod(&sleeper(&json!({ "HAPROXY_0_PATH": "/pod" })));
+    let mut pod = pod(&sleeper(&json!({ "HAPROXY_0_PATH": "/pod" })));
+    // No request waits for the agent's first check.
+    pod["containers"][1]["healthCheck"]["delaySeconds"] = json!(3600);
     api.put("/v2/pods/pod", &pod).expect(201);
     let load = Load::start(&Identity::default(), proxy.http);
     api.until("/v2/apps/web", "it has grown", |one| {
