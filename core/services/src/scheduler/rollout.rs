@@ -140,10 +140,11 @@ impl Services {
 
     fn fail(&mut self, app: &PathId, plan: &Deployment, cause: &str, turn: &mut Turn<'_>) {
         let mut why = format!("The deployment failed in {app}: {cause}.");
-        if let Some(details) = self.why_pending(turn.now, app) {
+        let service = &self.services[app];
+        let ended = service.why_ended(turn.now);
+        if let Some(details) = ended.or_else(|| self.why_pending(turn.now, app)) {
             why = format!("{why} {details}");
         }
-        let service = &self.services[app];
         let before = plan.apps.iter().find(|one| one.id == *app);
         let before = before.and_then(|one| one.before.as_ref());
         // A return would only suspend an app that is slow to start again.

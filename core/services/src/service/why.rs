@@ -71,6 +71,13 @@ impl Service {
         shared.secrets.why_waiting(self.secret_names())
     }
 
+    /// Unlike [`Service::why_delayed`], this is still true later, so it can be stored.
+    pub fn why_ended(&self, now: Now) -> Option<String> {
+        let last = self.last_failure.as_deref()?;
+        let is_delayed = !self.delay_left(now).is_zero();
+        is_delayed.then(|| format!("Its tasks kept ending (last: {}).", summary(last)))
+    }
+
     fn why_delayed(&self, left: Duration) -> String {
         let seconds = left.as_millis().div_ceil(1000);
         let start = format!("The next launch is delayed by {seconds} s, because tasks keep ending");

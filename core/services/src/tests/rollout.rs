@@ -275,3 +275,19 @@ fn a_deadline_before_the_first_health_check_is_refused() {
     let error = Bench::new().try_change(put(&web), false).unwrap_err();
     assert_eq!(paths(&error), ["/rollout/deadlineSeconds"]);
 }
+
+#[test]
+fn a_setback_names_the_last_failure_and_no_delay() {
+    let (mut bench, _) = upgrading(&guarded(0));
+    bench.wait(MINUTE - SECOND / 2);
+    for task in bench.offer() {
+        bench.report(&task.task_id, TaskState::Failed);
+    }
+    bench.wait(SECOND / 2);
+    bench.settle();
+    let why = bench.why("/web");
+    assert!(
+        why.contains("Its tasks kept ending (last: TASK_FAILED"),
+        "{why}"
+    );
+}
