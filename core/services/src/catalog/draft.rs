@@ -9,12 +9,16 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use tepui_core::resources::Scalar;
 use tepui_workload::Constraint;
 
 /// The most problems in one answer.
 const PROBLEMS_MAX: usize = 1_000;
 /// The compiled size of the new patterns in one request. Their compilation blocks the leader.
 const PATTERN_BYTES_MAX: usize = 24 << 20;
+
+/// The largest size that an app's volume with this index has got, if that is known.
+type Granted<'a> = &'a dyn Fn(&PathId, usize) -> Option<Scalar>;
 
 /// Changes on top of the catalog. `None` removes an app or a group.
 pub struct Draft<'a> {
@@ -30,6 +34,7 @@ pub struct Draft<'a> {
     pub(super) hints: Vec<String>,
     /// Whether apps return to earlier versions, whose roles hold whatever their groups enforce.
     pub(super) keeps_roles: bool,
+    granted: Granted<'a>,
     pattern_bytes: usize,
     /// See [`Wanted::reclaimed`].
     reclaimed: BTreeMap<PathId, Vec<u16>>,
@@ -46,7 +51,12 @@ pub(super) struct Wanted {
 }
 
 impl<'a> Draft<'a> {
-    pub fn new(catalog: &'a Catalog, config: &'a Config, version: Version) -> Draft<'a> {
+    pub fn new(
+        catalog: &'a Catalog,
+        config: &'a Config,
+        version: Version,
+        granted: Granted<'a>,
+    ) -> Draft<'a> {
         Draft {
             catalog,
             config,
@@ -57,6 +67,7 @@ impl<'a> Draft<'a> {
             problems: Vec::new(),
             hints: Vec::new(),
             keeps_roles: false,
+            granted,
             pattern_bytes: 0,
             reclaimed: BTreeMap::new(),
         }
@@ -118,7 +129,7 @@ impl<'a> Draft<'a> {
         let is_recalled = self.reclaimed.contains_key(&app.id);
         if let Some(problem) = before
             .filter(|_| !is_recalled)
-            .and_then(|b| app.shrinkage(b))
+            .and_then(|b| app.shrinkage(b, |index| (self.granted)(&app.id, index)))
         {
             self.report(problem, place);
         }

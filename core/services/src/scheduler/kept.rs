@@ -8,11 +8,12 @@ use crate::api::{Error, KillCause, VolumeState, VolumeView};
 use crate::catalog::Archive;
 use crate::definition::{Definition, PathId, Version};
 use crate::keys::{self, KEPT};
-use crate::service::{Shared, Timer, spare_needs};
+use crate::service::{Past, Shared, Timer, spare_needs};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, UpdateId};
@@ -42,6 +43,7 @@ pub(super) struct Kept {
     /// For a removal, its version.
     since: Version,
     until: Wall,
+    past: Past,
 }
 
 #[cfg(test)]
@@ -111,7 +113,7 @@ impl Services {
     ) {
         let id = &definition.app.id;
         let detached = self.touch(id, turn, |service, cx| service.detach(key, cx));
-        let Some((agent, is_confirmed)) = detached.flatten() else {
+        let Some((agent, is_confirmed, past)) = detached.flatten() else {
             return;
         };
         let kept = Kept {
@@ -123,6 +125,7 @@ impl Services {
             is_confirmed,
             since,
             until: since.0,
+            past,
         };
         self.add_kept(Arc::clone(key), kept, time, turn);
     }
@@ -184,7 +187,37 @@ impl Services {
         Ok(Arc::clone(newest))
     }
 
-    pub(super) fn replace_volume(&mut self, key: &Arc<str>, id: &PathId, turn: &mut Turn<'_>) {
+    /// Makes [`crate::Change::Attach`]. The new volumes take the places of the replaced ones in the
+    /// order of use, so that no instance starts on a volume that was scaled away.
+    pub(super) fn exchange(
+        &mut self,
+        volumes: &BTreeSet<Arc<str>>,
+        replace: &BTreeSet<Arc<str>>,
+        turn: &mut Turn<'_>,
+    ) {
+        for key in replace {
+            if let Some(id) = PathId::of_volume(key) {
+                self.replace_volume(key, &id, turn);
+            }
+        }
+        let ranked = |keys: &BTreeSet<Arc<str>>| {
+            let ranked = |key: &Arc<str>| {
+                Some((
+                    self.kept.get(key)?.past.stopped_at.map(Reverse),
+                    Arc::clone(key),
+                ))
+            };
+            BTreeSet::from_iter(keys.iter().filter_map(ranked))
+        };
+        for ((_, key), (place, _)) in ranked(volumes).into_iter().zip(ranked(replace)) {
+            if let Some(kept) = self.kept.get_mut(&key) {
+                kept.past.stopped_at = place.map(|Reverse(at)| at);
+            }
+        }
+        volumes.iter().for_each(|key| self.attach(key, turn));
+    }
+
+    fn replace_volume(&mut self, key: &Arc<str>, id: &PathId, turn: &mut Turn<'_>) {
         let Some(definition) = self.catalog.app(id).cloned() else {
             return;
         };
@@ -205,12 +238,13 @@ impl Services {
             app,
             agent: Some(agent),
             is_confirmed,
+            past,
             ..
         }) = kept
         {
             self.remove_kept(key, turn);
             self.touch(&app, turn, |one, cx| {
-                one.attach(key, agent, is_confirmed, cx);
+                one.attach(key, (agent, is_confirmed, past), cx);
             });
         }
     }
@@ -243,6 +277,7 @@ impl Services {
             is_confirmed: false,
             since: Version(turn.now.wall),
             until: turn.now.wall,
+            past: Past::default(),
         };
         let key = format!("{}.{}", id.flat(), UpdateId::draw(&mut self.shared.rng));
         self.add_kept(key.as_str().into(), kept, DAY, turn);

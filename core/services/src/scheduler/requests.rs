@@ -193,7 +193,8 @@ impl Services {
 
     pub(super) fn propose(&self, change: &Change, now: Now) -> Result<Proposal, Error> {
         let version = self.catalog.next_version(now.wall);
-        let mut draft = Draft::new(&self.catalog, &self.shared.config, version);
+        let granted = |id: &PathId, index| self.services.get(id)?.granted(index);
+        let mut draft = Draft::new(&self.catalog, &self.shared.config, version, &granted);
         match change {
             Change::Apps { apps, mode } => {
                 for (index, (id, change)) in apps.iter().enumerate() {
@@ -327,13 +328,7 @@ impl Services {
             }
         }
         if let Change::Attach { volumes, replace } = change {
-            for (key, id) in replace
-                .iter()
-                .filter_map(|k| Some((k, PathId::of_volume(k)?)))
-            {
-                self.replace_volume(key, &id, turn);
-            }
-            volumes.iter().for_each(|key| self.attach(key, turn));
+            self.exchange(volumes, replace, turn);
         }
     }
 }

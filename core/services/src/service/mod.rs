@@ -30,6 +30,7 @@ pub use record::restore;
 pub use record::trace;
 pub use rollout::{Rolling, Verdict};
 pub use spec::spare_needs;
+pub use volumes::Past;
 
 use crate::api::{ActionKind, Event, Failure, Setback, Task};
 use crate::definition::{Definition, PathId, Version};

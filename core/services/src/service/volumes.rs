@@ -11,11 +11,12 @@ use crate::keys::{RESERVATION, key};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::AgentId;
 use tepui_core::model::TaskState;
 use tepui_core::resources::{Resource, Resources, Scalar};
-use tepui_core::time::Now;
+use tepui_core::time::{Now, Wall};
 use tepui_core::wire;
 use tepui_workload::{Agent, Needs, Pool};
 
@@ -35,18 +36,38 @@ pub(super) struct Reservation {
     /// Whether a task has started on its volumes. Then they are never created again.
     #[serde(default)]
     has_run: bool,
+    /// When its last task ended. It counts only if `is_stopped`.
+    #[serde(default)]
+    stopped_at: Wall,
+}
+
+/// The order in which idle reservations are used. The last one to stop has the newest data.
+type Rank = Option<Reverse<Wall>>;
+
+impl Reservation {
+    fn rank(&self) -> Rank {
+        self.is_stopped.then_some(Reverse(self.stopped_at))
+    }
+}
+
+/// What a reservation remembers while it belongs to no app.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Past {
+    /// When its task was scaled away, if it was.
+    pub stopped_at: Option<Wall>,
+    sizes: Vec<Scalar>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Reservations {
     all: BTreeMap<Arc<str>, Reservation>,
-    /// Those without a task, by `is_stopped` and key.
-    idle: BTreeSet<(bool, Arc<str>)>,
+    /// Those without a task, in the order in which they are used.
+    idle: BTreeSet<(Rank, Arc<str>)>,
 }
 
 impl Reservations {
     pub fn restore(&mut self, key: Arc<str>, reservation: Reservation) {
-        self.idle.insert((reservation.is_stopped, Arc::clone(&key)));
+        self.idle.insert((reservation.rank(), Arc::clone(&key)));
         self.all.insert(key, reservation);
     }
 
@@ -57,8 +78,8 @@ impl Reservations {
 
     /// Returns whether the reservation was idle.
     fn occupy(&mut self, key: &Arc<str>) -> bool {
-        let mut remove = |is_stopped| self.idle.remove(&(is_stopped, Arc::clone(key)));
-        remove(false) || remove(true)
+        let rank = self.all.get(key).map(Reservation::rank);
+        rank.is_some_and(|rank| self.idle.remove(&(rank, Arc::clone(key))))
     }
 }
 
@@ -113,6 +134,7 @@ impl Service {
             ran: Version::default(),
             sizes: Vec::new(),
             has_run: false,
+            stopped_at: Wall::default(),
         };
         let entry = self.reservations.all.entry(Arc::clone(key));
         let reservation = entry.or_insert_with(new);
@@ -128,11 +150,19 @@ impl Service {
         self.store_reservation(key, cx);
     }
 
-    /// The sizes of a task's volumes. It is empty if they were attached after its launch.
+    /// The sizes of a task's volumes. It is empty if an earlier release has launched it.
     pub(super) fn sizes(&self, task: &Task) -> &[Scalar] {
         let key = task.reservation.as_ref();
         let reservation = key.and_then(|key| self.reservations.all.get(key));
         reservation.map_or(&[], |one| &one.sizes)
+    }
+
+    /// The largest size that the volume with this index has got. `None` if that is not known.
+    pub fn granted(&self, index: usize) -> Option<Scalar> {
+        let mut all = self.reservations.all.values();
+        all.try_fold(Scalar::ZERO, |most, one| {
+            Some(most.max(*one.sizes.get(index)?))
+        })
     }
 
     /// Call this when a reservation is offered. Returns whether the app owns it.
@@ -181,19 +211,31 @@ impl Service {
             .collect()
     }
 
-    /// Gives a reservation to another owner. Returns its agent, and whether it is confirmed.
-    pub fn detach(&mut self, key: &Arc<str>, cx: &mut Context<'_>) -> Option<(Arc<Agent>, bool)> {
+    /// Gives a reservation to another owner. The flag tells whether it is confirmed.
+    pub fn detach(
+        &mut self,
+        key: &Arc<str>,
+        cx: &mut Context<'_>,
+    ) -> Option<(Arc<Agent>, bool, Past)> {
         let reservation = self.reservations.all.get(key)?.clone();
         self.wipe(key, cx);
-        Some((reservation.agent, reservation.is_confirmed))
+        // A task that is still ending has not stopped its reservation yet.
+        let is_stopping = self
+            .task_on(key)
+            .is_some_and(|task| task.kill == Some(KillCause::Scaled));
+        let stopped_at = reservation.rank().map(|Reverse(at)| at);
+        let past = Past {
+            stopped_at: stopped_at.or(is_stopping.then_some(cx.now.wall)),
+            sizes: reservation.sizes,
+        };
+        Some((reservation.agent, reservation.is_confirmed, past))
     }
 
     /// The opposite of [`Self::detach`].
     pub fn attach(
         &mut self,
         key: &Arc<str>,
-        agent: Arc<Agent>,
-        is_confirmed: bool,
+        (agent, is_confirmed, past): (Arc<Agent>, bool, Past),
         cx: &mut Context<'_>,
     ) {
         // Its last task may still be ending.
@@ -201,10 +243,11 @@ impl Service {
         let reservation = Reservation {
             agent: occupied.clone().unwrap_or(agent),
             is_confirmed,
-            is_stopped: false,
+            is_stopped: past.stopped_at.is_some(),
             ran: Version::default(),
-            sizes: Vec::new(),
+            sizes: past.sizes,
             has_run: false,
+            stopped_at: past.stopped_at.unwrap_or_default(),
         };
         self.reservations.restore(Arc::clone(key), reservation);
         match occupied {
@@ -310,7 +353,8 @@ impl Service {
             return;
         };
         reservation.is_stopped = task.kill == Some(KillCause::Scaled);
-        (self.reservations.idle).insert((reservation.is_stopped, Arc::clone(key)));
+        reservation.stopped_at = cx.now.wall;
+        (self.reservations.idle).insert((reservation.rank(), Arc::clone(key)));
         self.store_reservation(key, cx);
         self.await_confirmation(key, cx.now, cx.shared);
     }
@@ -333,12 +377,11 @@ impl Service {
 
     /// Gives a reservation up. Its volumes are destroyed when they are next offered.
     pub fn wipe(&mut self, name: &Arc<str>, cx: &mut Context<'_>) {
+        let is_idle = self.reservations.occupy(name);
         let Some(reservation) = self.reservations.all.remove(name) else {
             return;
         };
-        if self.reservations.occupy(name)
-            && let Some(census) = self.tasks.census_mut()
-        {
+        if is_idle && let Some(census) = self.tasks.census_mut() {
             census.remove(&reservation.agent);
         }
         self.is_woken = true;

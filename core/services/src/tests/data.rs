@@ -356,3 +356,60 @@ fn a_relative_host_path_beside_the_volumes_gets_a_hint() {
         assert_eq!(changed.hints.len(), hints, "{from}: {:?}", changed.hints);
     }
 }
+
+#[test]
+fn a_size_that_was_never_granted_can_be_lowered() {
+    let mut host = Host::with(&sized("/db", 100, 100));
+    let first = host.used();
+    host.change(put(&sized("/db", 100, 9000)));
+    host.change(Change::DeleteApp(path("/db")));
+    let (volumes, replace) = (host.keys(VolumeState::Kept), BTreeSet::new());
+    host.change(Change::Attach { volumes, replace });
+    assert!(
+        host.bench
+            .try_change(put(&sized("/db", 100, 99)), true)
+            .is_err()
+    );
+    host.change(put(&sized("/db", 100, 100)));
+    assert_eq!(host.bench.count("/db", Task::is_serving), 1);
+    assert_eq!((host.reserved(), host.used()), ([1, 100, 100], first));
+}
+
+#[test]
+fn no_instance_starts_on_a_volume_that_was_scaled_away() {
+    let db = |instances| App {
+        instances,
+        ..sized("/db", 100, 50)
+    };
+    let in_use = |host: &Host| {
+        let all = host.bench.services.volumes().into_iter();
+        Vec::from_iter(all.filter(|one| one.task_id.is_some()).map(|one| one.key))
+    };
+    let mut host = Host::with(&db(4));
+    host.change(put(&db(1)));
+    // Keys are random, so only several rounds show that they do not decide.
+    for _ in 0..5 {
+        let used = in_use(&host);
+        host.change(Change::DeleteApp(path("/db")));
+        host.bench.fail_over();
+        let (volumes, replace) = (host.keys(VolumeState::Kept), BTreeSet::new());
+        host.change(Change::Attach { volumes, replace });
+        assert_eq!(in_use(&host), used);
+
+        // These are the steps of a move.
+        host.bench.wait(SECOND);
+        host.change(put(&db(0)));
+        let Ok(Reply::Spare(key)) = host.bench.request(Request::Spare(path("/db"), agent_id()))
+        else {
+            panic!("no spare");
+        };
+        host.run(2);
+        let (volumes, replace) = ([Arc::clone(&key)].into(), [Arc::clone(&used[0])].into());
+        host.change(Change::Attach { volumes, replace });
+        host.bench
+            .request(Request::Wipe(Arc::clone(&used[0])))
+            .expect("unused");
+        host.change(put(&db(1)));
+        assert_eq!(in_use(&host), [key]);
+    }
+}

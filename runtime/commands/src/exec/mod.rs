@@ -6,7 +6,7 @@
 mod agent;
 mod find;
 mod input;
-mod signals;
+pub(crate) mod signals;
 pub(super) mod terminal;
 
 use super::agents::find_agent;

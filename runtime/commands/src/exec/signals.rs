@@ -1,4 +1,4 @@
-//! The signals that end `tepui exec`, or the program that it runs.
+//! The signals that end a command, or the program that `tepui exec` runs.
 
 use tepui_base::cli::Failure;
 use tepui_base::cli::process::UnlessIgnored;
@@ -9,7 +9,7 @@ pub(super) const HANGUP: i32 = 1;
 
 /// All of them.
 #[derive(Debug)]
-pub(super) struct EndSignals {
+pub(crate) struct EndSignals {
     hangup: UnlessIgnored,
     interrupt: UnlessIgnored,
     quit: UnlessIgnored,
@@ -21,7 +21,7 @@ impl EndSignals {
     ///
     /// # Errors
     /// When the host refuses.
-    pub(super) fn listen() -> Result<EndSignals, Failure> {
+    pub(crate) fn listen() -> Result<EndSignals, Failure> {
         Ok(EndSignals {
             hangup: UnlessIgnored::listen(SignalKind::hangup())?,
             interrupt: UnlessIgnored::listen(SignalKind::interrupt())?,
@@ -31,7 +31,7 @@ impl EndSignals {
     }
 
     /// Waits for the next one, and returns its number.
-    pub(super) async fn next(&mut self) -> i32 {
+    pub(crate) async fn next(&mut self) -> i32 {
         let kind = tokio::select! {
             () = self.hangup.next() => SignalKind::hangup(),
             () = self.interrupt.next() => SignalKind::interrupt(),

@@ -4,7 +4,9 @@ use super::pages::{file, run, says};
 use crate::support::cluster::Cluster;
 use crate::support::needs::{available, is_root};
 use crate::support::secure::SecureCluster;
-use crate::support::{PATIENCE, until};
+use crate::support::{PATIENCE, tepui, until};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -142,6 +144,12 @@ fn postgresql_keeps_its_rows() {
     db.as_team(&shop, &["volumes", "restore", "/shop/db", &saved, "--yes"]);
     assert_eq!(db.rows(), rows);
 
+    let small = db.site.join("agent", &["--set=agent.resources=mem:300"]);
+    let to = &db.site.hosts[small].agent;
+    let refused = (db.site).run(&["volumes", "move", "/shop/db", "--to", to, "--yes"]);
+    let errors = String::from_utf8_lossy(&refused.stderr);
+    assert!(errors.contains("lacks free memory"), "{errors}");
+
     db.ask("insert into rows values (0, 'after the backup')");
     let (rows, second) = (db.rows(), db.site.join("agent", &[]));
     let to = &db.site.hosts[second].agent;
@@ -190,6 +198,30 @@ fn kill_during_a_fill(site: &mut Cluster, service: &Api, archive: &[u8]) -> Valu
     spare
 }
 
+fn begin_a_save(site: &Cluster, path: &str) -> Option<(Connection, Response)> {
+    let mut connection = Connection::open(site.agent(), PATIENCE).unwrap();
+    connection.send("GET", path, &[], b"");
+    let head = Response::read_head(&mut connection.reader).unwrap();
+    (head.status == 200).then_some((connection, head))
+}
+
+/// Ctrl-C leaves no file.
+fn interrupt_a_save(site: &Cluster, volume: &Value) {
+    let folder = tempfile::tempdir().unwrap();
+    // The save waits while the agent makes as many transfers as it can.
+    let live = format!("{}&live=true", endpoint(volume));
+    let _stalled = [(); 4].map(|()| until("a transfer begins", || begin_a_save(site, &live)));
+    let mut save = tepui();
+    save.args(["volumes", &site.master_flag(), "save", "notes", "--live"]);
+    let mut save = save.arg(folder.path().join("notes.tar")).spawn().unwrap();
+    until("the file is begun", || {
+        (!is_empty(folder.path())).then_some(())
+    });
+    kill(Pid::from_raw(save.id().cast_signed()), Signal::SIGINT).unwrap();
+    assert_eq!(save.wait().unwrap().code(), Some(130));
+    assert!(is_empty(folder.path()));
+}
+
 #[test]
 fn interrupted_transfers_leave_the_data_whole() {
     if !is_root() {
@@ -219,13 +251,12 @@ fn interrupted_transfers_leave_the_data_whole() {
     says(&site, &["volumes", "save", "notes", &saved, "--live"]);
     let archive = fs::read(&saved).unwrap();
 
+    interrupt_a_save(&site, &old);
+
     // A task starts during a save.
     says(&site, &["scale", "notes", "0", "--yes"]);
     let (mut saving, mut answer) = until("the volume is free", || {
-        let mut connection = Connection::open(site.agent(), PATIENCE).unwrap();
-        connection.send("GET", &endpoint(&old), &[], b"");
-        let head = Response::read_head(&mut connection.reader).unwrap();
-        (head.status == 200).then_some((connection, head))
+        begin_a_save(&site, &endpoint(&old))
     });
     says(&site, &["scale", "notes", "1", "--yes"]);
     answer.read_body(&mut saving.reader).unwrap();
@@ -253,4 +284,8 @@ fn interrupted_transfers_leave_the_data_whole() {
     assert_eq!(fs::read(new.join("large")).unwrap(), vec![7; 40 << 20]);
     let refill = site.agents[0].api.send("PUT", &endpoint(&old), &[], "");
     assert!(refill.expect(409).text().contains("not empty"));
+
+    let (code, _, hints) = run(&site, &["destroy", "notes", "--wipe", "--yes"]);
+    let stays = format!("tepui volumes wipe {}", old["id"].as_str().unwrap());
+    assert!(code == 0 && hints.contains(&stays), "{hints}");
 }

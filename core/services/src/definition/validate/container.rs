@@ -5,7 +5,7 @@ use crate::api::Problem;
 use crate::definition::{App, Ratio, UnreachableStrategy};
 use alloc::collections::BTreeSet;
 use alloc::format;
-use tepui_core::resources::Role;
+use tepui_core::resources::{Role, Scalar};
 use tepui_workload::{
     ContainerKind, DiskKind, LinuxInfo, Network, PersistentVolume, Port, Volume, VolumeSource,
 };
@@ -177,11 +177,21 @@ impl Rules<'_> {
 }
 
 impl App {
-    /// The problem if a volume is smaller than in `before`.
-    pub(crate) fn shrinkage(&self, before: &App) -> Option<Problem> {
-        let mut both = (self.persistent_volumes().into_iter()).zip(before.persistent_volumes());
-        let (_, (path, space)) = both.find(|((_, new), (_, old))| new.size_mib < old.size_mib)?;
-        let size = space.size_mib;
+    /// The problem if a volume is smaller than in `before`. A size for which no agent had room does
+    /// not count: `granted` has the largest real size of the volume with an index.
+    pub(crate) fn shrinkage(
+        &self,
+        before: &App,
+        granted: impl Fn(usize) -> Option<Scalar>,
+    ) -> Option<Problem> {
+        let both = (self.persistent_volumes().into_iter()).zip(before.persistent_volumes());
+        let (path, size) = both
+            .enumerate()
+            .find_map(|(index, ((path, new), (former, old)))| {
+                let granted = granted(index).map(|size| size.milli().unsigned_abs() / 1000);
+                let least = old.size_mib.min(granted.unwrap_or(u64::MAX));
+                (path == former && new.size_mib < least).then_some((path, least))
+            })?;
         let message = format!("The volume {path} can only grow: its size must be at least {size}.");
         Some(Problem::new("/container/volumes", message))
     }

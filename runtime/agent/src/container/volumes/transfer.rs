@@ -116,10 +116,6 @@ impl Staged {
     /// When a volume is not empty, or the disk refuses.
     pub fn commit(self) -> io::Result<()> {
         for (around, volume) in &self.0 {
-            // The archive lacks a volume that no task had used.
-            if !around.join(DATA).try_exists()? {
-                continue;
-            }
             volume.folder.parent().map_or(Ok(()), create_passable)?;
             // The kernel replaces only an empty folder.
             fs::rename(around.join(DATA), &volume.folder)?;

@@ -206,7 +206,12 @@ pub fn destroy(session: &mut Session<'_, '_>, flags: &Destroy) -> Result<(), Fai
             wipe: flags.wipe,
         },
     };
-    of_app(session, &flags.of, &change)
+    of_app(session, &flags.of, &change)?;
+    let common = &flags.of.common;
+    if flags.wipe && !common.consent.dry_run {
+        super::volumes::name_others(session, common.of.framework.as_deref(), &flags.of.app);
+    }
+    Ok(())
 }
 
 pub fn promote(session: &mut Session<'_, '_>, flags: &Promote) -> Result<(), Failure> {

@@ -16,7 +16,9 @@ use serde_json::{Value, json};
 use std::ops::ControlFlow::{Break, Continue};
 use std::path::Path;
 use tepui_page::act::Preview;
+use tepui_page::model::milli;
 use tepui_page::schedulers::App;
+use tepui_page::view::AgentRow;
 
 const KEPT: &str = "is kept for at least a day: `tepui volumes take-back` returns to it";
 
@@ -298,13 +300,11 @@ impl<'c> Changer<'c, '_, '_> {
         let others = instances.min(running as u32);
         let mut effects = vec![format!("The volume on {from} {KEPT}.")];
         if others < instances {
+            self.refuse_full(app, &agent)?;
             effects.insert(
                 0,
                 "Its instance is stopped while the data is copied.".into(),
             );
-        }
-        if old.task_id.is_some() && running < own.len() {
-            effects.push("Warning: the instance may then start on another idle volume.".into());
         }
         effects.extend(self.leftovers(app));
         let title = format!("Move the volume of {app} from {from} to {to}?");
@@ -315,10 +315,12 @@ impl<'c> Changer<'c, '_, '_> {
         let start = format!("`{start}` starts the app again");
         let mut is_stopped = false;
         let spare = self.with_spare((app, &agent.agent_id), steps, |this, target| {
-            this.tell(&format!(
-                "If this is interrupted, the data stays whole: repeat it, and {start}."
-            ));
             is_stopped = others < instances;
+            if is_stopped {
+                this.tell(&format!(
+                    "If this is interrupted, the data stays whole: repeat it, and {start}."
+                ));
+            }
             let version = this.stop(old, (instances, others), steps)?;
             this.tell(&format!("Copying from {from} to {to}."));
             (this.service.runtime).block_on(target.fill(&Origin::Volume(&source)))?;
@@ -335,9 +337,33 @@ impl<'c> Changer<'c, '_, '_> {
             return Err(advised(&moved.err().unwrap_or(why), &start));
         }
         moved?;
-        self.until_serving(app, steps)?;
-        let text = format!("Moved the volume of {app} to {to}.");
+        let back = "`tepui volumes take-back` returns it to the former volume";
+        (self.until_serving(app, steps)).map_err(|why| advised(&why, back))?;
+        // For example, an interrupted move has stopped the instance.
+        let idle = if is_stopped {
+            ""
+        } else {
+            " It has no instance: `tepui scale` starts one."
+        };
+        let text = format!("Moved the volume of {app} to {to}.{idle}");
         done(self.session, steps.consent, &text)
+    }
+
+    /// The instance would be stopped, and could not start again.
+    fn refuse_full(&mut self, app: &str, agent: &AgentRow) -> Result<(), Failure> {
+        let needs = read_app(self.session, &mut self.service, app)?;
+        let (total, given) = (agent.total, agent.given);
+        let short = [
+            ("CPUs", milli(needs.cpus) > total.cpus - given.cpus),
+            ("memory", milli(needs.mem) > total.mem - given.mem),
+        ];
+        match short.iter().find(|(_, is_short)| *is_short) {
+            Some((what, _)) => Err(failed(format!(
+                "{} lacks free {what} for an instance of {app}: see `tepui agents`",
+                agent.hostname
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// A request could wake such an app on its old volume, and its writes would not be copied.

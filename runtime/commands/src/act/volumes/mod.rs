@@ -11,7 +11,7 @@ use crate::find::short;
 use crate::list::span;
 use crate::session::Session;
 use crate::table::{Cell, Head, Table};
-use crate::text::{Tone, clock, json_line, mib};
+use crate::text::{Tone, clock, command, json_line, mib};
 use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -155,6 +155,22 @@ fn read(session: &mut Session<'_, '_>, service: &mut Service) -> Result<Vec<Volu
         volumes: Vec<Volume>,
     }
     Ok(service.get::<Listed>(session, "/v2/volumes")?.volumes)
+}
+
+/// Names the volumes that stay after those of an app's instances were wiped. They may be the only
+/// copy of earlier data, so the user decides.
+pub fn name_others(session: &mut Session<'_, '_>, framework: Option<&str>, app: &str) {
+    let service = Service::named(session, framework);
+    // The app is gone whatever this finds, and a scheduler of an earlier release has no such list.
+    let all = service.and_then(|mut service| read(session, &mut service));
+    let app = absolute(app);
+    for one in all.iter().flatten() {
+        if one.app_id == app && !one.is_attached() {
+            let (state, wipe) = (&one.state, command(&["volumes", "wipe", &one.id]));
+            let text = format!("A {state} volume of {app} stays: `{wipe}` deletes it.");
+            session.hint(format_args!("{}", session.shown(&text)));
+        }
+    }
 }
 
 /// The volumes of an app's instances.

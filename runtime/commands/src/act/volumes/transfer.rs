@@ -3,6 +3,7 @@
 use super::{Volume, one};
 use crate::act::service::{Service, failed, refusal, whole};
 use crate::agents::find_agent;
+use crate::exec::signals::EndSignals;
 use crate::failure::{Failure, code};
 use crate::session::{Session, encoded};
 use crate::text::{bytes, command};
@@ -227,11 +228,19 @@ pub fn save(
     source.path += &format!("&live={}", flags.live);
     let folder = path.parent().filter(|folder| *folder != Path::new(""));
     let folder = folder.unwrap_or(Path::new("."));
+    // Without a handler, Ctrl-C would leave the incomplete file.
+    let signals = service.runtime.block_on(async { EndSignals::listen() });
+    let mut signals = signals.map_err(|why| failed(why.message))?;
     let mut name = tempfile::Builder::new();
     let part = name.prefix("tepui-").suffix(".part").tempfile_in(folder);
     let mut part = part.map_err(unwritable)?;
     let write = async |chunk: Bytes| part.write_all(&chunk).map_err(unwritable);
-    let size = service.runtime.block_on(source.download(write))?;
+    let size = service.runtime.block_on(async {
+        tokio::select! {
+            size = source.download(write) => size,
+            number = signals.next() => Err(Failure::new(128 + number as u8, "")),
+        }
+    })?;
     let finish = || {
         part.as_file().sync_all()?;
         part.persist(path)?;

@@ -247,7 +247,7 @@ fn a_refused_resume_starts_the_definition_here() {
     assert_rows(
         &rows,
         &[
-            "app /db resumed kept the definition here: container/volumes: Persistent volumes can not",
+            "app /db resumed kept the definition here: container/volumes: Persistent volumes",
             "app /port resumed kept the definition here: /own has the service port 10000",
             "app /secret resumed kept the definition here: secrets/s/source:",
             "app /web resumed 1 instance",

@@ -32,7 +32,7 @@ const NAME_BYTES: usize = 100;
 const ID_MAX: u32 = 0o777_7777;
 
 /// Writes an archive of `volumes`: the name of each in the archive, and its folder. A folder that
-/// does not exist is left out. So are sockets and devices.
+/// does not exist is empty there. Sockets and devices are left out.
 ///
 /// # Errors
 /// When a file cannot be read, when something is mounted in a volume, or when `sink` fails.
@@ -48,6 +48,10 @@ pub fn pack(volumes: &[(String, PathBuf)], sink: impl Write) -> io::Result<()> {
     for (name, folder) in volumes {
         // A volume gets its folder from its first task.
         if !folder.try_exists()? {
+            packer.name = format!("{name}/").into_bytes();
+            let around = folder.ancestors().find_map(|one| one.metadata().ok());
+            let around = around.ok_or(io::ErrorKind::NotFound)?;
+            packer.describe((EntryType::Directory, 0), b"", &around, Records::default())?;
             continue;
         }
         packer.name = name.clone().into_bytes();

@@ -152,3 +152,23 @@ fn no_member_leads_out_of_its_volume() {
         assert_eq!(listing(&outside), before);
     }
 }
+
+#[test]
+fn an_archive_must_have_each_volume_also_if_that_was_never_used() {
+    let root = tempfile::tempdir().unwrap();
+    let archive = packed(&root.path().join("unused"));
+    let targets = |attempt: &str| {
+        ["data", "logs"].map(|name| Target {
+            name: name.into(),
+            folder: root.path().join(format!("{attempt}-{name}")),
+            bytes_max: 1 << 20,
+        })
+    };
+    unpack(&archive[..], &targets("one")[..1], true).unwrap();
+    assert_eq!(
+        fs::read_dir(root.path().join("one-data")).unwrap().count(),
+        0
+    );
+    let refusal = unpack(&archive[..], &targets("both"), true).unwrap_err();
+    assert!(refusal.to_string().contains("lacks the volume logs"));
+}

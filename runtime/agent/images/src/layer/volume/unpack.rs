@@ -35,12 +35,12 @@ pub struct Target {
     pub bytes_max: u64,
 }
 
-/// Creates the folder of each target that the archive has. Without `trusts_programs`, files lose
+/// Creates the folder of each target. Without `trusts_programs`, files lose
 /// their set-user-id and set-group-id bits. Only root keeps the owners.
 ///
 /// # Errors
-/// When the archive is invalid, truncated, damaged or too large, or when the disk refuses. The
-/// caller must then delete what was written.
+/// When the archive is invalid, truncated, damaged or too large, when it lacks a target, or when
+/// the disk refuses. The caller must then delete what was written.
 pub fn unpack(source: impl Read, targets: &[Target], trusts_programs: bool) -> io::Result<()> {
     let mut checking = Checking {
         source,
@@ -58,7 +58,13 @@ pub fn unpack(source: impl Read, targets: &[Target], trusts_programs: bool) -> i
     };
     loop {
         let member = archive.next();
-        let member = member.map_err(|error| refused(format!("{DAMAGED}: {error}")))?;
+        let member = member.map_err(|error| match error.to_string() {
+            why if why.bytes().all(|byte| matches!(byte, b' '..=b'~')) => {
+                refused(format!("{DAMAGED}: {why}"))
+            }
+            // The error quotes what should be a name, for example of a compressed file.
+            _ => refused(DAMAGED),
+        })?;
         let member = member.ok_or_else(|| refused(DAMAGED))?;
         if member.name == CHECKSUM && member.kind.is_file() {
             break;
@@ -69,9 +75,14 @@ pub fn unpack(source: impl Read, targets: &[Target], trusts_programs: bool) -> i
     }
     unpacker.close(0)?;
     io::copy(&mut checking.by_ref().take(END_BYTES_MAX), &mut io::sink())?;
-    match checking.tail == trailer(checking.hasher) {
-        true => Ok(()),
-        false => Err(refused(format!("{DAMAGED}: its checksum is wrong"))),
+    if checking.tail != trailer(checking.hasher) {
+        return Err(refused(format!("{DAMAGED}: its checksum is wrong")));
+    }
+    match targets.iter().find(|target| !target.folder.exists()) {
+        Some(Target { name, .. }) => Err(refused(format!(
+            "the archive lacks the volume {name}, so it is of another app"
+        ))),
+        None => Ok(()),
     }
 }
 
