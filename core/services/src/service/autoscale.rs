@@ -18,6 +18,11 @@ use tepui_core::ids::TaskId;
 use tepui_core::time::{Now, Time};
 
 const FRESH: Duration = Duration::from_secs(20);
+/// For how long a load balancer that had traffic counts as missing. HAProxy goes on without the
+/// process that reports for it, but a retired one must not keep the instances for ever.
+const SILENT_MAX: Duration = Duration::from_secs(3600);
+/// With more load balancers than this, silent ones are forgotten at once.
+const REPORTERS_MAX: usize = 200;
 /// The load may exceed the target by this many percent. So noise at a boundary adds no instance.
 const TOLERANCE_PERCENT: u64 = 10;
 
@@ -28,6 +33,8 @@ const SUITED: &str = "Its instances suit its load.";
 pub(super) struct Load {
     cpu: BTreeMap<TaskId, (u64, Time)>,
     traffic: BTreeMap<Arc<str>, (Traffic, Time)>,
+    /// Since when load balancers that may still have traffic are no longer registered.
+    silent: BTreeMap<Arc<str>, Time>,
     /// Since when fewer instances are enough, and the most that were needed since.
     low: Option<(Time, u32)>,
     idle_since: Option<Time>,
@@ -160,13 +167,33 @@ impl Service {
         [cpu, traffic(|one| one.rate_milli), traffic(|one| one.open)]
     }
 
+    fn forget_reporters(&mut self, cx: &mut Context<'_>) {
+        let (Some(load), count) = (&mut self.load, self.reporters.len()) else {
+            return;
+        };
+        let (balancers, now) = (&cx.shared.balancers, cx.now.mono);
+        self.reporters.retain(|name| {
+            if balancers.has(name) {
+                return true;
+            }
+            let last = load.traffic.get(name);
+            let was_idle = last.is_some_and(|(last, _)| last.rate_milli == 0 && last.open == 0);
+            let since = *load.silent.entry(Arc::clone(name)).or_insert(now);
+            !was_idle && now.since(since) < SILENT_MAX && count <= REPORTERS_MAX
+        });
+        (load.traffic).retain(|name, _| self.reporters.contains(name));
+        (load.silent).retain(|name, _| self.reporters.contains(name) && !balancers.has(name));
+        if self.reporters.len() < count {
+            self.store(cx);
+        }
+    }
+
     pub fn follow_load(&mut self, cx: &mut Context<'_>) {
+        self.forget_reporters(cx);
         let (Some(rules), Some(load)) = (self.autoscale(), &mut self.load) else {
             return;
         };
         load.cpu.retain(|id, _| self.tasks.get(id).is_some());
-        (load.traffic).retain(|name, _| cx.shared.balancers.has(name));
-        self.reporters.retain(|name| cx.shared.balancers.has(name));
         let (wanted, now) = (self.wanted() as u32, cx.now.mono);
         let [cpu, rate, open] = self.sums(cx.now);
         let cpus = self.active.as_ref().map_or(0, |one| one.app.cpus.milli());

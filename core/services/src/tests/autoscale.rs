@@ -95,7 +95,32 @@ fn a_new_leader_waits_for_each_balancer_before_it_scales_down() {
         "{}",
         bench.why("/web")
     );
+    assert_eq!(load(&mut bench, Some(0), 3600), 5);
     assert_eq!(load(&mut bench, Some(0), 20), 1);
+}
+
+#[test]
+fn a_silent_balancer_is_forgotten_soon_only_if_it_was_idle() {
+    for (rate_milli, instances) in [(0, 0), (1_000, 1)] {
+        let mut bench = Bench::new();
+        bench.deploy(&scaling(0));
+        let (name, removed) = (String::from("other"), Vec::new());
+        let apps = vec![(
+            path("/web"),
+            Traffic {
+                rate_milli,
+                open: 0,
+            },
+        )];
+        let other = Request::Balancer {
+            name: name.clone(),
+            removed,
+        };
+        for request in [other, Request::Traffic { name, apps }] {
+            bench.request(request).expect("accepted");
+        }
+        assert_eq!(load(&mut bench, Some(0), 600), instances);
+    }
 }
 
 #[test]

@@ -202,6 +202,19 @@ impl Model {
                 (seen.insert((&claim.host, &claim.route.path))).then(|| claim.route.clone()),
             );
         }
+        // Refusing such a path would let any application take it from the one with the certificate.
+        let hosts = BTreeSet::from_iter(seen.iter().map(|(host, _)| *host));
+        for Route { host, path, .. } in &self.routes {
+            if let (Some(host), Some(text)) = (host, path)
+                && hosts.contains(host)
+                && !seen.contains(&(host, path))
+            {
+                self.warnings.insert(format!(
+                    "https://{host}{text} does not reach its application: give that the \
+                     TLS_SECRET of {host}"
+                ));
+            }
+        }
         sort(&mut routes);
         self.https = Some(Https {
             address: SocketAddr::new(ip, self.https_port).to_string(),

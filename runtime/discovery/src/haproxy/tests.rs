@@ -340,3 +340,14 @@ fn https_takes_no_port_from_an_application_and_loses_none_to_one() {
         assert_eq!(counts, [claims, services, 1]);
     }
 }
+
+#[test]
+fn a_path_without_the_secret_of_its_host_gets_a_warning() {
+    let tls = [("0_VHOST", "shop.example"), ("0_TLS_SECRET", "shop/tls")];
+    let plain = [("0_VHOST", "shop.example"), ("0_PATH", "/api")];
+    let apps = snapshot(&[app("/api", 0, &plain, &[]), app("/shop", 0, &tls, &[])]);
+    let mut model = Model::new(&settings(80, 9090), &apps, "", &|_| Ok(()));
+    model.serve_https(Ipv4Addr::LOCALHOST.into(), String::new(), |_| true);
+    let warning = model.warnings.pop_first().unwrap();
+    assert!(warning.starts_with("https://shop.example/api does not reach"));
+}

@@ -79,7 +79,9 @@ impl Type {
             return Some(self.entry().unwrap_or(Type::ANY));
         };
         let listed = kind.keys.get(key).map(|(of, _)| *of);
-        listed.or(of_answers(self.0).contains(&key).then_some(Type::ANY))
+        // YAML files keep their anchors under such keys.
+        let is_own = key.starts_with("x-") && DEFINITION_KINDS.contains(&self.0);
+        listed.or((is_own || of_answers(self.0).contains(&key)).then_some(Type::ANY))
     }
 
     /// The YAML reader takes `8080` or `true` as a text, so `is_loose` allows them for one.
@@ -149,7 +151,7 @@ pub fn definition_schema(kind: Option<&str>) -> Value {
             .map(|key| (key.to_string(), ignored.clone()))
             .collect();
         for (key, (of, description)) in &kind.keys {
-            let mut schema = of.schema(false);
+            let mut schema = of.schema(["value", "user"].contains(key));
             schema["description"] = json!(description);
             keys.insert(key.to_string(), schema);
         }
@@ -158,6 +160,7 @@ pub fn definition_schema(kind: Option<&str>) -> Value {
         });
         if DEFINITION_KINDS.contains(name) {
             schema["description"] = json!(kind.description);
+            schema["patternProperties"] = json!({ "^x-": {} });
             schema["required"] = json!([if *name == "job" { "name" } else { "id" }]);
         }
         (*name, schema)

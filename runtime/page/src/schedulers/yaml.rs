@@ -40,11 +40,28 @@ fn error(at: Marker, why: &str) -> String {
     format!("line {} column {}: {why}", at.line(), at.col() + 1)
 }
 
+fn no_value(text: &str, key: Marker) -> String {
+    let line = text.lines().nth(key.line().saturating_sub(1));
+    let why = match line.is_some_and(|line| line.contains("{{")) {
+        true => PLACEHOLDER,
+        false => {
+            "this key has no value: put a text with commas in quotes, and a space after a colon"
+        }
+    };
+    error(key, why)
+}
+
 /// The parser's words, and a probable cause that the user cannot see.
 fn cause(text: &str, why: &ScanError) -> String {
     let before = text.lines().take(why.marker().line()).enumerate();
     match before.filter(|(_, line)| line.contains('\u{a0}')).last() {
         Some((index, _)) => format!("{}. Line {} has a no-break space", why.info(), index + 1),
+        None if ["anchor", "alias"]
+            .iter()
+            .any(|word| why.info().contains(word)) =>
+        {
+            format!("{}. Put a text that begins with * in quotes", why.info())
+        }
         None => why.info(),
     }
 }
@@ -78,6 +95,8 @@ impl<'a> Tree<'a> {
     fn parse(text: &'a str) -> Result<Tree<'a>, String> {
         let (mut nodes, mut documents) = (Vec::new(), Vec::new());
         let (mut open, mut anchors) = (Vec::<usize>::new(), BTreeMap::new());
+        // What follows the last value.
+        let mut rest = "";
         for event in Parser::new_from_str(text) {
             let (event, span) = event.map_err(|why| error(*why.marker(), &cause(text, &why)))?;
             let (index, anchor, alias) = (nodes.len(), event.anchor_id(), event.alias_id());
@@ -86,10 +105,24 @@ impl<'a> Tree<'a> {
                 let why = "tags are not supported: put a text that begins with ! in quotes";
                 return Err(error(span.tag_start().unwrap_or(span.start), why));
             }
+            let before = rest;
+            if matches!(event, Event::Scalar(..) | Event::Alias(_)) {
+                let after = span.end.byte_offset().and_then(|at| text.get(at..));
+                rest = after.unwrap_or(":");
+            }
             let node = match event {
                 // The parser reports a missing value as `~`.
                 Event::Scalar(value, ScalarStyle::Plain, ..) if is_text.is_none() => {
                     let is_missing = value == "~" && span.slice(text) != Some("~");
+                    let parent = open.last().map(|parent| &nodes[*parent]);
+                    // In `{A: a,b}`, YAML takes `b` for a key.
+                    if let Some((Node::Object(children), _)) = parent
+                        && let (true, [.., key]) = (children.len() % 2 == 1, &children[..])
+                        && is_missing
+                        && !before.trim_start().starts_with(':')
+                    {
+                        return Err(no_value(text, nodes[*key].1));
+                    }
                     Some(Node::Plain(if is_missing { "".into() } else { value }))
                 }
                 Event::Scalar(value, ..) => Some(Node::Quoted(value)),
@@ -178,6 +211,12 @@ impl Reader<'_, '_> {
         for &[key, index] in children.as_chunks().0 {
             let (node, at) = &self.tree.nodes[key];
             if matches!(node, Node::Plain(text) if text == "<<") {
+                if !merged.is_empty() {
+                    return Err(error(
+                        *at,
+                        "<< is repeated: write it once, as `<<: [*a, *b]`",
+                    ));
+                }
                 match &self.tree.nodes[index].0 {
                     Node::List(several) => merged.extend(several),
                     _ => merged.push(index),
@@ -250,7 +289,8 @@ mod tests {
         let text = "\
 id: 7
 cmd: true
-user:
+'user' : # the default
+# Half of one.
 cpus: .5
 requirePorts: yes
 args: [1.0, null]
@@ -302,6 +342,17 @@ environmentVariables: [{ name: N, value: 007 }, { name: M, value: null }]
             ("id: a\ncmd: ! test -f x", "line 2 column 6: tags"),
             ("id:\u{a0}a\ncmd: b", "Line 1 has a no-break space"),
             ("id: *none", "line 1 column 5"),
+            ("name: a\nschedule: */5 * * * *", "in quotes"),
+            ("name: a\nschedule: * * * * *", "in quotes"),
+            (
+                "id: é\nlabels: {A: a,b}",
+                "line 2 column 15: this key has no value",
+            ),
+            (
+                "id: a\nenv: {A:1, B: 2}",
+                "line 2 column 7: this key has no value",
+            ),
+            ("<<: {id: a}\n<<: {id: b}", "<< is repeated"),
             ("id: a\n<<: 1", "needs keys"),
             ("words", "expected keys"),
             ("id: &a [*a]", "line 1"),
