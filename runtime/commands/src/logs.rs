@@ -88,7 +88,26 @@ fn meant(session: &mut Session<'_, '_>, flags: &Flags) -> Result<Meant, Failure>
     {
         return Ok(meant);
     }
-    one(session, &renamed.name, flags.framework.as_deref()).map(only)
+    let task = one(session, &renamed.name, flags.framework.as_deref());
+    task.map(only)
+        .or_else(|failure| containers(session, &flags.name).ok_or(failure))
+}
+
+/// The containers of the pod's instance with this id. The instance itself is no task: the
+/// container `db` of `shop.UUID` is the task `shop.UUID_db`.
+fn containers(session: &mut Session<'_, '_>, instance: &str) -> Option<Meant> {
+    let filter = term("task", ':', instance);
+    let asked = Asked::first(&filter, TASKS_MAX);
+    let (mut tasks, _) = first::<TaskRow>(session, "tasks", &asked).ok()?;
+    let prefix = format!("{instance}_");
+    // The id of an app in a group has a `_` too, but a dot follows it.
+    tasks.retain(|task| (task.task_id.strip_prefix(&prefix)).is_some_and(|own| !own.contains('.')));
+    let total = tasks.len();
+    (instance.contains('.') && total > 0).then_some(Meant {
+        tasks,
+        is_app: false,
+        total,
+    })
 }
 
 fn only(task: TaskRow) -> Meant {
@@ -279,7 +298,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         let text = nothing_written(source);
         session.hint(format_args!("{text}"));
     }
-    if flags.follow && is_app {
+    if flags.follow && (is_app || sources.len() > 1) {
         follow_app(session, flags, (&mut sources, file), &mut names)?;
     } else if let (true, [source]) = (flags.follow, &mut *sources) {
         follow(session, source)?;

@@ -58,6 +58,8 @@ pub struct Change {
     pub is_unlimited: bool,
     /// Instances that wait already compete for the room that the change frees.
     pub has_rivals: bool,
+    /// Whether an app is new, or gets tasks that differ from its present ones.
+    pub has_new_version: bool,
 }
 
 fn missing(message: String) -> Failure {
@@ -67,6 +69,16 @@ fn missing(message: String) -> Failure {
 
 fn absolute(id: &str) -> String {
     format!("/{}", id.trim_matches('/'))
+}
+
+/// Whether the tasks of an app stay when it is defined as `new`.
+fn keeps(mut old: App, new: &App) -> bool {
+    // The scheduler has chosen the service ports that a file leaves open.
+    let both = old.ports.iter_mut().zip(&new.ports);
+    for (chosen, _) in both.filter(|(_, open)| open.service_port == 0) {
+        chosen.service_port = 0;
+    }
+    old.same_tasks(new)
 }
 
 impl Change {
@@ -95,6 +107,7 @@ impl Change {
             added: (0, 0),
             is_unlimited: false,
             has_rivals: false,
+            has_new_version: !flags.restart.is_empty(),
         };
         if let Some((path, file)) = flags.file.as_ref().zip(file) {
             let mut all = definitions(file).iter();
@@ -112,6 +125,11 @@ impl Change {
         if is_broken && change.definitions.is_empty() {
             let text = "--never-healthy and --crashes-after describe a new version of an app: \
                         name its file, or use --restart";
+            return Err(Failure::usage(text));
+        }
+        if is_broken && !change.has_new_version {
+            let text = "--never-healthy and --crashes-after describe a new version of an app, and \
+                        the file has none: change it, or use --restart";
             return Err(Failure::usage(text));
         }
         Ok(change)
@@ -195,6 +213,10 @@ impl Change {
         }
         let id = file["id"].as_str();
         let id = id.ok_or("an app or a group needs an \"id\", a job a \"name\"")?;
+        let original = |id: &PathId| {
+            let old = originals.and_then(|all| tepui_definitions::apps(all.get(id.as_str())?).ok());
+            old.unwrap_or_default()
+        };
         for mut app in tepui_definitions::apps(file)? {
             let old = twin.apps.get(app.id.as_str());
             // As in the scheduler, the same `instances` leave the number that the load has chosen.
@@ -203,12 +225,12 @@ impl Change {
             if let Some((old, rules)) = kept.zip(app.autoscale).filter(|_| app.instances > 0) {
                 app.instances = rules.bounded(old.app.instances);
             }
+            self.has_new_version |= !original(&app.id).into_iter().any(|old| keeps(old, &app));
             self.after.insert(app.id.to_string(), app);
         }
         let read = |id: &PathId| {
             let new = self.after.get(id.as_str())?;
-            let old = originals.and_then(|all| tepui_definitions::apps(all.get(id.as_str())?).ok());
-            let is_same = old.iter().flatten().any(|old| same_program(old, new));
+            let is_same = original(id).iter().any(|old| same_program(old, new));
             Some((new, if is_same { PROGRAM } else { NEW_PROGRAM }))
         };
         let definition = stripped(file, &PathId::root(), &read);

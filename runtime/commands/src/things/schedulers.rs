@@ -324,6 +324,9 @@ fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
     facts.add("data", lines(volumes));
     if let Some(last) = &progress.setback {
         let (at, version) = (day_clock(last.at, now), &last.version);
+        let mut last = last.clone();
+        let why = progress.why.as_deref().unwrap_or_default();
+        last.reason.take_if(|reason| why.contains(reason.as_str()));
         facts.add(
             "last setback",
             format!("{at}, version {version} {}", last.text()),

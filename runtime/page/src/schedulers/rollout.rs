@@ -5,6 +5,9 @@ use crate::text::{cpus, ended, percent};
 use crate::time::{Moment, SECOND, span};
 use serde::{Deserialize, Serialize};
 
+/// How the scheduler's reason for a failure begins. The id of an app and a colon follow.
+const FAILED_IN: &str = "The deployment failed in ";
+
 /// A length of time. Short ones are exact, because deadlines are compared with them.
 pub(super) fn seconds(seconds: f64) -> String {
     match seconds.ceil() as u64 {
@@ -94,6 +97,13 @@ impl Setback {
         self.is_current && self.is_failure()
     }
 
+    /// Whether this app has made the deployment fail.
+    #[must_use]
+    pub fn is_caused_by(&self, app: &str) -> bool {
+        let reason = self.reason.as_deref().unwrap_or_default();
+        reason.starts_with(&format!("{FAILED_IN}{app}:"))
+    }
+
     /// What happened, as the rest of a sentence that begins with the deployment.
     #[must_use]
     pub fn text(&self) -> String {
@@ -106,7 +116,7 @@ impl Setback {
         match self.reason.as_deref().filter(|_| self.is_failure()) {
             Some(reason) => {
                 // The scheduler's sentence begins with what `what` has said already.
-                let reason = reason.trim_start_matches("The deployment failed in ");
+                let reason = reason.trim_start_matches(FAILED_IN);
                 format!("{what}: {}", ended(reason))
             }
             None => ended(&what),

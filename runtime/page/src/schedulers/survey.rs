@@ -1,6 +1,7 @@
 //! Apps and jobs on pages about the whole cluster. These pages must work without the schedulers.
 
-use super::{Api, App, Calls, Connection, Job, Rows, Stop, Wanted, apps, counted, instant, jobs};
+use super::{Api, App, Calls, Connection, Job, Rollout, Rows, Stop, Wanted};
+use super::{apps, counted, instant, jobs};
 use crate::answer::{Context, Refusal};
 use crate::faults::notes::APP_HINT;
 use crate::faults::{self, APP_FAILS, APP_SETBACK, APP_SHORT, Fault, JOB_FAILED};
@@ -160,10 +161,17 @@ impl Rows<App> {
         });
         let rest = (APP_SETBACK, "apps", "whose last deployment failed");
         view.faults.extend(listed(setbacks.collect(), 0, rest));
-        let hints = self
-            .hints
-            .iter()
-            .map(|hint| warning(APP_HINT, &hint.text, &hint.app));
+        // Canaries wait for a user from the start. Later the deployment is a fault, as any long one.
+        let held = self.items.iter().filter(|app| {
+            let is_new = instant(&app.version).is_some_and(|at| now.since(at) < DEPLOYING_MAX);
+            is_new && app.progress.rollout.iter().any(Rollout::needs_promotion)
+        });
+        let held = held.map(|app| {
+            let text = format!("The canaries of {} await promotion", start(&app.id, 100));
+            warning(APP_HINT, &text, &app.id)
+        });
+        let hints = self.hints.iter();
+        let hints = held.chain(hints.map(|hint| warning(APP_HINT, &hint.text, &hint.app)));
         view.notes.extend(listed(
             hints.collect(),
             0,

@@ -28,12 +28,15 @@ fn a_broken_version_returns_and_a_good_one_is_promoted() {
     assert_eq!(app()["env"]["V"], "1.10");
     let status = says(&site, &["status"]);
     assert!(status.contains("deployment of /web failed"), "{status}");
+    let facts = says(&site, &["apps", "web"]);
+    assert_eq!(facts.matches("no further task").count(), 1, "{facts}");
 
     let (code, errors) = deploy("cpus: 0.2\nrollout: {canaries: 1}");
     assert!(
         code == 0 && errors.contains("tepui promote /web"),
         "{errors}"
     );
+    assert!(says(&site, &["status"]).contains("canaries of /web"));
     says(&site, &["pause", "web", "--yes"]);
     assert!(says(&site, &["apps"]).contains("paused"));
     says(&site, &["resume", "web", "--yes"]);
@@ -71,12 +74,17 @@ fn a_group_returns_also_if_its_first_app_is_new() {
     let app =
         |id: &str, cpus: f64| json!({ "id": id, "cmd": "sleep 600", "cpus": cpus, "mem": 32 });
     let group = |apps| file(&site, &json!({ "id": "shop", "apps": apps }));
-    says(&site, &["run", &group(vec![app("web", 0.1)]), "--yes"]);
+    let first = group(vec![app("db", 0.1), app("web", 0.1)]);
+    says(&site, &["run", &first, "--yes"]);
     let mut broken = app("web", 640.0);
     broken["rollout"] = json!({ "deadlineSeconds": 1 });
-    let path = group(vec![app("cache", 0.1), broken]);
+    let path = group(vec![app("cache", 0.1), app("db", 0.2), broken]);
     let (code, _, errors) = run(&site, &["run", &path, "--yes"]);
     assert_eq!(code, 6, "{errors}");
+    assert!(
+        errors.contains("deployment of /shop/web failed"),
+        "{errors}"
+    );
 }
 
 #[test]
@@ -96,6 +104,10 @@ fn a_pod_is_changed_by_the_commands_of_apps() {
         let logs = run(&site, &["logs", "/shop/pair"]).1;
         (logs.contains("from-a") && logs.contains("from-b")).then_some(())
     });
+    // The last failure of a pod names an instance.
+    let instances = master.get("/tepui/v1/apps/shop%2Fpair").json()["instances"].take();
+    let logs = says(&site, &["logs", instances[0]["id"].as_str().unwrap()]);
+    assert!(logs.contains("from-a") && logs.contains("from-b"), "{logs}");
 
     // What the editor shows can be sent back, and then replaces no task.
     let shown = || master.get("/tepui/v1/apps/shop%2Fpair").json()["definition"].take();

@@ -24,6 +24,11 @@ fn a_rehearsal_changes_nothing_and_its_verdicts_come_true() {
         same.starts_with("Fits. At least 2 of 2 instances"),
         "{same}"
     );
+    let (code, _, errors) = run(&site, &["rehearse", &file(&site, &app), "--never-healthy"]);
+    assert!(
+        code == 2 && errors.contains("the file has none"),
+        "{errors}"
+    );
 
     app["env"]["PASSWORD"] = json!("second-password");
     let path = file(&site, &app);

@@ -124,7 +124,12 @@ pub fn deployment(
     }
     // A new app of a group has nothing to return to, so only the others show the return.
     let is_reverted = |last: &Setback| last.deployment_id == *id && last.outcome == "reverted";
-    apps.sort_by_key(|(_, app)| !app.progress.setback.iter().any(is_reverted));
+    // All apps of the deployment have the same reason, which names the one that has failed.
+    apps.sort_by_key(|(_, app)| {
+        let setback = app.progress.setback.as_ref();
+        let is_cause = setback.is_some_and(|last| last.is_caused_by(&app.id));
+        (!setback.is_some_and(is_reverted), !is_cause)
+    });
     for (name, app) in apps {
         let setback = app.progress.setback.as_ref();
         if let Some(setback) = setback.filter(|setback| setback.deployment_id == *id) {

@@ -48,7 +48,8 @@ mod tests {
     #[test]
     fn unknown_keys_are_named_at_every_depth() {
         let app = json!({
-            "id": "a", "env": { "ANY": "1" }, "labels": { "any": "1" }, "tasks": [{ "any": 1 }],
+            "id": "a", "x-shared": { "any": 1 },
+            "env": { "ANY": "1" }, "labels": { "any": "1" }, "tasks": [{ "any": 1 }],
             "container": { "docker": { "image": "i", "volumes": [] } },
             "healthChecks": [{ "path": "/" }, { "url": "/" }], "unreachableStrategy": "disabled",
         });
