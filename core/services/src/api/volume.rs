@@ -2,8 +2,10 @@
 
 use crate::definition::Definition;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::resources::Scalar;
 use tepui_core::time::Wall;
 use tepui_workload::Agent;
 
@@ -27,6 +29,8 @@ pub struct VolumeView {
     pub key: Arc<str>,
     /// The version with their paths and sizes.
     pub definition: Arc<Definition>,
+    /// The sizes that they have got, in MiB. Empty until a task has used them.
+    pub sizes: Vec<Scalar>,
     /// What they are there for.
     pub state: VolumeState,
     /// Where they are.

@@ -404,6 +404,7 @@ impl Services {
                 views.extend(definition.map(|definition| VolumeView {
                     key: Arc::clone(key),
                     definition: Arc::clone(definition),
+                    sizes: service.sizes_of(key).to_vec(),
                     state: VolumeState::Attached,
                     agent_id: agent.id.clone(),
                     agent: Some(Arc::clone(agent)),
@@ -421,6 +422,7 @@ impl Services {
             views.extend(definition.map(|definition| VolumeView {
                 key: Arc::clone(key),
                 definition,
+                sizes: kept.past.sizes.clone(),
                 state: kept.state,
                 agent_id: kept.agent_id.clone(),
                 agent: kept.agent.clone(),

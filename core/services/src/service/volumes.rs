@@ -55,7 +55,7 @@ impl Reservation {
 pub struct Past {
     /// When its task was scaled away, if it was.
     pub stopped_at: Option<Wall>,
-    sizes: Vec<Scalar>,
+    pub sizes: Vec<Scalar>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -152,9 +152,11 @@ impl Service {
 
     /// The sizes of a task's volumes. It is empty if an earlier release has launched it.
     pub(super) fn sizes(&self, task: &Task) -> &[Scalar] {
-        let key = task.reservation.as_ref();
-        let reservation = key.and_then(|key| self.reservations.all.get(key));
-        reservation.map_or(&[], |one| &one.sizes)
+        (task.reservation.as_ref()).map_or(&[], |key| self.sizes_of(key))
+    }
+
+    pub fn sizes_of(&self, key: &str) -> &[Scalar] {
+        (self.reservations.all.get(key)).map_or(&[], |one| &one.sizes)
     }
 
     /// The largest size that the volume with this index has got. `None` if that is not known.

@@ -401,8 +401,12 @@ fn check(caller: &Caller, need: Need, path: &str) -> Result<(), String> {
         Need::Partly(action) if caller.rights().allows_some(action) => Ok(()),
         // Only the handler can tell whether an administrator's request changes anything.
         Need::Whole(Action::Administer) if caller.rights().is_admin() => Ok(()),
-        Need::Partly(action) | Need::Whole(action) => {
-            caller.decide(action, &Object::endpoint(path))
+        Need::Whole(action) => caller.decide(action, &Object::endpoint(path)),
+        // To name the cluster here would advise a wider right than is needed.
+        Need::Partly(action) => {
+            let (name, verb) = (action.name(), action.verbs()[0].name());
+            let what = format!("{name} anywhere: that needs the verb '{verb}' on what it concerns");
+            Err(caller.forbid(action, &Object::endpoint(path), &what))
         }
         Need::Endpoint(path) => caller.decide(Action::GetEndpoints, &Object::endpoint(path)),
     }

@@ -208,6 +208,10 @@ impl Cluster {
     /// What tasks and executors have been given on one agent.
     #[must_use]
     pub fn used_on(&self, agent: &Agent) -> Amounts {
+        // It has nothing free, but the leader knows none of its tasks.
+        if agent.state == AgentState::Missing {
+            return Amounts::ZERO;
+        }
         agent
             .total
             .without(&agent.free)
@@ -250,6 +254,15 @@ impl Cluster {
         }
         self.hosts.insert(agent.id.clone(), agent.hostname.clone());
         self.agents.insert(agent.id.clone(), agent);
+    }
+
+    /// As [`Self::put_agent`], for an agent that was read at another moment than the offers.
+    /// `offered` is what was offered on it then. What the known offers lack of that counts as free,
+    /// so that [`Self::used_on`] is right.
+    pub fn put_agent_with_offered(&mut self, mut agent: Agent, offered: Amounts) {
+        agent.free += offered;
+        agent.free = agent.free.without(&self.offered_on(&agent.id));
+        self.put_agent(agent);
     }
 
     pub fn remove_agent(&mut self, id: &str) -> Option<Agent> {

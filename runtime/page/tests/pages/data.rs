@@ -4,7 +4,7 @@ use crate::{Asked, text};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use tepui_page::faults::Fault;
-use tepui_page::model::{Cluster, Event, Window};
+use tepui_page::model::{AgentState, Amounts, Cluster, Event, Window};
 use tepui_page::sample::{self, Size};
 use tepui_page::view::{
     AgentDetail, AgentRow, FrameworkDetail, FrameworkRow, List, Map, Masters, OfferRow, Overview,
@@ -215,4 +215,28 @@ fn without_a_leader_no_page_says_that_nothing_runs() {
         assert_eq!(response.status, status, "{path}");
         assert!(!text(&response).contains("Nothing runs"), "{path}");
     }
+}
+
+#[test]
+fn offers_that_come_and_go_are_not_shown_as_used() {
+    let mut cluster = sample::cluster(Size::Small);
+    let offer = cluster.offers().values().next().unwrap().clone();
+    let agent = cluster.agent(&offer.agent_id).unwrap().clone();
+    let (used, offered) = (cluster.used_on(&agent), cluster.offered_on(&agent.id));
+    let used_now = |cluster: &Cluster| cluster.used_on(cluster.agent(&agent.id).unwrap());
+
+    // The offer was declined after the offers were read.
+    let mut declined = agent.clone();
+    declined.free += offer.resources;
+    cluster.put_agent_with_offered(declined, offered.without(&offer.resources));
+    assert_eq!(used_now(&cluster), used);
+
+    // It was made after they were read.
+    cluster.remove_offer(&offer.id);
+    cluster.put_agent_with_offered(agent.clone(), offered);
+    assert_eq!(used_now(&cluster), used);
+
+    let mut missing = agent.clone();
+    (missing.state, missing.free) = (AgentState::Missing, Amounts::ZERO);
+    assert_eq!(cluster.used_on(&missing), Amounts::ZERO);
 }

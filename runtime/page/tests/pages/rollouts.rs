@@ -108,3 +108,22 @@ fn a_current_setback_needs_attention() {
         assert!(!page.contains("App /a is running"));
     }
 }
+
+#[test]
+fn previews_promise_only_what_the_scheduler_does() {
+    let mut app = definition("db");
+    (app["instances"], app["mem"]) = (json!(1), json!(1024));
+    assert!(preview(&app).contains("It is down meanwhile"));
+
+    let cluster = sample::cluster(Size::Small);
+    let with_canaries = |call: &Call| {
+        let reply = sample::reply(call);
+        let text = String::from_utf8_lossy(&reply.body);
+        let text = text.replace(r#""deadlineSeconds""#, r#""canaries":1,"deadlineSeconds""#);
+        let body = text.into();
+        Reply { body, ..reply }
+    };
+    let restart = Asked::get("/ui/change?do=restart&app=/shop/db");
+    let restart = text(&exchange(restart, &cluster, with_canaries).0);
+    assert!(restart.contains("Fails if") && !restart.contains("canaries"));
+}

@@ -119,6 +119,20 @@ fn postgresql_keeps_its_rows() {
         db.until_reserved([mem.into(), size.into()]);
     }
 
+    // The first version has a smaller volume.
+    let versions = (db.site.operator()).get(db.site.service(), "/v2/apps/shop/db/versions");
+    let first = json!({ "version": versions.json()["versions"][2] });
+    let back = (db.site.operator()).call(db.site.service(), "PUT", "/v2/apps/shop/db", &first);
+    back.expect(200);
+    db.until_reserved([256.0, 128.0]);
+    until("the return has ended", || {
+        let running = db.site.operator().get(db.site.service(), "/v2/deployments");
+        (running.json() == json!([])).then_some(())
+    });
+    let listed = db.site.operator().get(db.site.service(), "/v2/volumes");
+    assert_eq!(listed.json()["volumes"][0]["paths"][0]["sizeMiB"], 128);
+    db.deploy(384, 128);
+
     db.site.says(&["destroy", "/shop/db", "--yes"]);
     db.until_reserved([0.0, 128.0]);
     let kept = db.volumes("kept").remove(0);
@@ -149,6 +163,21 @@ fn postgresql_keeps_its_rows() {
     let refused = (db.site).run(&["volumes", "move", "/shop/db", "--to", to, "--yes"]);
     let errors = String::from_utf8_lossy(&refused.stderr);
     assert!(errors.contains("lacks free memory"), "{errors}");
+
+    // The page takes back the replaced volume, and then the restored one again.
+    for count in ["0", "20000"] {
+        let id = db.volumes("replaced")[0]["id"].take();
+        let change = json!({ "do": "take-back", "app": "/shop/db", "volumes": id });
+        let operator = db.site.operator();
+        (operator.post(db.site.master(), "/tepui/v1/change", &change)).expect(200);
+        until("the other volume serves", || {
+            let app = operator.get(db.site.service(), "/v2/apps/shop/db").json();
+            let is_used = db.volumes("used").iter().any(|one| one["id"] == id);
+            (is_used && app["app"]["deployments"] == json!([]) && app["app"]["tasksHealthy"] == 1)
+                .then_some(())
+        });
+        assert_eq!(db.ask("select count(*) from rows").trim(), count);
+    }
 
     db.ask("insert into rows values (0, 'after the backup')");
     let (rows, second) = (db.rows(), db.site.join("agent", &[]));

@@ -162,6 +162,10 @@ fn a_deleted_principal_loses_its_streams_and_the_audit_log_has_what_it_did() {
         "{lines:?}"
     );
 
+    let viewer = cluster.bearer(&cluster.principal("viewer", &json!({ "may": ["view"] })));
+    let refused = viewer.post(service, "/v2/volumes", &json!({})).expect(403);
+    assert!(refused.text().contains("may not update_apps anywhere"));
+
     let mut events = Connection::open_as(&shop, service, PATIENCE).unwrap();
     events.send("GET", "/v2/events", &[("Accept", "text/event-stream")], b"");
     let streams_are = |count: &str| {

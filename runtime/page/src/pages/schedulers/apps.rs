@@ -112,8 +112,14 @@ impl Links<'_> {
 }
 
 impl Page<'_> {
-    /// Whether the deployment's panel has this sentence already.
+    /// Whether another part of the page has this sentence.
     fn has_shown(&self, why: &str) -> bool {
+        let progress = &self.view.app.progress;
+        let setback = progress.setback.iter().flat_map(|last| &last.reason);
+        let mut reasons = setback.chain(progress.autoscale.iter().flat_map(|load| &load.why));
+        if reasons.any(|reason| why.ends_with(reason.as_str())) {
+            return true;
+        }
         let mut apps = self
             .view
             .deployment

@@ -119,7 +119,11 @@ fn say_effects(
             volumes::say_resizing(plan, &as_app(&old), definition);
             rollout::say_course(plan, &id, definition);
         }
-        Change::Restart { .. } => rollout::say_course(plan, &id, &old),
+        // A restart keeps the version, and so has no canaries.
+        Change::Restart { .. } => rollout::say_deadline(plan, &old),
+        Change::Scale { instances: 0, .. } if old["autoscale"]["minInstances"] == 0 => {
+            plan.say("Requests no longer wake it.");
+        }
         Change::Scale { instances: 1.., .. } if old["autoscale"].is_object() => {
             plan.say("It scales by load, so this is only the number that it starts from.");
         }
@@ -320,16 +324,22 @@ fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, current: &Value) -
 
 /// The fewest and the most instances during an upgrade, as a sentence after another one.
 fn limits([old, new]: [&Value; 2], instances: u64) -> Option<String> {
-    // An app with persistent volumes has other defaults.
-    let default = old["residency"].is_null().then_some(1.0);
-    let given = |key: &str| new["upgradeStrategy"][key].as_f64().or(default);
+    let has_volumes = !persistent(old).is_empty() || !persistent(new).is_empty();
+    let given = |key: &str, default| new["upgradeStrategy"][key].as_f64().unwrap_or(default);
     // In thousandths, because 10 * 0.7 is more than 7 in floating point.
-    let share = |key: &str| Some((given(key)? * 1e3).round() as u64);
-    let part = |share: u64| instances.saturating_mul(share);
-    let least = part(share("minimumHealthCapacity")?).div_ceil(1000);
-    let most = instances.saturating_add(part(share("maximumOverCapacity")?) / 1000);
-    // Without room for one new instance, the upgrade could not begin.
-    let most = most.max(least + 1);
+    let part = |share: f64| instances.saturating_mul((share * 1e3).round() as u64);
+    let healthy = given("minimumHealthCapacity", if has_volumes { 0.5 } else { 1.0 });
+    let least = part(healthy).div_ceil(1000);
+    let most = instances.saturating_add(part(given("maximumOverCapacity", 1.0)) / 1000);
+    // Without room for one new instance, the upgrade could not begin. One with volumes needs those
+    // of an old instance, which therefore ends first.
+    let (least, most) = match has_volumes {
+        false => (least, most.max(least + 1)),
+        true => (least.min(instances.checked_sub(1)?), instances),
+    };
+    if has_volumes && instances == 1 {
+        return Some(" It is down meanwhile: the old instance ends first.".to_string());
+    }
     let peak = |key: &str| {
         let [old, new] = [old, new].map(|app| app[key].as_f64().unwrap_or(0.0));
         ((old.max(new) * most as f64).clamp(0.0, 1e12) * 1e3).round() as i64

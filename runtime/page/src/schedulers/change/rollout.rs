@@ -85,7 +85,12 @@ pub(super) fn say_course(plan: &mut Plan, id: &str, definition: &Value) {
         let count = counted(count, "new instance");
         plan.say(format!("Begins with canaries: {count}. The rest {then}."));
     }
-    if let Some(time) = time("deadlineSeconds") {
+    say_deadline(plan, definition);
+}
+
+pub(super) fn say_deadline(plan: &mut Plan, definition: &Value) {
+    let rollout = &definition["rollout"];
+    if let Some(time) = rollout["deadlineSeconds"].as_f64().map(seconds) {
         let then = match rollout["autoRevert"] == false {
             true => "the old instances that are left stay",
             false => "the last version that served returns",

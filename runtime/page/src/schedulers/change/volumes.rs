@@ -25,12 +25,29 @@ pub(super) fn plan(change: &Change, ids: &str, to: &mut Connection<'_>) -> Resul
     };
     let named: Vec<&Volume> = ids.split(',').map(find).collect::<Result<_, _>>()?;
     let what = format!("{} of {app}", counted(named.len(), "volume"));
+    let own = all
+        .iter()
+        .filter(|one| ["used", "idle"].contains(&&*one.state));
+    let own: Vec<&str> = own.map(|one| &*one.id).collect();
     let mut plan;
     if let Change::TakeBack { .. } = change {
-        let body = json!({ "volumes": Value::from_iter(ids.split(',')) });
+        // With more of them, only a user can choose. The scheduler then says so.
+        let replaced = if own.len() > named.len() {
+            &[][..]
+        } else {
+            &own
+        };
+        let body = json!({ "volumes": Value::from_iter(ids.split(',')), "replace": replaced });
         let call = Call::new("POST", "/v2/volumes/attach".to_string(), Some(&body));
         plan = Plan::new(["Take back", "Took back"], &what, call);
-        plan.say("If the app does not exist, it is created from the definition that it had.");
+        if replaced.is_empty() {
+            plan.say("If the app does not exist, it is created from the definition that it had.");
+        }
+        for id in replaced.iter().take(NAMED) {
+            plan.say(format!(
+                "Volume {id} makes way, and is kept. Its task ends."
+            ));
+        }
         plan.apps.push(app.clone());
     } else if named.len() > DELETED_MAX {
         let text = format!("At most {DELETED_MAX} volumes are deleted at once.");
@@ -49,7 +66,7 @@ pub(super) fn plan(change: &Change, ids: &str, to: &mut Connection<'_>) -> Resul
     for one in named.iter().take(NAMED) {
         plan.say(format!("Volume {}: {}.", one.id, one.text()));
     }
-    plan.expect(&Vec::from_iter(named.iter().map(|one| &one.state)));
+    plan.expect(&(Vec::from_iter(named.iter().map(|one| &one.state)), own));
     Ok(plan)
 }
 
@@ -88,5 +105,9 @@ pub(super) fn say_resizing(plan: &mut Plan, old: &Value, new: &Value) {
             "Each instance is resized on its agent, and keeps its volumes. What it needs in \
              addition is reserved before it ends; without room, it goes on as it is.",
         );
+    }
+    let mut both = persistent(old).into_iter().zip(persistent(new));
+    if both.any(|(old, new)| new["size"].as_f64() < old["size"].as_f64()) {
+        plan.say("A volume that has grown keeps its size.");
     }
 }

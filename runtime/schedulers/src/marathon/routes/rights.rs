@@ -72,6 +72,9 @@ pub fn need(head: &Parts) -> Option<Need> {
         | Route::Plugins => return None,
         // A balancer needs all apps, and can only delay kills, and scale within their bounds.
         Route::Balancers => Need::Whole(Action::ViewApps),
+        Route::Volumes | Route::Volume(_) | Route::Attach if !reads => {
+            Need::Partly(Action::UpdateApps)
+        }
         Route::Apps
         | Route::App(_)
         | Route::AppsBelow(_)

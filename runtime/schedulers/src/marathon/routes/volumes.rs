@@ -51,7 +51,8 @@ fn volume(json: &mut Object<'_>, view: &VolumeView, role: &Role) {
     let paths = app.persistent_volumes().into_iter().enumerate();
     json.objects("paths", paths, |json, (index, (path, space))| {
         json.put("containerPath", path);
-        json.put("sizeMiB", space.size_mib);
+        let granted = view.sizes.get(index).map(|size| size.to_f64() as u64);
+        json.put("sizeMiB", granted.unwrap_or(space.size_mib));
         json.put("persistenceId", format!("{}.{index}", view.key));
     });
 }

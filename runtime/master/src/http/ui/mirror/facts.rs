@@ -2,6 +2,7 @@
 //! small values only; another thread converts them.
 
 use super::changes::Changed;
+use super::copy::amounts;
 use crate::http::masters::Masters;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use tepui_core::master::leading::{
 use tepui_core::model::{AgentMark, FrameworkInfo, MachineMode, Offer};
 use tepui_core::registry::{OperatorState, Unreachable};
 use tepui_core::time::Wall;
+use tepui_page::model::Amounts;
 
 /// How many agents, frameworks and tasks are read at once. The node does nothing else meanwhile.
 const READ_MAX: usize = 200;
@@ -57,6 +59,7 @@ pub enum AgentFact {
         part: Box<AgentPart>,
         mark: Option<AgentMark>,
         is_down: bool,
+        offered: Amounts,
     },
     /// It has been unreachable since then.
     Unreachable(AgentId, Wall),
@@ -181,6 +184,7 @@ fn agent(node: &MasterNode, leading: &Leading, id: AgentId) -> AgentFact {
             mark: operator.marks.get(&id).copied(),
             is_down: is_down(operator, &part),
             part: Box::new(part),
+            offered: offered(leading, &id),
         };
     }
     if let Some(unreachable) = registry.unreachable().get(&id) {
@@ -190,6 +194,14 @@ fn agent(node: &MasterNode, leading: &Leading, id: AgentId) -> AgentFact {
         Some(at) => AgentFact::Gone(id, *at),
         None => AgentFact::Removed(id),
     }
+}
+
+fn offered(leading: &Leading, id: &AgentId) -> Amounts {
+    let mut sum = Amounts::ZERO;
+    for offer in leading.offers_of(id) {
+        sum += amounts(&offer.resources);
+    }
+    sum
 }
 
 /// Whether the machine of an agent is down for maintenance.

@@ -435,9 +435,10 @@ impl Keeper {
                 part,
                 mark,
                 is_down,
+                offered,
             } => {
                 let agent = copy::agent(&part, mark.as_ref(), is_down, &mut self.texts);
-                return cluster.put_agent(agent);
+                return cluster.put_agent_with_offered(agent, offered);
             }
             AgentFact::Removed(id) => {
                 cluster.remove_agent(id.as_str());
