@@ -54,6 +54,15 @@ fn key_of(item: &Resource) -> Option<&Key> {
     labels.find_map(|(name, key)| (**name == *"instance").then_some(key))
 }
 
+/// Whether this is a spare whose creation the master has offered, but its agent has never received.
+/// The commands find that out when they fill it. These users attach it unfilled, and must wipe it.
+pub fn was_never_made(cx: &Context<'_>, volume: &VolumeView) -> bool {
+    let has_had_task = !volume.sizes.is_empty();
+    let agent = volume.agent.as_ref().filter(|_| !has_had_task);
+    let reserved = agent.and_then(|agent| cx.reserved_on(&agent.hostname));
+    reserved.is_some_and(|all| all.iter().all(|item| key_of(item) != Some(&volume.key)))
+}
+
 /// The disk space of one instance.
 fn size(app: &App) -> Scalar {
     let volumes = app.persistent_volumes();

@@ -139,7 +139,7 @@ impl Adaptive {
     ) -> ControlFlow<Option<Request>> {
         // Spares never give way.
         let is_unwanted = |one: &VolumeView| match one.state {
-            VolumeState::Attached => false,
+            VolumeState::Attached => super::data::was_never_made(cx, one),
             VolumeState::Spare => true,
             VolumeState::Kept | VolumeState::Replaced => is_removing,
         };
