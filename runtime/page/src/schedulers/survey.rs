@@ -161,7 +161,7 @@ impl Rows<App> {
         });
         let rest = (APP_SETBACK, "apps", "whose last deployment failed");
         view.faults.extend(listed(setbacks.collect(), 0, rest));
-        // Canaries wait for a user from the start. Later the deployment is a fault, as any long one.
+        // Canaries wait for a user from the start. Later they are a fault, as any long deployment.
         let held = self.items.iter().filter(|app| {
             let is_new = instant(&app.version).is_some_and(|at| now.since(at) < DEPLOYING_MAX);
             is_new && app.progress.rollout.iter().any(Rollout::needs_promotion)

@@ -87,6 +87,44 @@ impl Database {
         });
     }
 
+    /// That version has a smaller volume, but the volume keeps its size.
+    fn return_to_the_first_version(&self) {
+        let versions = (self.site.operator()).get(self.site.service(), "/v2/apps/shop/db/versions");
+        let first = json!({ "version": versions.json()["versions"][2] });
+        let back =
+            (self.site.operator()).call(self.site.service(), "PUT", "/v2/apps/shop/db", &first);
+        back.expect(200);
+        self.until_reserved([256.0, 128.0]);
+        until("the return has ended", || {
+            let running = self
+                .site
+                .operator()
+                .get(self.site.service(), "/v2/deployments");
+            (running.json() == json!([])).then_some(())
+        });
+        let listed = self.site.operator().get(self.site.service(), "/v2/volumes");
+        assert_eq!(listed.json()["volumes"][0]["paths"][0]["sizeMiB"], 128);
+    }
+
+    /// After a restore: first the replaced volume returns, and then the restored one.
+    fn take_back_twice_on_the_page(&self) {
+        for count in ["0", "20000"] {
+            let id = self.volumes("replaced")[0]["id"].take();
+            let change = json!({ "do": "take-back", "app": "/shop/db", "volumes": id });
+            let operator = self.site.operator();
+            (operator.post(self.site.master(), "/tepui/v1/change", &change)).expect(200);
+            until("the other volume serves", || {
+                let app = operator.get(self.site.service(), "/v2/apps/shop/db").json();
+                let is_used = self.volumes("used").iter().any(|one| one["id"] == id);
+                (is_used
+                    && app["app"]["deployments"] == json!([])
+                    && app["app"]["tasksHealthy"] == 1)
+                    .then_some(())
+            });
+            assert_eq!(self.ask("select count(*) from rows").trim(), count);
+        }
+    }
+
     /// Runs a command with the token of a team.
     fn as_team(&self, token: &str, words: &[&str]) {
         let mut command = self.site.command();
@@ -119,18 +157,7 @@ fn postgresql_keeps_its_rows() {
         db.until_reserved([mem.into(), size.into()]);
     }
 
-    // The first version has a smaller volume.
-    let versions = (db.site.operator()).get(db.site.service(), "/v2/apps/shop/db/versions");
-    let first = json!({ "version": versions.json()["versions"][2] });
-    let back = (db.site.operator()).call(db.site.service(), "PUT", "/v2/apps/shop/db", &first);
-    back.expect(200);
-    db.until_reserved([256.0, 128.0]);
-    until("the return has ended", || {
-        let running = db.site.operator().get(db.site.service(), "/v2/deployments");
-        (running.json() == json!([])).then_some(())
-    });
-    let listed = db.site.operator().get(db.site.service(), "/v2/volumes");
-    assert_eq!(listed.json()["volumes"][0]["paths"][0]["sizeMiB"], 128);
+    db.return_to_the_first_version();
     db.deploy(384, 128);
 
     db.site.says(&["destroy", "/shop/db", "--yes"]);
@@ -164,20 +191,7 @@ fn postgresql_keeps_its_rows() {
     let errors = String::from_utf8_lossy(&refused.stderr);
     assert!(errors.contains("lacks free memory"), "{errors}");
 
-    // The page takes back the replaced volume, and then the restored one again.
-    for count in ["0", "20000"] {
-        let id = db.volumes("replaced")[0]["id"].take();
-        let change = json!({ "do": "take-back", "app": "/shop/db", "volumes": id });
-        let operator = db.site.operator();
-        (operator.post(db.site.master(), "/tepui/v1/change", &change)).expect(200);
-        until("the other volume serves", || {
-            let app = operator.get(db.site.service(), "/v2/apps/shop/db").json();
-            let is_used = db.volumes("used").iter().any(|one| one["id"] == id);
-            (is_used && app["app"]["deployments"] == json!([]) && app["app"]["tasksHealthy"] == 1)
-                .then_some(())
-        });
-        assert_eq!(db.ask("select count(*) from rows").trim(), count);
-    }
+    db.take_back_twice_on_the_page();
 
     db.ask("insert into rows values (0, 'after the backup')");
     let (rows, second) = (db.rows(), db.site.join("agent", &[]));
