@@ -159,7 +159,6 @@ fn postgresql_keeps_its_rows() {
 
     db.return_to_the_first_version();
     db.deploy(384, 128);
-
     db.site.says(&["destroy", "/shop/db", "--yes"]);
     db.until_reserved([0.0, 128.0]);
     let kept = db.volumes("kept").remove(0);
