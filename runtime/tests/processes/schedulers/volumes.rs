@@ -156,9 +156,8 @@ fn postgresql_keeps_its_rows() {
         assert_eq!(db.rows(), rows);
         db.until_reserved([mem.into(), size.into()]);
     }
-
     db.return_to_the_first_version();
-    db.deploy(384, 128);
+
     db.site.says(&["destroy", "/shop/db", "--yes"]);
     db.until_reserved([0.0, 128.0]);
     let kept = db.volumes("kept").remove(0);
@@ -189,7 +188,6 @@ fn postgresql_keeps_its_rows() {
     let refused = (db.site).run(&["volumes", "move", "/shop/db", "--to", to, "--yes"]);
     let errors = String::from_utf8_lossy(&refused.stderr);
     assert!(errors.contains("lacks free memory"), "{errors}");
-
     db.take_back_twice_on_the_page();
 
     db.ask("insert into rows values (0, 'after the backup')");
