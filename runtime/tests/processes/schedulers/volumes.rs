@@ -88,7 +88,7 @@ impl Database {
     }
 
     /// That version has a smaller volume, but the volume keeps its size.
-    fn return_to_the_first_version(&self) {
+    fn visit_the_first_version(&self) {
         let versions = (self.site.operator()).get(self.site.service(), "/v2/apps/shop/db/versions");
         let first = json!({ "version": versions.json()["versions"][2] });
         let back =
@@ -104,6 +104,7 @@ impl Database {
         });
         let listed = self.site.operator().get(self.site.service(), "/v2/volumes");
         assert_eq!(listed.json()["volumes"][0]["paths"][0]["sizeMiB"], 128);
+        self.deploy(384, 128);
     }
 
     /// After a restore: first the replaced volume returns, and then the restored one.
@@ -156,7 +157,7 @@ fn postgresql_keeps_its_rows() {
         assert_eq!(db.rows(), rows);
         db.until_reserved([mem.into(), size.into()]);
     }
-    db.return_to_the_first_version();
+    db.visit_the_first_version();
 
     db.site.says(&["destroy", "/shop/db", "--yes"]);
     db.until_reserved([0.0, 128.0]);
