@@ -257,8 +257,8 @@ impl Cluster {
     }
 
     /// As [`Self::put_agent`], for an agent that was read at another moment than the offers.
-    /// `offered` is what was offered on it then. What the known offers lack of that counts as free,
-    /// so that [`Self::used_on`] is right.
+    /// `offered` is what was offered on it at that moment. The difference to the known offers
+    /// corrects `free`, so that [`Self::used_on`] is right.
     pub fn put_agent_with_offered(&mut self, mut agent: Agent, offered: Amounts) {
         agent.free += offered;
         agent.free = agent.free.without(&self.offered_on(&agent.id));

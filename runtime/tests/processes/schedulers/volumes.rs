@@ -115,9 +115,11 @@ impl Database {
             let operator = self.site.operator();
             (operator.post(self.site.master(), "/tepui/v1/change", &change)).expect(200);
             until("the other volume serves", || {
-                let app = operator.get(self.site.service(), "/v2/apps/shop/db").json();
+                // In this order, the only task cannot be the one on the replaced volume.
                 let is_used = self.volumes("used").iter().any(|one| one["id"] == id);
+                let app = operator.get(self.site.service(), "/v2/apps/shop/db").json();
                 (is_used
+                    && app["app"]["tasks"][1].is_null()
                     && app["app"]["deployments"] == json!([])
                     && app["app"]["tasksHealthy"] == 1)
                     .then_some(())

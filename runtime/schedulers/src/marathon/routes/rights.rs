@@ -72,6 +72,7 @@ pub fn need(head: &Parts) -> Option<Need> {
         | Route::Plugins => return None,
         // A balancer needs all apps, and can only delay kills, and scale within their bounds.
         Route::Balancers => Need::Whole(Action::ViewApps),
+        // The right to kill tasks is not enough for these, so a refusal must not name it.
         Route::Volumes | Route::Volume(_) | Route::Attach if !reads => {
             Need::Partly(Action::UpdateApps)
         }

@@ -54,8 +54,8 @@ fn key_of(item: &Resource) -> Option<&Key> {
     labels.find_map(|(name, key)| (**name == *"instance").then_some(key))
 }
 
-/// Whether this is a spare whose creation the master has offered, but its agent has never received.
-/// The commands find that out when they fill it. These users attach it unfilled, and must wipe it.
+/// Whether this is a spare that the master has offered, although its agent has never made it. The
+/// commands notice that when they fill it. Simulated users attach it unfilled, so they wipe it.
 pub fn was_never_made(cx: &Context<'_>, volume: &VolumeView) -> bool {
     let has_had_task = !volume.sizes.is_empty();
     let agent = volume.agent.as_ref().filter(|_| !has_had_task);
