@@ -1,12 +1,13 @@
 //! Writes the folder of a release, by driving its binary from outside.
 
-use crate::nodes::{AGENTS, MASTERS, Nodes, SCHEDULERS};
+use crate::nodes::{AGENTS, HOSTS, MASTERS, Nodes, SCHEDULERS};
 use crate::probe::{self, Probe};
-use crate::{archive, frozen, releases};
+use crate::{archive, frozen, releases, secure};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use tepui_testkit::support::needs::apart;
 
 /// The user and the group `nobody`.
 const ORDINARY_USER: u32 = 65534;
@@ -21,9 +22,13 @@ fn freeze() {
     assert!(is_root, "run as root, so that containers are isolated");
     let release = releases().join(&commit);
     assert!(!release.exists(), "{commit} is frozen already");
+    if !apart(module_path!(), "freeze", "set -- \"$@\" --ignored") {
+        return;
+    }
 
     // The release gets its name only when it is complete.
     let draft = tempfile::tempdir_in(releases()).unwrap();
+    let secure = write_secure(&binary, draft.path());
     let mut contents = write_state(&binary, &commit, draft.path());
     let (mut cluster, mut commands) = (Vec::new(), Vec::new());
     // A fact is frozen only if it holds every time, and for both kinds of users.
@@ -42,6 +47,7 @@ fn freeze() {
         ("contents", contents),
         ("cluster", cluster),
         ("commands", commands),
+        (secure::PROBES, secure),
     ] {
         let file = draft.path().join(format!("{name}.txt.gz"));
         archive::write_text(&file, &probe::print(&probes));
@@ -59,6 +65,8 @@ fn record(nodes: &mut Nodes, name: &str, recorded: &mut Vec<Probe>) {
     let mut answered = probe::run(nodes, &list(name));
     for (now, before) in answered.iter_mut().zip(&*recorded) {
         now.facts.retain(|fact| before.facts.contains(fact));
+        // The reason for a wait is prose, which may be reworded.
+        now.facts.retain(|fact| !fact.contains(".why = "));
         let has_contents = now.line.starts_with("values") || now.line.starts_with("words");
         let is_empty = now.facts.iter().all(|fact| fact.starts_with("Content-"));
         assert!(!(has_contents && is_empty), "always differs: {}", now.line);
@@ -81,6 +89,7 @@ fn write_state(binary: &Path, commit: &str, release: &Path) -> Vec<Probe> {
             grow_from_snapshot(&mut nodes, binary);
         }
     }
+    probe::run(&mut nodes, &list("files"));
     let mut contents = Vec::new();
     record(&mut nodes, "contents", &mut contents);
     nodes.stop(&[&SCHEDULERS[..], &AGENTS, &MASTERS].concat());
@@ -99,6 +108,21 @@ fn write_state(binary: &Path, commit: &str, release: &Path) -> Vec<Probe> {
     probe::run(&mut nodes, &probe::parse(waits));
     shell("rm \"$1\" \"$1.id\"", &[&agent]);
     contents
+}
+
+/// Packs the files of a new secure cluster. Returns what it answers each time that it has them.
+fn write_secure(binary: &Path, release: &Path) -> Vec<Probe> {
+    let host = with_another_boot(binary, release);
+    let mut recorded = Vec::new();
+    let mut nodes = secure::create(binary, &host);
+    record(&mut nodes, secure::PROBES, &mut recorded);
+    secure::pack(nodes, release);
+    for _ in 0..2 {
+        let mut nodes = secure::unpack(release, binary);
+        nodes.start(&HOSTS, binary);
+        record(&mut nodes, secure::PROBES, &mut recorded);
+    }
+    recorded
 }
 
 /// A script that runs the binary with a made-up boot id. Agents store that id, and the tests must

@@ -18,6 +18,14 @@ fn all() -> Vec<PathBuf> {
     found
 }
 
+/// The releases that also have a secure cluster, a recording and a saved volume.
+pub fn since_0_2_0() -> Vec<PathBuf> {
+    let mut found = all();
+    found.retain(|folder| !folder.ends_with("f8ef5294"));
+    assert!(found.contains(&releases().join("34f4cf93")), "{found:?}");
+    found
+}
+
 fn files(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).unwrap();
     entries.map(|entry| entry.unwrap().path()).collect()
@@ -41,7 +49,7 @@ pub fn rescue(nodes: &mut Nodes, file: &str) {
     probe::run(nodes, &probe::parse(&line));
 }
 
-fn replay(nodes: &mut Nodes, release: &Path, name: &str) {
+pub fn replay(nodes: &mut Nodes, release: &Path, name: &str) {
     let recording = archive::read_text(&release.join(format!("{name}.txt.gz")));
     // With this default, a release accepted heads of up to twice the size. The limit is exact now.
     let limit = |bytes: u32| format!("--max_request_head_bytes VALUE default: {bytes}");
@@ -99,6 +107,27 @@ fn scenarios_load() {
             }
         }
         assert!(count > 50, "only {count} scenarios");
+    }
+}
+
+/// Only the release that wrote a recording can decide again. The others exit with 3, but they must
+/// draw its page.
+#[cfg(feature = "tools")]
+#[test]
+fn recordings_are_drawn() {
+    for release in since_0_2_0() {
+        let mut nodes = unpack(&release, present());
+        let gather = "status 0 TEPUI_MASTER= tepui sim gather again.rec --since 36500days \
+                      --folder master-1/recording";
+        probe::run(&mut nodes, &probe::parse(gather));
+        for file in ["saved.rec", "again.rec"] {
+            let page = nodes.folder().join(file).with_extension("html");
+            let mut replay = nodes.command(present());
+            replay.args(["sim", "replay", file, "--html"]).arg(&page);
+            let output = replay.output().unwrap();
+            assert!(matches!(output.status.code(), Some(0 | 3)), "{output:?}");
+            assert!(fs::read_to_string(page).unwrap().contains("master-1"));
+        }
     }
 }
 

@@ -22,6 +22,7 @@ mod frozen;
 mod nodes;
 mod probe;
 mod rolling;
+mod secure;
 
 use std::path::{Path, PathBuf};
 

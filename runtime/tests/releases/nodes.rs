@@ -10,6 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tepui_testkit::http::Connection;
+use tepui_testkit::support::kill_processes_with;
 
 /// Generous: the host may be busy with something else.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -21,6 +22,8 @@ pub const MASTERS: [&str; 3] = ["master-1", "master-2", "master-3"];
 pub const AGENTS: [&str; 2] = ["agent-1", "agent-2"];
 pub const SCHEDULERS: [&str; 2] = ["service-1", "cron-1"];
 pub const STANDBYS: [&str; 2] = ["service-2", "cron-2"];
+/// The hosts of a secure cluster. Each runs the parts that its `node.toml` names.
+pub const HOSTS: [&str; 2] = ["host-1", "host-2"];
 
 /// The prefixes of the variables that the binary reads.
 pub const PREFIXES: [&str; 4] = ["TEPUI_", "MESOS_", "MARATHON_", "CHRONOS_"];
@@ -88,9 +91,16 @@ impl Nodes {
             let log = self.folder().join(format!("{name}.log"));
             let log = File::options().create(true).append(true).open(log);
             let mut command = self.command(binary);
-            command.args(self.arguments(name).split(' '));
-            // As a flag, former releases would refuse it.
-            command.env("TEPUI_KEEP_VOLUMES", "36500days");
+            if HOSTS.contains(name) {
+                command.args(["start", "--work_dir", name]);
+                command.env("TEPUI_STATE_DIR", self.folder().join("state"));
+                command.env("TEPUI_RUNTIME_DIR", self.folder().join("run"));
+                command.env("TEPUI_GC_DISK_HEADROOM", "0");
+            } else {
+                command.args(self.arguments(name).split(' '));
+                // As a flag, former releases would refuse it.
+                command.env("TEPUI_KEEP_VOLUMES", "36500days");
+            }
             let child = command.stdout(Stdio::null()).stderr(log.unwrap()).spawn();
             assert!(self.running.insert(name, child.unwrap()).is_none());
         }
@@ -169,7 +179,11 @@ impl Nodes {
     }
 
     fn log(&self, name: &str) -> String {
-        fs::read_to_string(self.folder().join(format!("{name}.log"))).unwrap_or_default()
+        let mut files = vec![self.folder().join(format!("{name}.log"))];
+        // A host has a log for each of its parts.
+        let parts = fs::read_dir(self.folder().join(name).join("logs"));
+        files.extend(parts.into_iter().flatten().flatten().map(|one| one.path()));
+        files.iter().flat_map(fs::read_to_string).collect()
     }
 }
 
@@ -189,6 +203,13 @@ impl Drop for Nodes {
                 true => self.end(name, Signal::SIGUSR1),
                 false => self.end(name, Signal::SIGKILL),
             };
+        }
+        for name in HOSTS {
+            self.end(name, Signal::SIGTERM);
+        }
+        // A host that stops leaves its tasks running.
+        if self.folder().join(HOSTS[0]).exists() {
+            kill_processes_with(self.folder());
         }
     }
 }
