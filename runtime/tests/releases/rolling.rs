@@ -1,6 +1,6 @@
 //! A running cluster is upgraded process by process, and goes back.
 
-use crate::nodes::{AGENTS, MASTERS, Nodes, SCHEDULERS, STANDBYS};
+use crate::nodes::{AGENTS, MASTERS, Nodes, SCHEDULERS, STANDBYS, comes_true};
 use crate::{present, probe};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,8 +12,11 @@ change 201 POST service-1 /v2/apps {"id": "/web", "instances": 2, "cpus": 0.1, "
   "cmd": "echo web >> @folder@/starts; exec sleep 900", "constraints": [["rack", "UNIQUE"]],
   "healthChecks": [{"protocol": "COMMAND", "command": {"value": "true"}, "intervalSeconds": 1,
   "maxConsecutiveFailures": 0, "delaySeconds": 0}]}
+status 0 tepui secret set name --file password
 change 201 POST service-1 /v2/apps {"id": "/db", "cpus": 0.1, "mem": 32,
-  "cmd": "echo db >> @folder@/starts; exec sleep 900", "container": {"type": "MESOS",
+  "env": {"NAME": {"secret": "s"}}, "secrets": {"s": {"source": "name"}},
+  "cmd": "echo $NAME | tee data/name >> @folder@/starts; exec sleep 900",
+  "container": {"type": "MESOS",
   "volumes": [{"containerPath": "data", "mode": "RW", "persistent": {"size": 8}}]}}
 change 201 POST service-1 /v2/apps {"id": "/waits", "cmd": "true", "cpus": 64, "mem": 32}
   => /deployments/0/id>deployment
@@ -25,7 +28,8 @@ change 204 POST cron-1 /scheduler/iso8601 {"name": "step", "manual": true, "cpus
 change 204 POST cron-1 /scheduler/iso8601 {"name": "tick", "schedule": "R//PT2S", "cpus": 0.1,
   "mem": 32, "command": "true"}
 status 200 GET service-1 /v2/apps/web => /app/tasksHealthy=2 /app/deployments=[]
-status 200 GET service-1 /v2/apps/db => /app/tasksRunning=1 /app/deployments=[]
+status 200 GET service-1 /v2/apps/db => /app/tasksRunning=1 /app/deployments=[] /app/tasks/0/id>db
+status 0 tepui volumes /db --json => /0/id>volume
 status 0 tepui tasks --json long --until state:running --timeout 30s
 "#;
 
@@ -38,6 +42,9 @@ status 200 GET <agent-1|agent-2> /metrics/snapshot => /slave~1registered=1.0
 status 200 GET master-1 /slaves => /slaves/0/active=true /slaves/1/active=true
 status 200 GET <service-1|service-2> /v2/apps/web => /app/tasksHealthy=2
 status 200 GET service-1 /v2/apps/db => /app/tasksRunning=1
+status 0 tepui volumes /db --json => /0/id="@volume@" /0/state="used"
+status 0 tepui volumes /early --json => /0/state="kept"
+status 0 tepui exec @db@ -- grep -q db data/name
 status 200 GET service-1 /v2/deployments/@deployment@
 status 200 GET <cron-1|cron-2> /scheduler/job/step => /successCount=@steps@ /errorCount=0
 "#;
@@ -51,20 +58,15 @@ change 0 tepui run --job step --yes
 status 200 GET service-1 /v2/apps/step-@steps@ => /app/tasksRunning=1 /app/tasks/0/id>task-@steps@
 "#;
 
-/// While a master or an agent is of the former release.
-const REFUSED: &str = "
-change 1 tepui secret set db --file steps
-change 1 tepui security enable --yes
-";
-
-/// When all nodes are upgraded.
-const ACCEPTED: &str = r#"
-status 0 tepui secret set db --file steps
-status 201 POST service-1 /v2/apps {"id": "/secret", "cpus": 0.01, "mem": 32,
-  "cmd": "echo $A | grep -q step && sleep 900", "env": {"A": {"secret": "s"}},
-  "secrets": {"s": {"source": "db"}}}
-status 200 GET service-1 /v2/apps/secret => /app/tasksRunning=1 /app/deployments=[]
-status 0 tepui security enable --yes
+/// Leaves a kept volume. Each task of the app reports how many tasks have used the volume.
+const KEEP: &str = r#"
+change 201 POST service-1 /v2/apps {"id": "/@kept@", "cpus": 0.1, "mem": 32, "cmd":
+  "echo >> data/starts; echo @kept@ $(grep -c ^ data/starts) >> @folder@/uses; exec sleep 900",
+  "container": {"type": "MESOS", "volumes": [{"containerPath": "data", "mode": "RW",
+  "persistent": {"size": 8}}]}}
+status 200 GET service-1 /v2/apps/@kept@ => /app/tasksRunning=1 /app/deployments=[]
+change 0 tepui destroy /@kept@ --yes
+status 0 tepui volumes /@kept@ --json => /0/state="kept" /0/task_id=null
 "#;
 
 fn run(nodes: &mut Nodes, probes: &str) {
@@ -76,6 +78,24 @@ fn lines(nodes: &Nodes, file: &str) -> Vec<String> {
     let mut lines = Vec::from_iter(text.lines().map(str::to_owned));
     lines.sort();
     lines
+}
+
+fn keep_volume(nodes: &mut Nodes, app: &str) {
+    nodes.variables.insert("kept".into(), app.into());
+    run(nodes, KEEP);
+}
+
+/// Checks that the kept volumes of these apps still have their data.
+fn take_back(nodes: &mut Nodes, apps: &[&str]) {
+    for app in apps {
+        run(
+            nodes,
+            &format!("change 0 tepui volumes take-back /{app} --yes"),
+        );
+        let second_use = format!("{app} 2");
+        let has_data = comes_true(|| lines(nodes, "uses").contains(&second_use));
+        assert!(has_data, "{:?}", lines(nodes, "uses"));
+    }
 }
 
 /// `TEPUI_FORMER` names the binary of the former release. Without it, the present one replaces
@@ -90,7 +110,9 @@ fn a_rolling_upgrade_and_back_loses_and_restarts_nothing() {
     nodes.variables.insert("steps".into(), "0".into());
     nodes.start_all(former);
     nodes.start(&STANDBYS, former);
+    fs::write(nodes.folder().join("password"), "db").unwrap();
     run(&mut nodes, WORKLOAD);
+    keep_volume(&mut nodes, "early");
     run(&mut nodes, SETTLED);
 
     let order = [&MASTERS[..], &AGENTS, &SCHEDULERS, &STANDBYS].concat();
@@ -107,6 +129,10 @@ fn a_rolling_upgrade_and_back_loses_and_restarts_nothing() {
         let count = (done + 1).to_string();
         nodes.variables.insert("steps".into(), count);
         run(&mut nodes, STEP);
+        if done + 1 == order.len() {
+            // The former release must also find a volume that the current one has kept.
+            keep_volume(&mut nodes, "late");
+        }
     }
 
     run(&mut nodes, SETTLED);
@@ -124,20 +150,5 @@ fn a_rolling_upgrade_and_back_loses_and_restarts_nothing() {
     assert_ne!(nodes.variables["tick"], "", "the periodic job never ran");
     assert_eq!(lines(&nodes, "starts"), ["db", "long", "web", "web"]);
     assert_eq!(lines(&nodes, "steps").len(), steps.len());
-    upgrade_for_good(&mut nodes, former, &order);
-}
-
-/// There is no way back from the first secret, so this comes last.
-fn upgrade_for_good(nodes: &mut Nodes, former: &Path, order: &[&'static str]) {
-    nodes.client = present().to_owned();
-    let is_other = former != fs::canonicalize(present()).unwrap();
-    for name in order.iter().filter(|_| is_other) {
-        if MASTERS.contains(name) || AGENTS.contains(name) {
-            run(nodes, REFUSED);
-        }
-        nodes.stop(&[name]);
-        nodes.start(&[name], present());
-        run(nodes, SETTLED);
-    }
-    run(nodes, ACCEPTED);
+    take_back(&mut nodes, &["early", "late"]);
 }
