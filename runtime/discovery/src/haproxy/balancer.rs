@@ -10,7 +10,7 @@ use super::waiting::Rooms;
 use crate::catalog::Snapshot;
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::time::Instant;
 use tokio::process::Command;
@@ -150,7 +150,8 @@ impl Balancer {
         let bound: BTreeSet<u16> = self
             .loaded
             .iter()
-            .flat_map(|text| bound_ports(text))
+            .flat_map(|text| binds(text))
+            .map(|(_, port)| port)
             .collect();
         let lacks_port = Cell::new(false);
         let can_listen = |address: SocketAddr| match is_own && !bound.contains(&address.port()) {
@@ -169,11 +170,17 @@ impl Balancer {
     }
 }
 
-/// The ports in the `bind` lines of a configuration.
-fn bound_ports(text: &str) -> impl Iterator<Item = u16> {
-    text.lines().filter_map(|line| {
+/// The ports in the `bind` lines of a configuration, each with its IP address if it has one.
+pub fn binds(text: &str) -> impl Iterator<Item = (Option<IpAddr>, u16)> {
+    let lists = text.lines().filter_map(|line| {
         let mut words = line.split_whitespace();
         words.next().filter(|word| *word == "bind")?;
-        words.next()?.rsplit(':').next()?.parse().ok()
-    })
+        words.next()
+    });
+    lists
+        .flat_map(|list| list.split(','))
+        .filter_map(|address| {
+            let (ip, port) = address.rsplit_once(':')?;
+            Some((ip.trim_matches(['[', ']']).parse().ok(), port.parse().ok()?))
+        })
 }

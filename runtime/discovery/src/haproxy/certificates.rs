@@ -224,7 +224,8 @@ impl Certificates {
 }
 
 /// For each host name, the claim that decides its certificate. It stays with its application, or
-/// else with its secret, for as long as one of them claims it.
+/// else with its secret, for as long as one of them claims it. If neither does, and applications
+/// name different secrets, there is none: any choice could give one team the requests of another.
 fn owners<'a>(
     claims: &'a [Claim],
     served: &BTreeMap<String, Served>,
@@ -236,13 +237,27 @@ fn owners<'a>(
         last.map(|last| (last.app != claim.app, last.secret != claim.secret))
     });
     let mut owners: BTreeMap<&str, &Claim> = BTreeMap::new();
+    let mut contested = BTreeSet::new();
     for claim in ordered {
         let Claim { app, host, .. } = claim;
-        if owners.entry(host).or_insert(claim).secret != claim.secret {
-            let why = "another application has that host name with another secret";
-            warnings.insert(format!("{app:?}: {host} is not served with HTTPS: {why}"));
+        let owner = *owners.entry(host).or_insert(claim);
+        if owner.secret == claim.secret {
+            continue;
         }
+        let was_served = |last: &Served| last.app == owner.app || last.secret == owner.secret;
+        let why = if owner.app == *app || served.get(host).is_some_and(was_served) {
+            String::from("another application has that host name with another secret")
+        } else {
+            contested.insert(host.as_str());
+            format!(
+                "{:?} names another secret for it. Remove one of the labels, or name the same \
+                 secret in both",
+                owner.app
+            )
+        };
+        warnings.insert(format!("{app:?}: {host} is not served with HTTPS: {why}"));
     }
+    owners.retain(|host, _| !contested.contains(host));
     owners.into_values().collect()
 }
 

@@ -126,6 +126,11 @@ pub fn groups(labels: &BTreeMap<String, String>, index: usize) -> impl Iterator<
     )
 }
 
+/// Whether the port with this index names a certificate, even if its labels are invalid.
+pub fn has_secret(labels: &BTreeMap<String, String>, index: usize) -> bool {
+    labels.contains_key(&format!("HAPROXY_{index}_TLS_SECRET"))
+}
+
 impl<'a> PortLabels<'a> {
     /// Returns an error that names the first invalid label.
     pub fn read(labels: &'a BTreeMap<String, String>, index: usize) -> Result<Self, String> {

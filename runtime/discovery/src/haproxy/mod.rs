@@ -13,7 +13,7 @@ mod secrets;
 mod template;
 mod waiting;
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, Snapshot};
 use crate::source::{self, Source};
 use account::Account;
 use balancer::{Balancer, Reload};
@@ -21,6 +21,7 @@ use certificates::Certificates;
 use meter::Meter;
 use model::{Model, Settings};
 use process::Process;
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -105,14 +106,16 @@ pub async fn run(flags: Flags) -> Result<(), String> {
         None => template::DEFAULT.to_owned(),
     })?;
     let is_child = flags.reload_command.is_none() && !flags.once;
-    let settings = Settings {
+    let mut settings = Settings {
         ip: flags.ip,
         http_port: flags.http_port,
         https_port: flags.https_port,
         health_port: flags.health_port,
+        template_ports: BTreeSet::new(),
         group: flags.group,
         account: flags.user.or_else(|| Account::by_default(is_child)),
     };
+    settings.template_ports = template_ports(&template, &settings);
     let mut source = Source::start(&flags.source)?;
     let Some(path) = flags.output else {
         let snapshot = source.next_within(ONCE_PATIENCE).await?;
@@ -150,6 +153,20 @@ pub async fn run(flags: Flags) -> Result<(), String> {
         }
         false => follow(source, balancer, &name).await,
     }
+}
+
+/// The ports on which a template listens without any application, unless it does so on another
+/// address than `--ip`. HAProxy would share such a port with an application that asks for it.
+fn template_ports(template: &Template, settings: &Settings) -> BTreeSet<u16> {
+    let empty = Model::new(settings, &Snapshot::default(), "", &|_| Ok(()));
+    // An error is reported with the first configuration.
+    let text = template.render(&empty).unwrap_or_default();
+    let overlaps = |ip: Option<IpAddr>| match ip {
+        Some(ip) => ip == settings.ip || ip.is_unspecified() || settings.ip.is_unspecified(),
+        None => true,
+    };
+    let overlapping = balancer::binds(&text).filter(|(ip, _)| overlaps(*ip));
+    overlapping.map(|(_, port)| port).collect()
 }
 
 fn print(text: &str) -> Result<(), String> {

@@ -18,6 +18,8 @@ pub struct Settings {
     pub http_port: u16,
     pub https_port: u16,
     pub health_port: u16,
+    /// The ports on which the template itself listens.
+    pub template_ports: BTreeSet<u16>,
     pub group: Option<String>,
     pub account: Option<Account>,
 }
@@ -154,20 +156,13 @@ impl Model {
                 claims: Vec::new(),
                 warnings: BTreeSet::new(),
             },
-            ports: BTreeMap::from([
-                (settings.http_port, String::from("--http_port")),
-                (settings.health_port, String::from("--health_port")),
-            ]),
+            ports: reserved_ports(settings, snapshot),
             names: BTreeSet::new(),
             routes: BTreeSet::new(),
             settings,
             snapshot,
             can_listen,
         };
-        // As with all ports, the first user keeps it.
-        if previous.contains("\nfrontend https\n") {
-            (builder.ports).insert(settings.https_port, String::from(HTTPS_PORT));
-        }
         let mut ports = Vec::new();
         for app in &snapshot.catalog.apps {
             let read = (0..app.ports.len()).filter_map(|index| builder.read(app, index));
@@ -179,8 +174,10 @@ impl Model {
         let ranks: BTreeMap<&str, usize> = backends.zip(0..).collect();
         ports.sort_by_cached_key(|(app, index, labels)| {
             let rank = ranks.get(&*plain_name(app, *index));
-            // A label must not take the service port of another application.
-            (labels.port.is_some(), rank.copied().unwrap_or(usize::MAX))
+            let rank = rank.copied().unwrap_or(usize::MAX);
+            // A label must not take the service port of another application. Without a previous
+            // configuration, a host name and its redirect go to the owner of its certificate.
+            (labels.port.is_some(), rank, labels.secret.is_none())
         });
         for (app, index, labels) in ports {
             builder.add(app, index, &labels);
@@ -224,6 +221,37 @@ impl Model {
     }
 }
 
+impl Settings {
+    /// Whether the port with this index is in this load balancer's group.
+    fn covers(&self, app: &App, index: usize) -> bool {
+        match &self.group {
+            Some(own) => labels::groups(&app.labels, index).any(|one| one == own || one == "*"),
+            None => true,
+        }
+    }
+}
+
+/// The ports that no application gets, with what they are used for.
+fn reserved_ports(settings: &Settings, snapshot: &Snapshot) -> BTreeMap<u16, String> {
+    let mut ports = BTreeMap::new();
+    for port in &settings.template_ports {
+        ports.insert(*port, String::from("--template"));
+    }
+    // The label is enough. While its secret is missing or another label is invalid, an application
+    // on this port would receive the connections for that certificate's host names.
+    let names_certificate = |app: &App| {
+        (0..app.ports.len())
+            .any(|index| settings.covers(app, index) && labels::has_secret(&app.labels, index))
+    };
+    let mut apps = snapshot.catalog.apps.iter();
+    if apps.any(|app| names_certificate(app)) {
+        ports.insert(settings.https_port, String::from(HTTPS_PORT));
+    }
+    ports.insert(settings.http_port, String::from("--http_port"));
+    ports.insert(settings.health_port, String::from("--health_port"));
+    ports
+}
+
 impl Builder<'_> {
     fn warn(&mut self, app: &App, text: &str) {
         self.model.warnings.insert(format!("{:?}: {text}", app.id));
@@ -231,8 +259,8 @@ impl Builder<'_> {
 
     /// The labels of a port, if it is to be served.
     fn read<'a>(&mut self, app: &'a App, index: usize) -> Option<(usize, PortLabels<'a>)> {
-        if let Some(own) = &self.settings.group {
-            labels::groups(&app.labels, index).find(|group| group == own || *group == "*")?;
+        if !self.settings.covers(app, index) {
+            return None;
         }
         let is_unsupported = |key: &&String| labels::is_unsupported(&app.labels, key);
         for key in app.labels.keys().filter(is_unsupported) {
@@ -344,6 +372,9 @@ impl Builder<'_> {
             };
             // An application that takes the plain route must not take the one with TLS too.
             let claim = host.as_ref().zip(labels.secret);
+            // A client leaves a final dot out of its SNI, but not out of its header `Host`. It
+            // would verify the certificate of one application, and then reach this one.
+            let claim = claim.filter(|(host, _)| !host.ends_with('.'));
             self.model.claims.extend(claim.map(|(host, secret)| Claim {
                 app: app.id.clone(),
                 host: host.clone(),

@@ -1,7 +1,7 @@
 //! Renders configurations, and runs HAProxy with them if it is installed.
 
 use super::*;
-use crate::catalog::{App, Catalog, Port, ServicePort, Snapshot, Task};
+use crate::catalog::{App, Port, ServicePort, Task};
 use crate::source::Traffic;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -46,6 +46,7 @@ fn settings(http_port: u16, health_port: u16) -> Settings {
         http_port,
         https_port: 443,
         health_port,
+        template_ports: BTreeSet::new(),
         group: None,
         account: Account::by_default(true),
     }
@@ -172,7 +173,7 @@ fn no_two_sections_have_the_same_name() {
     let apps = numbered.map(|(id, port)| app(id, port, &[("0_PATH", id)], &[1]));
     let apps: Vec<App> = apps.collect();
     let names = ["frontend ", "backend "].map(|word| lines(&settings(80, 9090), &apps, word).0);
-    let names = std::collections::BTreeSet::from_iter(names.concat());
+    let names = BTreeSet::from_iter(names.concat());
     assert_eq!(names.len(), 2 * ids.len() + 3, "{names:?}");
 }
 
@@ -326,19 +327,69 @@ async fn requests_are_counted_in_workers_that_were_replaced() {
     assert_eq!(workers.sample(&socket).await, None);
 }
 
+const BANK: [(&str, &str); 2] = [("0_VHOST", "bank.example"), ("0_TLS_SECRET", "bank/tls")];
+
 #[test]
-fn https_takes_no_port_from_an_application_and_loses_none_to_one() {
-    let tls = [("0_VHOST", "shop.example"), ("0_TLS_SECRET", "shop/tls")];
-    let apps = snapshot(&[app("/a", 443, &[], &[]), app("/shop", 0, &tls, &[])]);
-    for (previous, claims, services) in [("", 0, 2), ("\nfrontend https\n", 1, 1)] {
-        let model = Model::new(&settings(80, 9090), &apps, previous, &|_| Ok(()));
-        let counts = [
-            model.claims.len(),
-            model.services.len(),
-            model.warnings.len(),
-        ];
-        assert_eq!(counts, [claims, services, 1]);
+fn no_application_gets_the_https_port_while_one_names_a_certificate() {
+    let settings = settings(80, 9090);
+    let render = |apps: &[App], previous: &str| {
+        let model = Model::new(&settings, &snapshot(apps), previous, &|_| Ok(()));
+        (default_template().render(&model).unwrap(), model.claims)
+    };
+    let invalid = [BANK[0], BANK[1], ("0_MODE", "unknown")];
+    for shop in [
+        app("/a-shop", 443, &[], &[]),
+        app("/a-shop", 0, &[("0_PORT", "443")], &[]),
+    ] {
+        let (alone, _) = render(std::slice::from_ref(&shop), "");
+        assert!(alone.contains(":443"), "{alone}");
+        for previous in ["", &alone] {
+            let (text, claims) = render(&[shop.clone(), app("/bank", 0, &BANK, &[])], previous);
+            assert!(!text.contains(":443") && claims.len() == 1, "{text}");
+            let (text, _) = render(&[shop.clone(), app("/bank", 0, &invalid, &[])], previous);
+            assert!(!text.contains(":443"), "{text}");
+        }
     }
+}
+
+#[test]
+fn a_certificate_of_another_group_reserves_no_port() {
+    let settings = Settings {
+        group: Some(String::from("inner")),
+        ..settings(80, 9090)
+    };
+    let own = app("/own", 443, &[("GROUP", "inner")], &[]);
+    let apps = [own, app("/bank", 0, &BANK, &[])];
+    assert_eq!(
+        lines(&settings, &apps, "bind 127.0.0.1:").0,
+        ["9090", "443"]
+    );
+}
+
+#[test]
+fn no_application_gets_a_port_of_the_template() {
+    let own = "listen public\n  bind :8443,[::]:8444 ssl crt site.pem\n  bind 192.0.2.1:8445\n";
+    let template = Template::new(format!("{}{own}", template::DEFAULT)).unwrap();
+    let mut settings = settings(80, 9090);
+    settings.template_ports = template_ports(&template, &settings);
+    let apps = [8443, 8444, 8445].map(|port| app(&format!("/a{port}"), port, &[], &[]));
+    let (ports, warnings) = lines(&settings, &apps, "bind 127.0.0.1:");
+    assert_eq!((ports.join(" ").as_str(), warnings), ("9090 8445", 2));
+}
+
+#[test]
+fn a_new_balancer_gives_a_host_name_to_the_owner_of_its_certificate() {
+    let dotted = [("0_VHOST", "bank.example."), ("0_TLS_SECRET", "shop/tls")];
+    let apps = [
+        app("/a-dotted", 0, &dotted, &[]),
+        app("/a-plain", 0, &BANK[..1], &[]),
+        app("/bank", 0, &BANK, &[]),
+    ];
+    let model = Model::new(&settings(80, 9090), &snapshot(&apps), "", &|_| Ok(()));
+    let claimants = Vec::from_iter(model.claims.iter().map(|claim| &claim.app));
+    assert_eq!(claimants, ["/bank"]);
+    let routes = lines(&settings(80, 9090), &apps, "use_backend bank_0 ").0;
+    assert_eq!(routes, ["if { req.hdr(host),field(1,:) -i bank.example }"]);
 }
 
 #[test]

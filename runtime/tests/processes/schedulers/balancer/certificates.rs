@@ -140,6 +140,41 @@ fn certificates_are_renewed_and_a_bad_one_spoils_nothing() {
     assert!(cluster.says(&["audit"]).contains("Read the certificates"));
 }
 
+/// A load balancer without files cannot tell which app was the first.
+#[test]
+fn a_new_balancer_gives_no_app_the_https_of_another() {
+    if !has_programs() {
+        return;
+    }
+    let site = Cluster::start(1, 1);
+    let service = site.service(&[]);
+    let mut certificates = Vec::new();
+    for team in ["a-shop", "bank"] {
+        let (own, key) = certificate(team, &["localhost"]);
+        let file = site.path("site.pem");
+        fs::write(&file, format!("{own}{key}")).unwrap();
+        site.says(
+            0,
+            &["secret", "set", team, "--file", file.to_str().unwrap()],
+        );
+        let web = app(team, json!({ "labels": labels("localhost", team) }));
+        let path = format!("/v2/apps/{team}");
+        service.api.put(&path, &web).expect(201);
+        certificates.push(own);
+    }
+    let proxy = Proxy::start(tepui(), &service.api.0, site.folder(), &[]);
+    proxy.until_logged(r#"localhost is not served with HTTPS: "/a-shop" names another secret"#);
+
+    let port = json!({ "labels": { "HAPROXY_0_PORT": proxy.https.to_string() } });
+    let changed = service.api.put("/v2/apps/a-shop?force=true", &port);
+    changed.expect(200);
+    proxy.until_logged("is not served: it is used for --https_port");
+    let answer = until("the bank is served", || {
+        fetch(&proxy, "localhost", &certificates[1])
+    });
+    assert!(answer.starts_with("bank "), "{answer}");
+}
+
 #[test]
 fn a_broken_version_and_a_drain_lose_no_request() {
     if !has_programs() {
