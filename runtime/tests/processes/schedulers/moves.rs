@@ -1,5 +1,7 @@
 //! `tepui drain --start-first` and `tepui rebalance`.
 
+mod volumes;
+
 use super::pages::{file, run, says};
 use crate::support::cluster::Cluster;
 use crate::support::free_stretch;

@@ -15,6 +15,7 @@ use std::convert::Infallible;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Read, Write};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tepui_base::http::client::Expect;
@@ -37,6 +38,19 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// How long an agent may send nothing of an archive.
 const STALL: Duration = Duration::from_secs(120);
+
+/// The first bytes of compressed files, each with the program that unpacks them.
+const COMPRESSIONS: [(&[u8], &str); 5] = [
+    (b"\x1f\x8b", "gunzip"),
+    (b"\x28\xb5\x2f\xfd", "unzstd"),
+    (b"\xfd7zXZ", "unxz"),
+    (b"BZh", "bunzip2"),
+    (b"PK\x03\x04", "unzip"),
+];
+
+/// The size of a header in a tar file, and where it has the word `ustar`.
+const HEADER_BYTES: u64 = 512;
+const USTAR: Range<usize> = 257..262;
 
 /// Flags of `tepui volumes save`.
 #[derive(Clone, Debug, Args)]
@@ -127,6 +141,17 @@ impl Endpoint {
         }
     }
 
+    /// Fails if the agent cannot begin to send the volume. A task may still use it.
+    pub async fn check_readable(&self) -> Result<(), Failure> {
+        let live = Endpoint {
+            address: self.address.clone(),
+            path: format!("{}&live=true", self.path),
+        };
+        let get = async || live.send("GET", Empty::new()).await;
+        // Only the status counts: files can vanish while their task runs, which ends an archive.
+        live.settled(get).await.map(drop)
+    }
+
     /// Passes the volume's archive to `write`, and returns its size if it is complete.
     async fn download(
         &self,
@@ -181,7 +206,33 @@ impl Endpoint {
     }
 }
 
-pub fn unreadable(path: &Path, error: &io::Error) -> Failure {
+/// Refuses what cannot be a saved volume. Only the agent checks all of the file.
+pub fn check_archive(path: &Path) -> Result<(), Failure> {
+    let shown = path.display();
+    let cannot_read = |error| unreadable(path, &error);
+    // The file is read again if the agent is not ready, which a pipe would not allow.
+    if !path.metadata().map_err(cannot_read)?.is_file() {
+        return Err(failed(format!("{shown} is no file")));
+    }
+    let mut header = Vec::new();
+    let mut file = File::open(path).map_err(cannot_read)?.take(HEADER_BYTES);
+    file.read_to_end(&mut header).map_err(cannot_read)?;
+    // A tar file begins with a name, which may look like any of these.
+    if header.get(USTAR) == Some(b"ustar") {
+        return Ok(());
+    }
+    match COMPRESSIONS
+        .iter()
+        .find(|(start, _)| header.starts_with(start))
+    {
+        Some((_, program)) => Err(failed(format!(
+            "{shown} is compressed: unpack it with {program}, and restore the tar file"
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> Failure {
     failed(format!("cannot read {}: {error}", path.display()))
 }
 

@@ -1,0 +1,224 @@
+//! What a move or a restore checks before it changes anything.
+
+use super::{Changer, Volume, read_app};
+use crate::act::service::{after, app_path, failed};
+use crate::failure::{Failure, code};
+use crate::session::encoded;
+use crate::text::{command, mib};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tepui_page::model::{AgentState, host_alone, milli};
+use tepui_page::view::{AgentDetail, AgentRow};
+use tepui_plan::cluster::{Constraint, Machine};
+
+/// How long an agent may take to connect again after a restart or an election.
+const RECONNECT: Duration = Duration::from_secs(3);
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// What a new volume needs on its agent.
+pub struct Demand<'a> {
+    pub app: &'a str,
+    /// The app as the scheduler writes it.
+    pub definition: &'a Value,
+    /// Whether an instance will start there that needs its own CPUs and memory.
+    pub starts_instance: bool,
+    /// The spares that are wiped first.
+    pub wiped: &'a [&'a Volume],
+}
+
+/// Whether neither the masters nor this command can reach an agent.
+pub fn is_absent(agent: Option<&AgentRow>) -> bool {
+    agent.is_none_or(|agent| {
+        agent.state.is_away() || matches!(agent.state, AgentState::Down | AgentState::Gone)
+    })
+}
+
+/// An agent's state, to follow "is".
+pub fn state_in_words(agent: Option<&AgentRow>) -> String {
+    match agent {
+        Some(agent) if agent.state == AgentState::DiskFull => "out of disk space".into(),
+        Some(agent) => agent.state.word().to_lowercase(),
+        None => "no longer in the cluster".into(),
+    }
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn size(volume: &Volume) -> i64 {
+    let sizes = volume.paths.iter().map(|path| milli(path.size_mib.into()));
+    sizes.sum()
+}
+
+impl Changer<'_, '_, '_> {
+    /// An app as the scheduler writes it. Fails if a deployment locks it, unless `force` is set.
+    pub(super) fn unlocked(&mut self, app: &str, force: bool) -> Result<Value, Failure> {
+        let path = format!("{}?embed=tepui", app_path(app));
+        let found = self.call("GET", &path, &Value::Null)?["app"].take();
+        if !force && found["deployments"][0].is_object() {
+            return Err(failed(format!(
+                "{app} is being deployed: wait, or add --force"
+            )));
+        }
+        Ok(found)
+    }
+
+    /// `None` if the masters have no agent with this id.
+    pub(super) fn agent(&mut self, id: &str) -> Result<Option<AgentRow>, Failure> {
+        let path = format!("agents/{}", encoded(id));
+        match self.session.view::<AgentDetail>(&path) {
+            Ok(detail) => Ok(Some(detail.row)),
+            Err(failure) if failure.code == code::MISSING => Ok(None),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// As [`Self::agent`], but waits a moment for an agent that may be about to connect.
+    pub(super) fn settled_agent(&mut self, id: &str) -> Result<Option<AgentRow>, Failure> {
+        let end = after(self.session, RECONNECT);
+        loop {
+            let agent = self.agent(id)?;
+            let state = agent.as_ref().map(|agent| agent.state);
+            let may_connect = matches!(state, Some(AgentState::Disconnected | AgentState::Missing));
+            if !may_connect || self.session.now() >= end {
+                return Ok(agent);
+            }
+            self.session.around.world.sleep(PAUSE);
+        }
+    }
+
+    /// The agent for a new volume. Only one that is in use sends offers.
+    pub(super) fn target(
+        &mut self,
+        id: &str,
+        place: &str,
+        flag: &str,
+    ) -> Result<AgentRow, Failure> {
+        match self.settled_agent(id)? {
+            Some(agent) if agent.state == AgentState::InUse => Ok(agent),
+            other => Err(failed(format!(
+                "{place} is {}, so it cannot get a new volume: choose another agent with {flag}. \
+                 `tepui agents` lists them",
+                state_in_words(other.as_ref())
+            ))),
+        }
+    }
+
+    /// Refuses an agent that certainly cannot take the volume and its instance.
+    pub(super) fn refuse_unfit(
+        &mut self,
+        agent: &AgentRow,
+        demand: &Demand<'_>,
+    ) -> Result<(), Failure> {
+        if demand.starts_instance {
+            refuse_by_constraints(agent, demand)?;
+            self.refuse_without_room_for_instance(agent, demand)?;
+        }
+        refuse_without_disk_space(self.all, agent, demand)
+    }
+
+    fn refuse_without_room_for_instance(
+        &mut self,
+        agent: &AgentRow,
+        demand: &Demand<'_>,
+    ) -> Result<(), Failure> {
+        let mut free = agent.total.without(&agent.given);
+        // A stopped instance keeps its CPUs and memory.
+        for volume in self.all {
+            if volume.state == "idle" && volume.agent_id == *agent.agent_id {
+                let stopped = read_app(self.session, &mut self.service, &volume.app_id)?;
+                free.cpus -= milli(stopped.cpus);
+                free.mem -= milli(stopped.mem);
+            }
+        }
+        for (key, what, free) in [
+            ("cpus", "CPUs", free.cpus),
+            ("mem", "memory", free.mem),
+            ("gpus", "GPUs", free.gpus),
+        ] {
+            if milli(demand.definition[key].as_f64().unwrap_or(0.0)) > free.max(0) {
+                return Err(failed(format!(
+                    "{} lacks free {what} for an instance of {}: see `tepui agents`",
+                    agent.hostname, demand.app
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The scheduler starts an instance on its volume wherever the other instances are, so only the
+/// agent's own attributes count.
+fn refuse_by_constraints(agent: &AgentRow, demand: &Demand<'_>) -> Result<(), Failure> {
+    let mut attributes = BTreeMap::new();
+    for (name, value) in agent.attributes.iter() {
+        attributes.insert(name.to_owned(), value.to_owned());
+    }
+    for (name, value) in [("@region", &agent.region), ("@zone", &agent.zone)] {
+        if !value.is_empty() {
+            attributes.insert(name.into(), value.to_string());
+        }
+    }
+    let machine = Machine {
+        hostname: host_alone(&agent.hostname).to_owned(),
+        attributes,
+        ..Machine::default()
+    };
+    for parts in items(&demand.definition["constraints"]) {
+        let parts = Vec::from_iter(items(parts).filter_map(Value::as_str));
+        if let Ok(constraint) = parts.join(":").parse::<Constraint>()
+            && !constraint.admits(&machine)
+        {
+            let (app, stop) = (demand.app, command(&["scale", demand.app, "0"]));
+            return Err(failed(format!(
+                "{} does not meet the constraint {constraint} of {app}: choose another agent, or \
+                 run `{stop}` first and change the constraint afterwards",
+                agent.hostname
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn refuse_without_disk_space(
+    all: &[Volume],
+    agent: &AgentRow,
+    demand: &Demand<'_>,
+) -> Result<(), Failure> {
+    let volumes = items(&demand.definition["container"]["volumes"]);
+    let sizes = volumes.filter_map(|one| one["persistent"]["size"].as_f64());
+    let mut needed = milli(sizes.sum());
+    if demand.starts_instance {
+        needed += milli(demand.definition["disk"].as_f64().unwrap_or(0.0));
+    }
+    // Volumes with a task are a part of what the agent has given.
+    let holds_space = |one: &&Volume| {
+        one.agent_id == *agent.agent_id
+            && one.task_id.is_none()
+            && one.state != "creating"
+            && demand.wiped.iter().all(|wiped| wiped.id != one.id)
+    };
+    let unused = Vec::from_iter(all.iter().filter(holds_space));
+    let held: i64 = unused.iter().copied().map(size).sum();
+    let free = (agent.total.disk - agent.given.disk - held).max(0);
+    if needed <= free {
+        return Ok(());
+    }
+    let is_own_spare = |one: &&&Volume| one.is_spare() && one.app_id == demand.app;
+    let advice = match unused.iter().find(is_own_spare) {
+        Some(spare) => format!(
+            "Unless another command is filling the spare there, `{}` frees its space",
+            command(&["volumes", "wipe", &spare.id])
+        ),
+        None => "Choose another agent, or wipe a volume that `tepui volumes` lists".into(),
+    };
+    Err(failed(format!(
+        "{} lacks free disk space for {}: it needs {}, and has {}. {advice}",
+        agent.hostname,
+        demand.app,
+        mib(needed),
+        mib(free)
+    )))
+}

@@ -1,0 +1,254 @@
+//! The beginning and the end of a move or a restore. However the command ends, its spare is either
+//! attached or wiped, and its app gets its instances back. After `kill -9`, the next command for
+//! the app does that.
+
+use super::checks::is_absent;
+use super::record::{Progress, Record, Source, Stopped};
+use super::waiter::Waiter;
+use super::{Changer, Steps, Volume, read, read_app, scale};
+use crate::act::service::{Service, advised, after, until};
+use crate::failure::{Failure, code};
+use crate::session::Session;
+use crate::text::{command, counted};
+use std::ops::ControlFlow::Break;
+use std::path::Path;
+use std::time::Duration;
+
+/// For how long a request that starts the app again is repeated, for example during an election.
+const RESTART_PATIENCE: Duration = Duration::from_secs(30);
+
+/// What killed commands of this user have left for one app.
+pub struct Leftovers<'v> {
+    app: String,
+    records: Vec<Record>,
+    /// Their spares whose data is also somewhere else.
+    pub spares: Vec<&'v Volume>,
+    /// Set if the app is still scaled down for one of them.
+    pub stopped: Option<Stopped>,
+}
+
+/// A move or a restore that has begun.
+pub struct Attempt {
+    pub waiter: Waiter,
+    pub progress: Progress,
+    /// `None` if the user's settings cannot be written.
+    record: Option<Record>,
+}
+
+fn how_to_start(app: &str, stopped: &Stopped) -> String {
+    let scale = command(&["scale", app, &stopped.instances.to_string()]);
+    format!("`{scale}` starts the app again")
+}
+
+impl Leftovers<'_> {
+    pub fn is_empty(&self) -> bool {
+        self.spares.is_empty() && self.stopped.is_none()
+    }
+
+    /// The lines of a confirmation. They also name the app's other spares in `all`.
+    pub fn effects(&self, all: &[Volume]) -> Vec<String> {
+        let mut effects = Vec::new();
+        let is_own_spare = |one: &&Volume| one.app_id == self.app && one.is_spare();
+        for spare in all.iter().filter(is_own_spare) {
+            let place = spare.place();
+            if self.spares.iter().any(|wiped| wiped.id == spare.id) {
+                effects.push(format!(
+                    "The spare that an interrupted command has left on {place} is wiped."
+                ));
+            } else {
+                let wipe = command(&["volumes", "wipe", &spare.id]);
+                effects.push(format!(
+                    "Another spare takes space on {place}. If nothing needs it, `{wipe}` frees it."
+                ));
+            }
+        }
+        if let Some(stopped) = &self.stopped {
+            let instances = counted(stopped.instances as usize, "instances");
+            effects.push(format!(
+                "An interrupted move has scaled {} down. It returns to {instances}.",
+                self.app
+            ));
+        }
+        effects
+    }
+
+    /// A refused command changes nothing, so the user must know that the app is still down.
+    pub fn added_to(&self, refusal: Failure) -> Failure {
+        match &self.stopped {
+            Some(stopped) => {
+                let start = how_to_start(&self.app, stopped);
+                let advice = format!("An interrupted move has stopped an instance: {start}");
+                advised(&refusal, &advice)
+            }
+            None => refusal,
+        }
+    }
+}
+
+impl Attempt {
+    /// Call this after each change of the progress, and before the request that it announces.
+    pub fn store(&mut self) {
+        if let Some(record) = &mut self.record {
+            // The command can do its work without a record, and has printed how to clean up.
+            let _ = record.store(&self.progress);
+        }
+    }
+
+    /// Records the app's version while it is scaled down, or `None` before the command changes it.
+    pub fn store_version(&mut self, version: Option<&str>) {
+        if let Some(stopped) = &mut self.progress.stopped {
+            stopped.version = version.map(str::to_owned);
+            self.store();
+        }
+    }
+
+    /// `None` unless the app is scaled down.
+    pub fn how_to_start(&self) -> Option<String> {
+        let stopped = self.progress.stopped.as_ref()?;
+        Some(how_to_start(&self.progress.app, stopped))
+    }
+}
+
+impl<'c> Changer<'c, '_, '_> {
+    pub(super) fn leftovers(&mut self, app: &str) -> Result<Leftovers<'c>, Failure> {
+        let mut leftovers = Leftovers {
+            app: app.to_owned(),
+            records: Vec::new(),
+            spares: Vec::new(),
+            stopped: None,
+        };
+        let abandoned = match &self.session.around.settings {
+            Some(directory) => Record::abandoned(directory, &self.service.framework_id, app),
+            None => Vec::new(),
+        };
+        for (record, progress) in abandoned {
+            leftovers.records.push(record);
+            let is_left =
+                |one: &&Volume| one.is_spare() && progress.spare.as_ref() == Some(&one.id);
+            if let Some(spare) = self.all.iter().find(is_left)
+                && let Some(source) = &progress.source
+                && self.still_exists(source)?
+            {
+                leftovers.spares.push(spare);
+            }
+            if let Some(stopped) = progress.stopped {
+                let current = read_app(self.session, &mut self.service, app)?;
+                // After any change by a user, the number of instances is that user's choice.
+                let is_unchanged = (stopped.version.iter()).all(|one| *one == current.version);
+                if is_unchanged && stopped.explains(current.instances) {
+                    leftovers.stopped = Some(stopped);
+                }
+            }
+        }
+        Ok(leftovers)
+    }
+
+    /// If the source of a spare is lost, the spare may be the only copy.
+    fn still_exists(&mut self, source: &Source) -> Result<bool, Failure> {
+        let id = match source {
+            Source::File(path) => return Ok(Path::new(path).is_file()),
+            Source::Volume(id) => id,
+        };
+        match self.all.iter().find(|one| one.id == *id) {
+            Some(volume) if volume.is_attached() => {
+                Ok(!is_absent(self.agent(&volume.agent_id)?.as_ref()))
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Wipes the spares of `leftovers`, and runs `work`. Then it starts the instances that either
+    /// has stopped. Returns a waiter that still notices signals.
+    pub(super) fn attempt(
+        &mut self,
+        leftovers: Leftovers<'_>,
+        steps: Steps,
+        work: impl FnOnce(&mut Self, &mut Attempt) -> Result<(), Failure>,
+    ) -> Result<Waiter, Failure> {
+        let mut attempt = Attempt {
+            waiter: Waiter::catching_signals(steps.timeout, &self.service)?,
+            record: self.new_record(),
+            progress: Progress {
+                framework_id: self.service.framework_id.clone(),
+                app: leftovers.app,
+                source: None,
+                spare: None,
+                stopped: leftovers.stopped,
+            },
+        };
+        attempt.store();
+        let mut spares = leftovers.spares.iter();
+        let mut result = spares.try_for_each(|spare| self.wipe_spare(&spare.id));
+        if result.is_ok() {
+            leftovers.records.into_iter().for_each(Record::remove);
+            result = work(self, &mut attempt);
+        }
+        if let Err(why) = self.start_again(&mut attempt) {
+            let start = attempt.how_to_start().unwrap_or_default();
+            return Err(advised(&result.err().unwrap_or(why), &start));
+        }
+        // A spare that is neither wiped nor attached is left to the next command.
+        if attempt.progress.spare.is_none()
+            && let Some(record) = attempt.record
+        {
+            record.remove();
+        }
+        result.map(|()| attempt.waiter)
+    }
+
+    fn new_record(&mut self) -> Option<Record> {
+        let directory = self.session.around.settings.clone()?;
+        match Record::create(&directory) {
+            Ok(record) => Some(record),
+            Err(error) => {
+                self.tell(&format!(
+                    "Cannot write to {}: {error}. If this command is killed, the next one cannot \
+                     clean up after it.",
+                    directory.display()
+                ));
+                None
+            }
+        }
+    }
+
+    /// The scheduler also destroys volumes of stopped instances, so this checks the state again.
+    pub(super) fn wipe_spare(&mut self, id: &str) -> Result<(), Failure> {
+        let all = read(self.session, &mut self.service)?;
+        if all.iter().any(|one| one.id == id && one.is_spare()) {
+            self.destroy(id)?;
+        }
+        Ok(())
+    }
+
+    fn start_again(&mut self, attempt: &mut Attempt) -> Result<(), Failure> {
+        let Some(stopped) = attempt.progress.stopped.clone() else {
+            return Ok(());
+        };
+        let end = after(self.session, RESTART_PATIENCE);
+        until(self.session, end, |session| {
+            match scale_up(session, &mut self.service, &attempt.progress.app, &stopped) {
+                Ok(()) => Ok(Break(Ok(()))),
+                Err(why) if why.code == code::MISSING => Ok(Break(Err(why))),
+                // A closed terminal sends several signals, so they end only the repetitions.
+                Err(why) if attempt.waiter.check(&self.service).is_err() => Ok(Break(Err(why))),
+                Err(why) => Err(why),
+            }
+        })??;
+        attempt.progress.stopped = None;
+        attempt.store();
+        Ok(())
+    }
+}
+
+/// Does nothing if a user has scaled the app otherwise.
+fn scale_up(
+    session: &mut Session<'_, '_>,
+    service: &mut Service,
+    app: &str,
+    stopped: &Stopped,
+) -> Result<(), Failure> {
+    if stopped.explains(read_app(session, service, app)?.instances) {
+        scale(session, service, app, stopped.instances)?;
+    }
+    Ok(())
+}

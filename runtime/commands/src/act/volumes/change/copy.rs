@@ -1,0 +1,345 @@
+//! `restore` and `move`. Data is copied only into a spare, which then replaces the app's volume in
+//! one step of the scheduler. So the app has the whole old data or the whole new data, wherever a
+//! command ends.
+
+use super::super::transfer::{Endpoint, Origin, check_archive};
+use super::checks::{Demand, is_absent, state_in_words};
+use super::cleanup::{Attempt, Leftovers};
+use super::record::{Source, Stopped};
+use super::waiter::Waiter;
+use super::{Changer, Steps, Volume, attached, read, read_app, scale};
+use crate::act::agents;
+use crate::act::service::{advised, app_path, done, failed};
+use crate::failure::Failure;
+use crate::session::encoded;
+use crate::text::command;
+use serde_json::{Value, json};
+use std::ops::ControlFlow::{Break, Continue};
+use std::path::Path;
+use tepui_page::view::AgentRow;
+
+/// A restore that has passed all checks.
+struct Restore<'v> {
+    target: AgentRow,
+    replaced: Vec<&'v Volume>,
+}
+
+/// A move that has passed all checks.
+struct Move<'v> {
+    old: &'v Volume,
+    source: Endpoint,
+    target: AgentRow,
+    /// The app's number of instances when the command began.
+    instances: u32,
+    /// `None` if the volume's instance does not run, and is not started afterwards.
+    stopped: Option<Stopped>,
+    force: bool,
+}
+
+fn instances(definition: &Value) -> u32 {
+    definition["instances"].as_u64().unwrap_or(0) as u32
+}
+
+impl<'c> Changer<'c, '_, '_> {
+    pub fn restore(
+        &mut self,
+        app: &str,
+        file: &Path,
+        (agent, named): (Option<&str>, &[String]),
+        mut steps: Steps,
+    ) -> Result<(), Failure> {
+        check_archive(file)?;
+        let leftovers = self.leftovers(app)?;
+        // The deployment with which an interrupted move has stopped the app may not have ended.
+        steps.force |= leftovers.stopped.is_some();
+        let Restore { target, replaced } = self
+            .check_restore(app, (agent, named), &leftovers, steps)
+            .map_err(|why| leftovers.added_to(why))?;
+        let place = &target.hostname;
+        let mut effects = vec![format!("A new volume on {place} gets the file's data.")];
+        effects.extend(self.replacing(&replaced)?);
+        effects.extend(leftovers.effects(self.all));
+        let title = format!("Restore {app} from {}?", file.display());
+        if !self.agrees(title, effects, steps.consent)? {
+            return Ok(());
+        }
+        self.tell(&format!(
+            "Copying to {place}. {app} keeps its current data until that is done."
+        ));
+        let path = std::path::absolute(file).unwrap_or_default();
+        let mut waiter = self.attempt(leftovers, steps, |this, attempt| {
+            attempt.progress.source = Some(Source::File(path.display().to_string()));
+            let filled = this.with_spare(attempt, &target, |this, attempt, spare| {
+                let origin = Origin::File(file);
+                attempt.waiter.run(&this.service, spare.fill(&origin))
+            });
+            let spare = filled.map_err(|why| advised(&why, "The app's data was not changed"))?;
+            this.attach_spare(attempt, &spare, &replaced, steps.force)
+        })?;
+        self.until_serving(app, &mut waiter)?;
+        let text = format!("Restored {app} on {place}.");
+        done(self.session, steps.consent, &text)
+    }
+
+    fn check_restore(
+        &mut self,
+        app: &str,
+        (agent, named): (Option<&str>, &[String]),
+        leftovers: &Leftovers<'_>,
+        steps: Steps,
+    ) -> Result<Restore<'c>, Failure> {
+        let definition = self.unlocked(app, steps.force)?;
+        let replaced = self.replaced(app, named, 1)?;
+        let target = match (agent, replaced.first()) {
+            (Some(name), _) => {
+                let agent = agents::named(self.session, name)?;
+                self.target(&agent.agent_id, &agent.hostname, "--agent")?
+            }
+            (None, Some(volume)) => self.target(&volume.agent_id, &volume.place(), "--agent")?,
+            (None, None) => return Err(failed(format!("{app} has no volume yet: add --agent"))),
+        };
+        // On the same agent, the instance gets the CPUs and memory of the one that it replaces.
+        let stays = replaced.iter().any(|one| one.agent_id == *target.agent_id);
+        let runs = instances(&definition) > 0 || leftovers.stopped.is_some();
+        let demand = Demand {
+            app,
+            definition: &definition,
+            starts_instance: runs && !stays,
+            wiped: &leftovers.spares,
+        };
+        self.refuse_unfit(&target, &demand)?;
+        Ok(Restore { target, replaced })
+    }
+
+    pub fn relocate(&mut self, old: &Volume, agent: &str, steps: Steps) -> Result<(), Failure> {
+        let app = &*old.app_id;
+        let leftovers = self.leftovers(app)?;
+        let agent = agents::named(self.session, agent).map_err(|why| leftovers.added_to(why))?;
+        if *agent.agent_id == old.agent_id {
+            let text = format!("The volume of {app} is on {} already.", agent.hostname);
+            return self.only_clean_up(app, leftovers, steps, &text);
+        }
+        let order = self
+            .check_move(old, &agent, &leftovers, steps)
+            .map_err(|why| leftovers.added_to(why))?;
+        let (from, to) = (old.place(), &agent.hostname);
+        let mut effects = Vec::new();
+        if order.stopped.is_some() {
+            effects.push("Its instance is stopped while the data is copied.".into());
+        }
+        effects.push(format!("The volume on {from} {}", self.how_it_is_kept()?));
+        effects.extend(leftovers.effects(self.all));
+        let title = format!("Move the volume of {app} from {from} to {to}?");
+        if !self.agrees(title, effects, steps.consent)? {
+            return Ok(());
+        }
+        let mut waiter = self.attempt(leftovers, steps, |this, attempt| {
+            attempt.progress.source = Some(Source::Volume(old.id.clone()));
+            let filled = this.with_spare(attempt, &order.target, |this, attempt, spare| {
+                this.stop_and_copy(attempt, &order, spare)
+            });
+            let spare =
+                filled.map_err(|why| advised(&why, &format!("The data stays on {from}")))?;
+            // The deployment that has stopped the instance may not have ended.
+            this.attach_spare(attempt, &spare, &[old], true)
+        })?;
+        let back = "`tepui volumes take-back` returns it to the former volume";
+        (self.until_serving(app, &mut waiter)).map_err(|why| advised(&why, back))?;
+        let idle = match order.stopped {
+            Some(_) => "",
+            None => " It has no instance: `tepui scale` starts one.",
+        };
+        let text = format!("Moved the volume of {app} to {to}.{idle}");
+        done(self.session, steps.consent, &text)
+    }
+
+    /// For a move that has nothing to copy, for example because it was killed after its copy.
+    fn only_clean_up(
+        &mut self,
+        app: &str,
+        leftovers: Leftovers<'_>,
+        steps: Steps,
+        outcome: &str,
+    ) -> Result<(), Failure> {
+        if !leftovers.is_empty() {
+            let title = format!("Clean up after an interrupted command for {app}?");
+            if !self.agrees(title, leftovers.effects(self.all), steps.consent)? {
+                return Ok(());
+            }
+            let mut waiter = self.attempt(leftovers, steps, |_, _| Ok(()))?;
+            self.until_serving(app, &mut waiter)?;
+        }
+        done(self.session, steps.consent, outcome)
+    }
+
+    fn check_move<'v>(
+        &mut self,
+        old: &'v Volume,
+        agent: &AgentRow,
+        leftovers: &Leftovers<'_>,
+        steps: Steps,
+    ) -> Result<Move<'v>, Failure> {
+        let app = &*old.app_id;
+        // The deployment with which an interrupted move has stopped the app may not have ended.
+        let force = steps.force || leftovers.stopped.is_some();
+        let definition = self.unlocked(app, force)?;
+        if !definition["tepui"]["autoscale"].is_null() {
+            // A request could wake the app on its old volume, and its writes would not be copied.
+            let stop = command(&["scale", app, "0"]);
+            let text = format!("{app} scales by its load: suspend it first, with `{stop}`");
+            return Err(failed(text));
+        }
+        let instances = instances(&definition);
+        let wanted = (leftovers.stopped.as_ref()).map_or(instances, |one| one.instances);
+        // The instances that continue. One more could start on the volume while it is copied.
+        let others = attached(self.all, app).into_iter();
+        let running = others.filter(|one| one.id != old.id && one.task_id.is_some());
+        let remaining = instances.min(running.count() as u32);
+        let stopped = (remaining < wanted).then_some(Stopped {
+            instances: wanted,
+            remaining,
+            version: None,
+        });
+        let target = self.target(&agent.agent_id, &agent.hostname, "--to")?;
+        let demand = Demand {
+            app,
+            definition: &definition,
+            starts_instance: stopped.is_some(),
+            wiped: &leftovers.spares,
+        };
+        self.refuse_unfit(&target, &demand)?;
+        Ok(Move {
+            old,
+            source: self.readable(old)?,
+            target,
+            instances,
+            stopped,
+            force,
+        })
+    }
+
+    /// Fails unless the agent of a volume sends its data to this user.
+    fn readable(&mut self, volume: &Volume) -> Result<Endpoint, Failure> {
+        let agent = self.settled_agent(&volume.agent_id)?;
+        if is_absent(agent.as_ref()) {
+            let restore = command(&["volumes", "restore", &volume.app_id, "FILE"]);
+            return Err(failed(format!(
+                "the data is on {}, which is {}: bring it back, or restore a saved file with \
+                 `{restore} --agent AGENT`",
+                volume.place(),
+                state_in_words(agent.as_ref())
+            )));
+        }
+        let source = Endpoint::of(self.session, &self.service, volume)?;
+        self.service.runtime.block_on(source.check_readable())?;
+        Ok(source)
+    }
+
+    /// Makes a spare, and lets `fill` write to it. Returns its id. If anything fails, the spare is
+    /// wiped.
+    fn with_spare(
+        &mut self,
+        attempt: &mut Attempt,
+        agent: &AgentRow,
+        fill: impl FnOnce(&mut Self, &mut Attempt, &Endpoint) -> Result<(), Failure>,
+    ) -> Result<String, Failure> {
+        let wanted = json!({ "appId": attempt.progress.app, "agentId": &*agent.agent_id });
+        let made = self.call("POST", "/v2/volumes", &wanted)?;
+        let id = made["id"].as_str().unwrap_or_default();
+        attempt.progress.spare = Some(id.to_owned());
+        attempt.store();
+        let why = "the agent has not offered the space for a new volume: see `tepui agents` and \
+                   `tepui volumes`";
+        let spare = self.until_volume(id, why, &mut attempt.waiter, |one| one.state == "spare");
+        let target = spare.and_then(|spare| Endpoint::of(self.session, &self.service, &spare));
+        let filled = target.and_then(|target| fill(self, attempt, &target));
+        // If the wipe fails too, the next command repeats it, or the scheduler does after a day.
+        if filled.is_err() && self.wipe_spare(id).is_ok() {
+            attempt.progress.spare = None;
+        }
+        filled.map(|()| id.to_owned())
+    }
+
+    fn attach_spare(
+        &mut self,
+        attempt: &mut Attempt,
+        spare: &str,
+        replaced: &[&Volume],
+        force: bool,
+    ) -> Result<(), Failure> {
+        attempt.store_version(None);
+        self.attach(&[spare], replaced, force)?;
+        attempt.progress.spare = None;
+        Ok(())
+    }
+
+    fn stop_and_copy(
+        &mut self,
+        attempt: &mut Attempt,
+        order: &Move<'_>,
+        spare: &Endpoint,
+    ) -> Result<(), Failure> {
+        let (old, app) = (order.old, &order.old.app_id);
+        attempt.waiter.check(&self.service)?;
+        attempt.progress.stopped.clone_from(&order.stopped);
+        attempt.store();
+        if let Some(start) = attempt.how_to_start() {
+            self.tell(&format!(
+                "If this command is killed, no data is lost: repeat it on this host, or {start}."
+            ));
+        }
+        self.scale_down(order)?;
+        let version = read_app(self.session, &mut self.service, app)?.version;
+        attempt.store_version(Some(&version));
+        let why = "the task on the volume has not ended";
+        self.until_volume(&old.id, why, &mut attempt.waiter, |one| {
+            one.task_id.is_none()
+        })?;
+        let (from, to) = (old.place(), &order.target.hostname);
+        self.tell(&format!("Copying from {from} to {to}."));
+        let origin = Origin::Volume(&order.source);
+        attempt.waiter.run(&self.service, spare.fill(&origin))?;
+        // The source agent has watched for tasks only until it had read the data.
+        if read_app(self.session, &mut self.service, app)?.version != version {
+            return Err(failed(format!("{app} was changed during the copy")));
+        }
+        Ok(())
+    }
+
+    /// Scales the app down so that no task is or will be on the volume.
+    fn scale_down(&mut self, order: &Move<'_>) -> Result<(), Failure> {
+        let (app, mut instances) = (&order.old.app_id, order.instances);
+        let remaining = (order.stopped.as_ref()).map_or(instances, |one| one.remaining);
+        // If the app has no further instance, a task on the volume is being killed already.
+        if remaining < instances
+            && let Some(task) = &order.old.task_id
+        {
+            let (task, force) = (encoded(task), order.force);
+            let path = format!("{}/tasks/{task}?scale=true&force={force}", app_path(app));
+            self.call("DELETE", &path, &Value::Null)?;
+            instances -= 1;
+        }
+        if remaining < instances {
+            scale(self.session, &mut self.service, app, remaining)?;
+        }
+        Ok(())
+    }
+
+    /// Waits until a volume is as `holds` requires. `why` is the reason for the wait.
+    fn until_volume(
+        &mut self,
+        id: &str,
+        why: &str,
+        waiter: &mut Waiter,
+        holds: fn(&Volume) -> bool,
+    ) -> Result<Volume, Failure> {
+        let found = waiter.until(self.session, &mut self.service, |session, service| {
+            let mut all = read(session, service)?.into_iter();
+            Ok(match all.find(|one| one.id == id) {
+                Some(volume) if !holds(&volume) => Continue(why.to_owned()),
+                found => Break(found),
+            })
+        });
+        found?.ok_or_else(|| failed(format!("the volume {id} was destroyed meanwhile")))
+    }
+}
