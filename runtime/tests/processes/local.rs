@@ -1,7 +1,10 @@
 //! `tepui local` and `tepui execute`, as people use them.
 
 use crate::support::cluster::{leads, local};
-use crate::support::{Folder, Running, free_stretch, nothing_left, processes_with, tepui, until};
+use crate::support::needs::is_root;
+use crate::support::{
+    Folder, Running, binary, free_stretch, nothing_left, processes_with, tepui, until,
+};
 use nix::sys::signal::Signal;
 use std::ffi::OsStr;
 use std::fs;
@@ -425,4 +428,38 @@ fn flags_are_read_from_mesos_variables_where_ours_say_nothing() {
     assert!(said(&[theirs], &[]).contains("'theirs'"));
     assert!(said(&[theirs, ("TEPUI_PORT", "ours")], &[]).contains("'ours'"));
     assert!(said(&[theirs], &["--port=given"]).contains("'given'"));
+}
+
+#[test]
+fn tasks_of_other_users_reach_their_files_in_a_new_work_directory() {
+    if !is_root() {
+        return;
+    }
+    let folder = Folder::new();
+    let work_dir = folder.path().join("new/work");
+    let port = free_stretch(2);
+    // With this umask, the parent of the work directory would be closed too.
+    let mut command = Command::new("sh");
+    command.args(["-c", r#"umask 077; exec "$0" "$@""#]);
+    command.arg(binary()).arg("local").arg("--work_dir");
+    command.arg(&work_dir).arg(format!("--port={port}"));
+    command.args(["--masters=1", "--agents=1", "--no_schedulers"]);
+    command.env("TEPUI_STATE_DIR", folder.path().join("state"));
+    command.env("TEPUI_GC_DISK_HEADROOM", "0");
+    command.stdout(Stdio::piped());
+    let mut local = Running::start(&mut command, &folder.path().join("local.log"));
+    let mut lines = BufReader::new(local.child.stdout.take().unwrap()).lines();
+    assert!(lines.next().unwrap().unwrap().starts_with("ready"));
+
+    let write = ["--user=nobody", "--command=touch $MESOS_SANDBOX/file"];
+    let output = execute(&[format!("127.0.0.1:{port}")], &write);
+    assert!(output.status.success(), "{output:?}");
+    let mut doctor = tepui();
+    doctor.arg("doctor").arg("--work_dir");
+    let output = doctor.arg(work_dir.join("agent-1")).output().unwrap();
+    let report = String::from_utf8(output.stdout).unwrap();
+    assert!(report.contains("work_dir"), "{report}");
+    assert!(!report.contains("cannot enter"), "{report}");
+    local.signal(Signal::SIGTERM);
+    assert_eq!(local.wait(), 0);
 }

@@ -256,7 +256,11 @@ impl WorkDirLock {
             ))
         };
         // Create the parent folders before the umask is set: other users may need them to reach
-        // their files.
+        // their files. Only root has tasks of other users, which must pass whatever its umask is.
+        if rustix::process::geteuid().is_root() {
+            let inherited = umask(Mode::from_raw_mode(0o077));
+            umask(inherited - (Mode::XGRP | Mode::XOTH));
+        }
         let above = folder.parent().map_or(Ok(()), fs::create_dir_all);
         above.map_err(|error| failed(&error))?;
         // Journals and checkpoints contain data that other users of the host must not read.

@@ -1,14 +1,18 @@
 //! The folder of a local cluster. It shows how many masters the cluster has.
 
-use super::Failure;
+use super::{Failure, report};
 use std::fs;
 use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 /// Each node has a folder with its name. The names of masters begin like this.
 const MASTER: &str = "master-";
 
-/// Creates a folder for each master.
+/// How the names of all other files of a cluster begin.
+const OTHER_NAMES: [&str; 5] = ["agent-", "lock", "logs", "lost+found", "state"];
+
+/// Creates a folder for each master, and lets tasks reach their files.
 ///
 /// # Errors
 /// If the folder contains a cluster with another number of masters. With fewer masters it might
@@ -33,7 +37,29 @@ pub(super) fn prepare(folder: &Path, masters: u16) -> Result<(), Failure> {
     for number in 1..=masters {
         fs::create_dir_all(folder.join(format!("{MASTER}{number}"))).map_err(failed)?;
     }
-    Ok(())
+    let_tasks_pass(folder).map_err(failed)
+}
+
+/// Tasks of other users than root pass through the directory to their sandboxes and volumes. A
+/// directory that also has other files keeps its permissions, which may protect them.
+fn let_tasks_pass(folder: &Path) -> io::Result<()> {
+    let mode = folder.metadata()?.permissions().mode();
+    if !nix::unistd::geteuid().is_root() || mode & 0o001 != 0 {
+        return Ok(());
+    }
+    for entry in fs::read_dir(folder)? {
+        let name = entry?.file_name();
+        let name = name.to_string_lossy();
+        if !name.starts_with(MASTER) && !OTHER_NAMES.iter().any(|own| name.starts_with(own)) {
+            let shown = folder.display();
+            report(format_args!(
+                "tasks of other users cannot reach their files: run 'chmod o+x {shown}', or \
+                 choose an empty --work_dir"
+            ));
+            return Ok(());
+        }
+    }
+    fs::set_permissions(folder, PermissionsExt::from_mode(mode | 0o011))
 }
 
 /// Whether the agent `name` had other resources when the cluster was last ready.
