@@ -7,6 +7,7 @@
 //! - Numbers, times and ids differ from run to run, so words with digits are not compared.
 
 mod messages;
+mod recipes;
 
 use crate::support::needs::available;
 use crate::support::{Folder, Running, tepui, until};

@@ -18,6 +18,9 @@
   changed_when: false
   check_mode: false
 
+- name: Read the host's settings
+  ansible.builtin.import_tasks: settings.yml
+
 - name: Compare it with the inventory
   ansible.builtin.set_fact:
     tepui_is_new: "{{ 'joined' not in tepui_found.stdout_lines }}"

@@ -1,3 +1,7 @@
+# On a new host, `tepui init` or `tepui join` has just written the file.
+- name: Read the host's settings
+  ansible.builtin.import_tasks: settings.yml
+
 - name: Write node.toml  # noqa: risky-file-permissions (the units set them)
   ansible.builtin.template:
     src: node.toml.j2

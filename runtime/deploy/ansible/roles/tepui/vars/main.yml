@@ -11,12 +11,22 @@ tepui_addresses: >-
   {{ host.tepui_ip | default(host.ansible_host) | default(host.inventory_hostname) | regex_replace('^(.*:.*)$', '[\\1]') -}}
   :{{ host.tepui_master.port | default(5050) }}{{ '' if loop.last else ',' }}{% endfor %}
 
+# What `tepui init` and `tepui join` write into node.toml. A host keeps such a setting only if its
+# file has the flag, so a new default does not change a host that was set up earlier.
+tepui_init_settings:
+  - {part: service, key: keep_volumes, value: 7days}
+tepui_kept_settings: >-
+  {% set kept = {'master': {}, 'agent': {}, 'service': {}, 'cron': {}} -%}
+  {% for one in tepui_init_settings if one.part ~ '.' ~ one.key in tepui_stored_flags.stdout_lines -%}
+  {% set _ = kept[one.part].update({one.key: one.value}) -%}
+  {% endfor %}{{ kept }}
+
 # The schedulers get the same role and user as from `tepui init`.
 tepui_tables:
-  master: "{{ tepui_master }}"
-  agent: "{{ tepui_agent }}"
-  service: "{{ {'mesos_role': 'services', 'mesos_user': 'nobody'} | combine(tepui_service) }}"
-  cron: "{{ {'mesos_user': 'nobody'} | combine(tepui_cron) }}"
+  master: "{{ tepui_kept_settings.master | combine(tepui_master) }}"
+  agent: "{{ tepui_kept_settings.agent | combine(tepui_agent) }}"
+  service: "{{ {'mesos_role': 'services', 'mesos_user': 'nobody'} | combine(tepui_kept_settings.service, tepui_service) }}"
+  cron: "{{ {'mesos_user': 'nobody'} | combine(tepui_kept_settings.cron, tepui_cron) }}"
 tepui_parts: "{{ ['master', 'service', 'cron'] * (tepui_is_master | int) + ['agent'] * ('tepui_agents' in group_names) | int }}"
 tepui_config_sum: "{{ lookup('ansible.builtin.template', 'node.toml.j2') | hash('sha256') }}"
 
