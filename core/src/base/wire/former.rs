@@ -14,10 +14,11 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 /// The schemas of earlier versions, oldest first. The last one is that of the former release.
-pub(super) const PINNED: [&str; 4] = [
+pub(super) const PINNED: [&str; 5] = [
     include_str!("earlier/2.txt"),
     include_str!("earlier/3.txt"),
     include_str!("earlier/4.txt"),
+    include_str!("earlier/5.txt"),
     include_str!("former.txt"),
 ];
 
