@@ -23,6 +23,8 @@ pub struct Host {
     /// Containers that ended with the last reboot. A check by process id reports them as alive,
     /// because other processes have these ids now.
     pub ghosts: Vec<ContainerId>,
+    /// Whether the host's disk is a copy of another host's.
+    pub is_clone: bool,
 }
 
 impl Host {

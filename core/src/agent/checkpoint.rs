@@ -9,6 +9,7 @@ use crate::log::Ballot;
 use crate::message::agent::{AgentRun, OperationReport};
 use crate::model::{AgentInfo, ExecutorInfo, FrameworkInfo, TaskInfo};
 use crate::resources::Resources;
+use crate::time::Wall;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -45,6 +46,15 @@ pub struct Checkpoint {
     /// The cluster that the agent belongs to; zero if unknown.
     #[serde(default)]
     pub cluster: u64,
+    /// When the agent was last registered while it had persistent volumes.
+    #[serde(default)]
+    pub used_at: Wall,
+    /// Whether a leader has refused this work directory as a copy, and none has accepted it since.
+    #[serde(default)]
+    pub is_duplicate: bool,
+    /// The id that the agent has given up, until it has a new one.
+    #[serde(default)]
+    pub former_id: Option<AgentId>,
 }
 
 /// One framework's tasks and executors on this agent.
@@ -160,6 +170,17 @@ impl Checkpoint {
                     .iter()
                     .map(move |(executor_id, executor)| (framework_id, executor_id, executor))
             })
+    }
+
+    /// Whether an executor has a live task.
+    #[must_use]
+    pub fn has_live_task(&self, framework: &FrameworkId, executor: &ExecutorId) -> bool {
+        let Some(record) = self.frameworks.get(framework) else {
+            return false;
+        };
+        let live = record.tasks.values().filter(|task| task.is_live());
+        let mut launched = live.filter_map(|task| task.launched.as_ref());
+        launched.any(|launched| launched.executor_id == *executor)
     }
 
     /// The live tasks of one executor, in the order of their launch.

@@ -157,14 +157,10 @@ impl AgentNode {
         let Some(run) = self.runs.get(container_id) else {
             return;
         };
-        let tasks = self
-            .checkpoint
-            .live_tasks_of(&run.framework_id, &run.executor_id);
-        let record = self
-            .checkpoint
-            .executor(&run.framework_id, &run.executor_id);
+        let (framework_id, executor_id) = (&run.framework_id, &run.executor_id);
+        let record = self.checkpoint.executor(framework_id, executor_id);
         let single = record.is_some_and(|record| record.command);
-        if tasks.is_empty() && (single || !run.used) {
+        if (single || !run.used) && !self.checkpoint.has_live_task(framework_id, executor_id) {
             self.end_executor(container_id, cx);
         }
     }

@@ -112,8 +112,9 @@ impl AgentNode {
         }
         let seen: BTreeSet<&TaskId> = seen.iter().map(|task| &task.task_id).collect();
         let live = self.checkpoint.live_tasks_of(&framework_id, &executor_id);
+        let is_live: BTreeSet<&TaskId> = live.iter().collect();
         for task_id in &seen {
-            if !live.contains(task_id) {
+            if !is_live.contains(task_id) {
                 let (task_id, grace) = (TaskId::clone(task_id), None);
                 self.tell(container_id, Event::Kill { task_id, grace }, cx);
             }

@@ -159,8 +159,12 @@ impl AgentNode {
         if self.checkpoint.cluster != 0 {
             // Builds of version 2 ignore the cluster's id in a snapshot, so the id is also written
             // as a record of its own.
-            let cluster = self.checkpoint.cluster;
-            let (sequence, write) = (self.parked.issue(), Write::OfCluster { cluster });
+            let write = Write::OfCluster {
+                cluster: self.checkpoint.cluster,
+                used_at: self.checkpoint.used_at,
+                is_duplicate: self.checkpoint.is_duplicate,
+            };
+            let sequence = self.parked.issue();
             cx.push(Effect::Persist { sequence, write });
         }
         cx.probe(Probe::Snapshot);

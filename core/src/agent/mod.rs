@@ -4,7 +4,8 @@
 //! - [`AgentNode`] is the state machine; [`Input`] and [`Effect`] are its interface to the driver.
 //!   `handle` passes each input to its handler.
 //! - `registration` finds the leader and stays registered with it; `suspicion` checks whether a
-//!   silent leader was replaced.
+//!   silent leader was replaced; `pings` answers the leader.
+//! - `work_dir` stores what lets a leader tell this agent from a copy of its work directory.
 //! - `tasks`, `executors` and `containers` execute the leader's commands; `status` is the status
 //!   update manager, and [`updates`] its data.
 //! - `compatibility` decides whether an agent may continue after its description has changed.
@@ -13,8 +14,8 @@
 //! - [`Checkpoint`] is all that survives a restart; `replay` rebuilds it from the journal's
 //!   [`Write`]s, and `recovery` continues from it.
 //!
-//! While a write is not durable yet, only further writes and notices leave the agent. Everything
-//! that it has sent is therefore still in its journal after a power failure.
+//! While a write is not durable yet, only further writes, notices and answers to pings leave the
+//! agent. Everything that it has reported is therefore still in its journal after a power failure.
 
 mod checkpoint;
 mod compatibility;
@@ -34,6 +35,7 @@ mod node;
 mod notice;
 mod operations;
 mod oversubscription;
+mod pings;
 mod recovery;
 mod registration;
 mod replay;
@@ -41,6 +43,7 @@ mod status;
 mod suspicion;
 mod tasks;
 pub mod updates;
+mod work_dir;
 mod write;
 
 #[cfg(test)]

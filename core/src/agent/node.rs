@@ -2,6 +2,7 @@
 
 use super::executor_run::{ExecutorRun, ExecutorState};
 use super::link::Registration;
+use super::pings::Pings;
 use super::{Checkpoint, Config, Context, Effect, Recovered, Write};
 use crate::durable::Parked;
 use crate::ids::{
@@ -87,6 +88,9 @@ pub struct AgentNode {
     /// too long.
     pub(super) look_after_writes: u64,
     pub(super) registration: Registration,
+    pub(super) pings: Pings,
+    /// When [`Checkpoint::used_at`] may next be written.
+    pub(super) next_use_at: Time,
     pub(super) runs: BTreeMap<ContainerId, ExecutorRun>,
     pub(super) executor_peers: BTreeMap<Peer, ContainerId>,
     /// Status updates that were sent and not acknowledged yet: for each task, the update's id and
@@ -155,6 +159,8 @@ impl AgentNode {
             writes_since_snapshot: recovered.writes.len() as u64,
             look_after_writes: 0,
             registration,
+            pings: Pings::default(),
+            next_use_at: now.mono,
             runs: BTreeMap::new(),
             executor_peers: BTreeMap::new(),
             flights: BTreeMap::new(),

@@ -32,6 +32,7 @@ impl AgentNode {
         let message = ToMaster::Room {
             left: !self.full,
             revocable: self.revocable.clone(),
+            used_at: self.checkpoint.used_at,
         };
         self.tell_master(message, cx);
     }

@@ -110,6 +110,7 @@ impl AgentNode {
                 run,
                 nonce: self.checkpoint.nonce.expect("drawn before the first write"),
                 kept: self.checkpoint.kept.clone(),
+                work_dir: Some(self.work_dir_report()),
             },
             Some(_) => ToMaster::Reregister(Arc::new(self.reregistration())),
         };
@@ -162,6 +163,7 @@ impl AgentNode {
             frameworks: kept().filter_map(|(_, f)| f.info.clone()).collect(),
             kept: self.checkpoint.kept.clone(),
             operations: self.checkpoint.operations.values().cloned().collect(),
+            work_dir: Some(self.work_dir_report()),
         }
     }
 
@@ -230,7 +232,10 @@ impl AgentNode {
                     reconcile,
                 },
             ) => self.on_reregistered((ballot, cluster), ping_timeout, reconcile, cx),
-            (Link::Asking(_), ToAgent::Refused { why }) => {
+            (Link::Asking(_), ToAgent::Refused { why, is_duplicate }) => {
+                if is_duplicate {
+                    self.note_duplicate(cx);
+                }
                 let address = &self.registration.address;
                 cx.refuse(alloc::format!("the master at {address} refuses: {why}"));
                 self.ask_elsewhere(cx);
@@ -316,14 +321,6 @@ impl AgentNode {
         }
     }
 
-    /// Stores the cluster that the agent belongs to. Ballots of different clusters are not
-    /// comparable.
-    fn note_cluster(&mut self, cluster: u64, cx: &mut Context<'_>) {
-        if cluster != self.checkpoint.cluster && cluster != 0 {
-            self.persist(Write::OfCluster { cluster }, cx);
-        }
-    }
-
     /// Accepts the leader of this ballot, unless a newer leader was seen. Returns whether the
     /// leader was accepted.
     fn is_taken_by(
@@ -344,6 +341,7 @@ impl AgentNode {
             self.persist(Write::Registered { agent_id, ballot }, cx);
         }
         self.registration.on_accepted(peer, ping_timeout);
+        self.pings.on_registered();
         self.arm_watch();
         self.timers
             .set(Timer::Registration, cx.now.mono + ping_timeout);
@@ -352,23 +350,6 @@ impl AgentNode {
             self.tell_room(cx);
         }
         true
-    }
-
-    fn on_ping(&mut self, peer: Peer, registered: bool, cx: &mut Context<'_>) {
-        let message = ToMaster::Pong;
-        self.emit_when_durable(Effect::ToMaster { peer, message }, cx);
-        if self.registration.registered().is_none() {
-            // The agent is already waiting for the answer to its registration.
-            return;
-        }
-        if registered {
-            let deadline = cx.now.mono + self.registration.ping_timeout();
-            self.timers.set(Timer::Registration, deadline);
-        } else if self.stage == Stage::Serving {
-            // The master considers the agent disconnected, so it must register again.
-            self.pause_updates();
-            self.ask(peer, cx);
-        }
     }
 }
 

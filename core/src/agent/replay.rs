@@ -44,21 +44,24 @@ impl Checkpoint {
             }
             Write::Registered { agent_id, ballot } => {
                 self.agent_id = Some(agent_id.clone());
+                self.former_id = None;
                 self.ballot = self.ballot.max(*ballot);
             }
-            Write::Retired => {
-                *self = Checkpoint {
-                    run: self.run,
-                    kept: core::mem::take(&mut self.kept),
-                    ..Checkpoint::default()
-                };
-            }
+            Write::Retired => self.retire(),
             Write::Snapshot(snapshot) => *self = Checkpoint::clone(snapshot),
             Write::OperationSettled { report, kept } => {
                 self.operations.insert(report.uuid, Arc::clone(report));
                 self.kept = kept.clone();
             }
-            Write::OfCluster { cluster } => self.cluster = *cluster,
+            Write::OfCluster {
+                cluster,
+                used_at,
+                is_duplicate,
+            } => {
+                self.cluster = *cluster;
+                self.used_at = *used_at;
+                self.is_duplicate = *is_duplicate;
+            }
             Write::OperationAcknowledged { uuid } => {
                 self.operations.remove(uuid);
             }
@@ -88,6 +91,17 @@ impl Checkpoint {
             | Write::ExecutorExited { .. }
             | Write::FrameworkTornDown { .. } => self.apply_to_framework(write),
         }
+    }
+
+    fn retire(&mut self) {
+        *self = Checkpoint {
+            run: self.run,
+            kept: core::mem::take(&mut self.kept),
+            used_at: self.used_at,
+            is_duplicate: self.is_duplicate,
+            former_id: self.agent_id.take().or(self.former_id.take()),
+            ..Checkpoint::default()
+        };
     }
 
     fn apply_to_task(&mut self, write: &Write) {

@@ -331,10 +331,12 @@ impl AgentNode {
         let task = self.checkpoint.task(framework_id, task_id);
         let group = task.and_then(|task| task.launched.as_ref()?.group.clone());
         let mut together = alloc::vec![task_id.clone()];
-        if let Some(framework) = self.checkpoint.frameworks.get(framework_id) {
+        if group.is_some()
+            && let Some(framework) = self.checkpoint.frameworks.get(framework_id)
+        {
             let of_group = framework.tasks.iter().filter(|(id, task)| {
                 let same = |launched: &super::checkpoint::Launched| launched.group == group;
-                group.is_some() && *id != task_id && task.launched.as_ref().is_some_and(same)
+                *id != task_id && task.launched.as_ref().is_some_and(same)
             });
             together.extend(of_group.map(|(id, _)| id.clone()));
         }

@@ -4,6 +4,7 @@ use crate::log::Ballot;
 use crate::message::agent::{AgentRun, OperationReport};
 use crate::model::{AgentInfo, ExecutorInfo, FrameworkInfo, TaskInfo, TaskStatus};
 use crate::resources::Resources;
+use crate::time::Wall;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -102,8 +103,8 @@ pub enum Write {
         /// The framework.
         framework_id: FrameworkId,
     },
-    /// The agent starts over as a new one. Only the run counter, and the reservations and volumes
-    /// made at run time, are kept: volumes contain data.
+    /// The agent starts over as a new one. It keeps the run counter, the reservations and volumes
+    /// made at run time, which contain data, and what tells a copy of these from the original.
     Retired,
     /// The whole state; replaces all earlier writes.
     Snapshot(Arc<Checkpoint>),
@@ -119,11 +120,17 @@ pub enum Write {
         /// The operation.
         uuid: OperationUuid,
     },
-    /// The cluster that the agent belongs to. Snapshots of version 2 do not contain it, so it is
-    /// written again after each snapshot, for agents that go back to that version.
+    /// The agent's membership of its cluster. Snapshots of version 2 do not contain the cluster, so
+    /// this is written again after each snapshot, for agents that go back to that version.
     OfCluster {
         /// The cluster's id.
         cluster: u64,
+        /// See [`Checkpoint::used_at`].
+        #[serde(default)]
+        used_at: Wall,
+        /// See [`Checkpoint::is_duplicate`].
+        #[serde(default)]
+        is_duplicate: bool,
     },
 }
 

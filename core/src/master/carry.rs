@@ -93,6 +93,9 @@ impl MasterNode {
             log::Effect::Demoted { ballot, why } => self.on_demoted(ballot, why, out),
             log::Effect::LeaderChanged { leader } => {
                 self.handover.on_leader_changed(out.now.mono);
+                if leader.is_some_and(|id| id != self.log.me()) {
+                    self.history.has_seen_cluster_run = true;
+                }
                 self.leader = leader.and_then(|id| self.find(id));
                 out.notice(Notice::LeaderChanged { leader });
             }
@@ -131,7 +134,9 @@ impl MasterNode {
     }
 
     fn on_batch(&mut self, batch: &Batch, out: &mut Out<'_>) {
+        let named = self.history.before_batch(batch, &self.registry);
         let outcome = self.registry.apply(batch);
+        self.history.after_batch(&named, &self.registry);
         self.registry
             .name_cluster(self.log.membership().cluster_id());
         let Some(registrar) = self.state.registrar_mut() else {
@@ -167,6 +172,7 @@ impl MasterNode {
             Ok(registry) => {
                 self.registry = registry;
                 self.registry.reader = reader;
+                self.history.after_snapshot(&self.registry);
             }
             Err(why) => {
                 return out.fx.push(Effect::Halt(Fatal::Unreadable {

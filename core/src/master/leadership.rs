@@ -75,6 +75,9 @@ impl MasterNode {
         let me = self.me();
         let registry = &self.registry;
         let mut leading = Leading::new(&self.config.leading, &rng, ballot, me, registry, out.now);
+        if !self.history.has_seen_cluster_run {
+            leading.on_cold_start();
+        }
         leading.launch_reader = self.launch_reader;
         leading.whitelist.clone_from(&self.whitelist);
         out.notice(Notice::Leading {
@@ -131,6 +134,11 @@ impl MasterNode {
     /// Drops all effects that were not carried out, and closes the leadership's connections, so
     /// that agents and schedulers look for the next leader.
     pub(super) fn stop_acting(&mut self, out: &mut Out<'_>) {
+        if let Some(leading) = self.leading()
+            && leading.summary().agents_missing == 0
+        {
+            self.history.has_seen_cluster_run = true;
+        }
         self.registrar_fx.drain().for_each(drop);
         self.leading_fx.drain().for_each(drop);
         for peer in mem::take(&mut self.connections) {

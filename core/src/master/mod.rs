@@ -10,6 +10,7 @@ mod config;
 mod effect;
 mod elections;
 mod handover;
+mod history;
 mod input;
 mod invariants;
 mod leadership;

@@ -5,6 +5,7 @@ use super::addresses::Addresses;
 use super::config::Config;
 use super::effect::Effect;
 use super::handover::Handover;
+use super::history::History;
 use super::input::Input;
 use super::invariants::INVARIANTS;
 use super::leading::{self, Leading, Whitelist};
@@ -50,6 +51,7 @@ pub struct MasterNode {
     pub(super) membership_epoch: u64,
     pub(super) addresses: Addresses,
     pub(super) handover: Handover,
+    pub(super) history: History,
     #[serde(skip)]
     pub(super) launch_reader: Option<LaunchReader>,
     /// Each leadership begins with it.
@@ -99,6 +101,7 @@ impl MasterNode {
             membership_epoch: log.membership().epoch(),
             addresses: Addresses::new(&config.log.bootstrap),
             handover: Handover::default(),
+            history: History::default(),
             launch_reader: None,
             whitelist: None,
             log,

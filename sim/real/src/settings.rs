@@ -6,7 +6,7 @@ use tepui_sim::machine::Spec;
 use tepui_sim::scenario::{Apps, apply};
 
 /// Settings by their paths in a scenario, each with its flag if that has another name.
-const FLAGS: [(&str, &str); 16] = [
+const FLAGS: [(&str, &str); 18] = [
     ("master.log.heartbeat_interval", "log_heartbeat_interval"),
     ("master.log.lease_timeout", "log_lease_timeout"),
     ("master.log.election_timeout_min", "log_election_timeout"),
@@ -16,6 +16,8 @@ const FLAGS: [(&str, &str); 16] = [
     ("master.leading.agent_ping_timeout", ""),
     ("master.leading.max_agent_ping_timeouts", ""),
     ("master.leading.agent_reregister_timeout", ""),
+    ("master.leading.agent_failover_timeout", ""),
+    ("master.leading.mass_failure_timeout", ""),
     ("master.leading.allocation_interval", ""),
     ("master.leading.agent_order", ""),
     ("master.leading.offer_timeout", ""),

@@ -3,8 +3,8 @@
 
 use super::apps::ScaleEntry;
 use super::step::{
-    Action, AppendStep, ClockDrift, ClockJump, Clog, Condition, Disk, Repeat, RollingRestart,
-    Script, Step, Trigger,
+    Action, AppendStep, ClockDrift, ClockJump, Clog, CloneStep, Condition, Disk, Repeat,
+    RollingRestart, Script, Step, Trigger,
 };
 use super::{AppStep, Deploy, MastersStep, Misbehave, OperatorStep, Partition, Target};
 use crate::units::Span;
@@ -94,6 +94,7 @@ pub(super) struct StepEntry {
     rolling_restart: Option<RollingRestart>,
     start: Option<Target>,
     wipe: Option<Target>,
+    clone: Option<CloneStep>,
     pause: Option<Target>,
     resume: Option<Target>,
     reset: Option<Target>,
@@ -191,6 +192,7 @@ impl StepEntry {
             self.rolling_restart.map(Action::RollingRestart),
             self.start.map(Action::Start),
             self.wipe.map(Action::Wipe),
+            self.clone.map(Action::Clone),
             self.pause.map(Action::Pause),
             self.resume.map(Action::Resume),
             self.reset.map(Action::Reset),

@@ -23,6 +23,8 @@ pub const COUNTS: &[&str] = &[
     "agents_unreachable",
     // Agents that were removed for good.
     "agents_removed",
+    // Registrations that a leader accepted from a disk that `clone` has copied.
+    "clones_accepted",
     // Frameworks that were removed for good.
     "frameworks_removed",
     // Offers that were made.

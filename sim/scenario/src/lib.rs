@@ -41,8 +41,8 @@ pub use partition::{Direction, Partition, Shape};
 pub use random::{LIVES, REQUESTS, Random, Rate};
 pub use settings::{BadSetting, Setting, Settings, apply};
 pub use step::{
-    Action, AppendStep, ClockDrift, ClockJump, Clog, Condition, Disk, Repeat, RollingRestart,
-    Scale, Script, Step, Trigger,
+    Action, AppendStep, ClockDrift, ClockJump, Clog, CloneStep, Condition, Disk, Repeat,
+    RollingRestart, Scale, Script, Step, Trigger,
 };
 pub use suggest::nearest;
 pub use target::{Role, Target};

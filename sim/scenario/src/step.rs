@@ -78,6 +78,9 @@ pub enum Action {
     /// Kills processes and replaces their disks by empty ones. The processes are started again
     /// after the time `for`, or very soon if it is absent.
     Wipe(Target),
+    /// Copies an agent's disk to the host of another agent, as when a virtual machine is cloned.
+    /// That host loses power, and boots after the time `for`, or very soon if it is absent.
+    Clone(CloneStep),
     /// Stops processes with SIGSTOP. With `for`, they continue afterwards.
     Pause(Target),
     /// Continues stopped processes with SIGCONT.
@@ -169,6 +172,7 @@ impl Action {
             Action::RollingRestart(_) => "rolling_restart",
             Action::Start(_) => "start",
             Action::Wipe(_) => "wipe",
+            Action::Clone(_) => "clone",
             Action::Pause(_) => "pause",
             Action::Resume(_) => "resume",
             Action::Reset(_) => "reset",
@@ -217,6 +221,7 @@ impl Action {
             Action::RollingRestart(restart) => vec![&restart.of],
             Action::Partition(partition) => partition.targets(),
             Action::Clog(clog) => vec![&clog.nodes],
+            Action::Clone(step) => vec![&step.of, &step.to],
             Action::Disk(disk) => vec![&disk.of],
             Action::ClockJump(jump) => vec![&jump.of],
             Action::ClockDrift(drift) => vec![&drift.of],
@@ -228,6 +233,20 @@ impl Action {
             Action::Heal | Action::Release(_) | Action::Apps(_) => Vec::new(),
         }
     }
+}
+
+/// Copies the disk of an agent.
+#[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct CloneStep {
+    /// The agent whose disk is copied. It is not disturbed.
+    pub of: Target,
+    /// The agents whose disks are replaced. They keep their addresses.
+    pub to: Target,
+    /// Whether the copies keep their own host names, and so ask to join as new agents.
+    #[serde(default)]
+    pub renamed: bool,
 }
 
 /// Slows down the messages of some nodes.

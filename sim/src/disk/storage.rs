@@ -164,6 +164,17 @@ impl<W: Record> Storage<W> {
         *self = Storage::default();
     }
 
+    /// A new disk with the durable records of this one.
+    #[must_use]
+    pub fn cloned(&self) -> Self {
+        Storage {
+            durable: self.durable.clone(),
+            reached: self.reached,
+            marked: self.reached,
+            ..Storage::default()
+        }
+    }
+
     /// Changes a random byte of the journal, which makes a record unreadable.
     pub fn rot(&mut self, rng: &mut Rng) {
         if let Some(read) = bytes::rot(&self.durable[0], &self.gaps, rng) {

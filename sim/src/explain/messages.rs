@@ -200,7 +200,7 @@ fn to_agent(message: &agent::ToAgent) -> String {
         } => format!("{task_id}, {update_id}"),
         To::ShutdownFramework { framework_id } => framework_id.to_string(),
         To::Operate { uuid, .. } | To::AcknowledgeOperation { uuid, .. } => uuid.to_string(),
-        To::Shutdown { message: why } | To::Refused { why } => why.clone(),
+        To::Shutdown { message: why } | To::Refused { why, .. } => why.clone(),
         _ => String::new(),
     }
 }

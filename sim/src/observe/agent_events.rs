@@ -66,6 +66,14 @@ impl Observer {
         self.judge(at, node, result);
     }
 
+    /// Called when a leader has accepted an agent whose disk is a copy of another agent's.
+    pub fn on_clone_accepted(&mut self, at: SimTime, node: NodeIndex) {
+        self.tallies.clones_accepted += 1;
+        self.witness("clones_accepted", at, node, || {
+            String::from("is accepted with a copy of another agent's disk")
+        });
+    }
+
     /// Called when an agent deletes the data in volumes.
     pub fn on_volumes_wiped(&mut self, at: SimTime, node: NodeIndex, volumes: &Resources) {
         let result = self.volumes.on_wiped(node.slot(), volumes);

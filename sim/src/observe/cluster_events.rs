@@ -215,6 +215,8 @@ impl Observer {
             }
             ClusterNotice::AgentRoom { .. } => ("master.agent-room", None, true),
             ClusterNotice::AgentListed { .. } => ("master.agent-listed", None, true),
+            ClusterNotice::AgentSilent { .. } => ("master.agent-silent", None, false),
+            ClusterNotice::AgentDuplicate { .. } => ("master.agent-duplicate", None, true),
             ClusterNotice::AgentRefused { .. } => ("master.agent-refused", None, true),
             ClusterNotice::FrameworkSubscribed { .. } => (
                 "master.framework-subscribed",

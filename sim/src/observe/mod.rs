@@ -143,6 +143,8 @@ pub struct Tallies {
     pub agents_unreachable: u64,
     /// Agents removed for good.
     pub agents_removed: u64,
+    /// Registrations that a leader accepted from a copy of another agent's disk.
+    pub clones_accepted: u64,
     /// Frameworks removed for good.
     pub frameworks_removed: u64,
     /// Offers made.

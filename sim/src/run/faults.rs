@@ -6,7 +6,7 @@ use crate::net::{NodeFilter, Rule, RuleAction};
 use crate::node::{NodeIndex, Process, Role};
 use crate::replicated::Cue;
 use crate::scenario::{
-    Action, AppendStep, ClockDrift, ClockJump, Disk, Scale, Script, Step, Target,
+    Action, AppendStep, ClockDrift, ClockJump, CloneStep, Disk, Scale, Script, Step, Target,
 };
 use crate::world::{Death, Delivery, World};
 use std::sync::Arc;
@@ -24,6 +24,7 @@ impl Run<'_> {
             Action::RollingRestart(restart) => self.begin_rolling(index, restart),
             Action::Start(target) => self.hit_each(target, "started:", World::start),
             Action::Wipe(target) => self.wipe(target, lasts),
+            Action::Clone(step) => self.clone_disk(step, lasts),
             Action::Pause(target) => {
                 let nodes = self.hit(target, "stopped (SIGSTOP):");
                 for node in &nodes {
@@ -132,6 +133,28 @@ impl Run<'_> {
         let lasts = lasts.unwrap_or(Duration::from_millis(500));
         self.later(Some(lasts), Undo::Start(nodes));
         found
+    }
+
+    fn clone_disk(&mut self, step: &CloneStep, lasts: Option<Duration>) -> bool {
+        let (mut originals, mut copies) = (self.resolve(&step.of), self.resolve(&step.to));
+        let is_agent = |node: &NodeIndex| self.world.node(*node).role == Role::Agent;
+        originals.retain(is_agent);
+        let Some(&original) = originals.first() else {
+            return false;
+        };
+        copies.retain(|node| is_agent(node) && *node != original);
+        if copies.is_empty() {
+            return false;
+        }
+        let (of, to) = (self.names(&[original]), self.names(&copies));
+        self.announce(&format!("the disk of {of} is copied to: {to}"));
+        for copy in &copies {
+            self.world.crash(*copy, Death::PowerCut);
+            self.world.clone_agent(original, *copy, step.renamed);
+        }
+        let lasts = lasts.unwrap_or(Duration::from_millis(500));
+        self.later(Some(lasts), Undo::Start(copies));
+        true
     }
 
     fn jump_clocks(&mut self, jump: &ClockJump) -> bool {

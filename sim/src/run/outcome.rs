@@ -196,6 +196,7 @@ fn counts(run: &Run<'_>) -> BTreeMap<&'static str, u64> {
         "agents_admitted" => tallies.agents_admitted,
         "agents_unreachable" => tallies.agents_unreachable,
         "agents_removed" => tallies.agents_removed,
+        "clones_accepted" => tallies.clones_accepted,
         "frameworks_removed" => tallies.frameworks_removed,
         "offers" => tallies.offers,
         "task_starts" => tallies.task_starts,

@@ -8,7 +8,7 @@ use crate::machine::{SimNode, Spec};
 use crate::node::{NodeIndex, Process, Role};
 use crate::record::Start;
 use std::time::Duration;
-use tepui_core::agent::{ContainerLaunch, Effect, Input};
+use tepui_core::agent::{ContainerLaunch, Effect, Input, Notice};
 use tepui_core::executor::{CommandExecutor, Identity, Mode};
 use tepui_core::ids::ContainerId;
 use tepui_core::machine::Machine as _;
@@ -28,6 +28,34 @@ impl World {
             panic!("only agents have resources");
         };
         spec.info.resources = resources.clone();
+    }
+
+    /// Gives the dead agent `to` a copy of the durable data and of the settings of `of`. It keeps
+    /// its address, and with `renamed` also its host name.
+    ///
+    /// # Panics
+    /// If one of the nodes is no agent.
+    pub fn clone_agent(&mut self, of: NodeIndex, to: NodeIndex, renamed: bool) {
+        self.wipe(to);
+        let original = &self.nodes[of.slot()];
+        let (Disk::Agent(storage), Spec::Agent(spec)) = (&original.disk, &original.spec) else {
+            panic!("only agents are cloned");
+        };
+        let (storage, mut info) = (storage.cloned(), spec.info.clone());
+        // The boot ids of the two hosts must differ, also after further boots.
+        let boot = original.host.boot + 1_000 * (to.0 + 1);
+        let copy = &mut self.nodes[to.slot()];
+        let Spec::Agent(spec) = &mut copy.spec else {
+            panic!("only agents are cloned");
+        };
+        info.ip.clone_from(&copy.name);
+        if renamed {
+            info.hostname.clone_from(&spec.info.hostname);
+        }
+        spec.info = info;
+        copy.disk = Disk::Agent(Box::new(storage));
+        copy.host.boot += boot;
+        copy.host.is_clone = true;
     }
 
     pub(super) fn step_agent(&mut self, index: NodeIndex, delivery: Delivery) {
@@ -107,7 +135,16 @@ impl World {
             }
             Effect::Destroy { container_id } => self.destroy_container(index, &container_id),
             Effect::Persist { sequence, write } => self.persist_agent(index, sequence, write),
-            Effect::Notice(notice) => self.observer.on_agent_notice(self.now, index, &notice),
+            Effect::Notice(notice) => {
+                let is_accepted = matches!(
+                    notice,
+                    Notice::Registered { .. } | Notice::Reregistered { .. }
+                );
+                if is_accepted && self.nodes[index.slot()].host.is_clone {
+                    self.observer.on_clone_accepted(self.now, index);
+                }
+                self.observer.on_agent_notice(self.now, index, &notice);
+            }
             Effect::Exit => self.leave(index, "shut down for good"),
             Effect::Halt(fatal) => self.halt(index, &fatal.to_string()),
         }

@@ -278,6 +278,7 @@ impl World {
             "only a dead process loses its disk"
         );
         node.disk.wipe();
+        node.host.is_clone = false;
         self.observer.on_wipe(self.now, index);
     }
 

@@ -5,6 +5,7 @@ mod executors;
 mod host;
 mod operations;
 mod oversubscription;
+mod pings;
 mod recovery;
 mod registration;
 mod streams;

@@ -53,7 +53,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// The version of the schema that this build writes.
-pub const VERSION: u16 = 6;
+pub const VERSION: u16 = 7;
 
 /// The oldest version that this build reads. Version 1 had another encoding.
 pub const OLDEST: u16 = 2;

@@ -11,6 +11,7 @@ use crate::model::{
     ResourceOperation, StatusUpdate, TaskInfo, TaskState, TaskStatus,
 };
 use crate::resources::Resources;
+use crate::time::Wall;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -57,6 +58,20 @@ pub struct OperationReport {
 )]
 pub struct AgentRun(pub u64);
 
+/// What a leader needs to tell an agent from a copy of its work directory on another host.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkDirReport {
+    /// Identifies the current boot of the host.
+    pub boot: u64,
+    /// When the agent was last registered while it had persistent volumes; zero if never. The value
+    /// only grows, so a copy has a lower one than the original.
+    pub used_at: Wall,
+    /// Whether a leader has refused this work directory as a copy, and none has accepted it since.
+    pub is_duplicate: bool,
+    /// The id that an agent without one had before, for example until its host was renamed.
+    pub former_id: Option<AgentId>,
+}
+
 /// What an admitted agent reports when it returns to a leader.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Reregistration {
@@ -80,6 +95,9 @@ pub struct Reregistration {
     pub kept: Resources,
     /// Operations whose outcome is not acknowledged yet.
     pub operations: Vec<Arc<OperationReport>>,
+    /// Absent before version 7 of the wire format.
+    #[serde(default)]
+    pub work_dir: Option<WorkDirReport>,
 }
 
 /// From the agent to a master.
@@ -98,6 +116,9 @@ pub enum ToMaster {
         /// Dynamic reservations and persistent volumes that the agent kept when it lost an earlier
         /// id.
         kept: Resources,
+        /// Absent before version 7 of the wire format.
+        #[serde(default)]
+        work_dir: Option<WorkDirReport>,
     },
     /// An agent that has an id registers again.
     Reregister(Arc<Reregistration>),
@@ -136,6 +157,9 @@ pub enum ToMaster {
         /// What other tasks have requested but do not use, by the agent's estimate.
         #[serde(default)]
         revocable: Resources,
+        /// The latest [`WorkDirReport::used_at`]. It is durable.
+        #[serde(default)]
+        used_at: Wall,
     },
     /// The answer to [`ToAgent::Drain`], sent when no process of any framework is left.
     Empty,
@@ -275,5 +299,8 @@ pub enum ToAgent {
     Refused {
         /// The reason, and what the operator can do.
         why: String,
+        /// Whether the agent's work directory is a copy of another one. The agent stores that.
+        #[serde(default)]
+        is_duplicate: bool,
     },
 }

@@ -82,6 +82,11 @@ impl Allocation {
         self.pause = (agents > 0).then_some(Pause { agents, until });
     }
 
+    /// Ends the pause, because no further agent is expected.
+    pub fn resume(&mut self) {
+        self.pause = None;
+    }
+
     /// Adds a framework or updates its description.
     pub fn put_framework(
         &mut self,

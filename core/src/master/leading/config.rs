@@ -21,7 +21,7 @@ impl RateLimit {
     }
 }
 
-/// A leading master's timeouts and limits. Names and defaults are those of Mesos' flags.
+/// A leading master's timeouts and limits. With the defaults, it behaves as Mesos does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
@@ -66,6 +66,11 @@ pub struct Config {
     /// The masters' region, as named in agents' domains. Agents in other regions are offered only
     /// to region-aware frameworks.
     pub region: Option<String>,
+    /// Shortens `agent_reregister_timeout` after a change of leader, unless the masters have all
+    /// just started or more than half of the agents are missing.
+    pub agent_failover_timeout: Option<Duration>,
+    /// For how long no agent is marked unreachable while more than half of them do not answer.
+    pub mass_failure_timeout: Option<Duration>,
 }
 
 impl Config {
@@ -73,6 +78,15 @@ impl Config {
     #[must_use]
     pub fn agent_timeout(&self) -> Duration {
         self.agent_ping_timeout * self.max_agent_ping_timeouts
+    }
+
+    /// How long agents may take to re-register after a change of leader, if most of them do.
+    #[must_use]
+    pub fn failover_timeout(&self) -> Duration {
+        match self.agent_failover_timeout {
+            Some(timeout) => timeout.min(self.agent_reregister_timeout),
+            None => self.agent_reregister_timeout,
+        }
     }
 }
 
@@ -96,6 +110,8 @@ impl Default for Config {
             max_completed_tasks_per_framework: 1_000,
             max_unreachable_tasks_per_framework: 1_000,
             region: None,
+            agent_failover_timeout: None,
+            mass_failure_timeout: None,
         }
     }
 }

@@ -40,6 +40,7 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 
+pub use agents::{AgentWait, Conflict, ConflictKind, WaitReason};
 pub use config::{Config, RateLimit};
 pub use effect::Effect;
 pub use input::Input;
@@ -65,7 +66,7 @@ use crate::registry::{Operation, Registry};
 use crate::rng::Rng;
 use crate::time::{Now, Time, Wall};
 use crate::timers::Timers;
-use agents::{Agents, Pending};
+use agents::{Agents, Duplicates, Pending, Waits};
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -107,6 +108,8 @@ enum Timer {
     Allocate,
     /// Inverse offers are sent for agents whose machines have scheduled maintenance.
     Maintenance,
+    /// Outdated records of duplicate agents are removed.
+    Duplicates,
 }
 
 /// The state of a leading master. It exists only while the master leads.
@@ -119,6 +122,8 @@ pub struct Leading {
     me: MasterInfo,
     elected_at: Now,
     agents: Agents,
+    waits: Waits,
+    duplicates: Duplicates,
     frameworks: Frameworks,
     tasks: Tasks,
     offers: Offers,
@@ -167,10 +172,7 @@ impl Leading {
         let prefix = prefix(registry.cluster(), ballot);
         let agents = Agents::recover(registry, prefix.clone());
         if !agents.recovered().is_empty() {
-            timers.set(
-                Timer::Reregister,
-                now.mono + config.agent_reregister_timeout,
-            );
+            timers.set(Timer::Reregister, now.mono + config.failover_timeout());
         }
         let frameworks = Frameworks::recover(registry, config, prefix.clone());
         if !frameworks.absent().is_empty() {
@@ -194,6 +196,8 @@ impl Leading {
             me,
             elected_at: now,
             agents,
+            waits: Waits::default(),
+            duplicates: Duplicates::default(),
             frameworks,
             tasks: Tasks::new(config),
             offers: Offers::new(prefix),
@@ -317,6 +321,7 @@ impl Leading {
                 Timer::Offer(number) => self.on_offer_timeout(number, out),
                 Timer::Allocate => self.allocate(out),
                 Timer::Maintenance => self.ask_to_leave(out),
+                Timer::Duplicates => self.expire_duplicates(out),
             }
         }
     }

@@ -191,6 +191,20 @@ pub enum Notice {
         /// Whether its host is on the whitelist now.
         listed: bool,
     },
+    /// A connected agent has missed a ping, or has answered again.
+    AgentSilent {
+        /// The agent.
+        agent_id: AgentId,
+        /// Whether it is silent now.
+        is_silent: bool,
+    },
+    /// A copy of an agent's work directory was refused, or one that may be a copy was accepted.
+    AgentDuplicate {
+        /// The agent.
+        agent_id: AgentId,
+        /// What was found, and what the operator can do.
+        why: String,
+    },
 }
 
 /// Rare paths that the simulations must cover.
@@ -377,6 +391,7 @@ impl fmt::Display for Notice {
                 agent_id,
                 state,
             } => write!(f, "operation {name} ({uuid}) on {agent_id} is {state}"),
+            Notice::AgentDuplicate { agent_id, why } => write!(f, "agent {agent_id}: {why}"),
             Notice::Election { name, what } => write!(f, "scheduler {name}: {what}"),
             Notice::Denied { who, why, .. } => write!(f, "denied to {who}: {why}"),
             Notice::Ignored { what } => write!(f, "ignored: {what}"),
@@ -437,6 +452,13 @@ impl Notice {
                 let is = if *listed { "is" } else { "is not" };
                 write!(f, "agent {agent_id} {is} on the whitelist")
             }
+            Notice::AgentSilent {
+                agent_id,
+                is_silent,
+            } => match is_silent {
+                true => write!(f, "agent {agent_id} has missed a ping"),
+                false => write!(f, "agent {agent_id} answers again"),
+            },
             Notice::AgentRoom { agent_id, left } => {
                 let has = if *left { "has" } else { "has no" };
                 write!(f, "agent {agent_id} {has} room for new tasks")

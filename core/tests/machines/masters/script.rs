@@ -27,6 +27,7 @@ pub fn register(nonce: u64) -> ToMaster {
         run: AgentRun(1),
         nonce,
         kept: Resources::EMPTY,
+        work_dir: None,
     }
 }
 
@@ -43,6 +44,7 @@ pub fn reregister(nonce: u64, id: &AgentId) -> ToMaster {
         frameworks: Vec::new(),
         kept: Resources::EMPTY,
         operations: Vec::new(),
+        work_dir: None,
     }))
 }
 

@@ -62,6 +62,7 @@ impl Agent {
             tasks,
             kept: Resources::default(),
             operations: Vec::new(),
+            work_dir: None,
         }))
     }
 }

@@ -101,6 +101,7 @@ fn reregistration(info: Arc<AgentInfo>) -> agent::ToMaster {
         frameworks: Vec::new(),
         kept: Resources::EMPTY,
         operations: Vec::new(),
+        work_dir: None,
     };
     agent::ToMaster::Reregister(Arc::new(report))
 }
@@ -162,6 +163,7 @@ fn a_stolen_host_can_be_only_its_own_agent_until_it_is_revoked() {
         run: AgentRun(1),
         nonce: 1,
         kept: Resources::EMPTY,
+        work_dir: None,
     };
     for (host, hello, why) in [
         (

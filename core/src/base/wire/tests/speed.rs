@@ -100,6 +100,7 @@ fn reregistration() -> ToMaster {
         frameworks: [framework()].into(),
         kept: Resources::EMPTY,
         operations: Vec::new(),
+        work_dir: None,
     }))
 }
 

@@ -42,6 +42,13 @@ pub struct Agent {
     pub empty: bool,
 }
 
+impl Agent {
+    /// Whether the agent is connected, and has missed no ping since its last answer.
+    pub const fn is_answering(&self) -> bool {
+        self.peer.is_some() && self.ping.missed == 0
+    }
+}
+
 /// An executor that runs on an agent, with or without tasks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Executor {
@@ -62,4 +69,6 @@ pub struct Ping {
     pub missed: u32,
     /// The agent's place in the queue of agents to be marked unreachable, if it is queued.
     pub removal: Option<u64>,
+    /// When the agent missed the first of these pings, or lost its connection.
+    pub silent_since: Option<Wall>,
 }

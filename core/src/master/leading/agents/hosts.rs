@@ -118,7 +118,11 @@ impl Leading {
     ) {
         out.notice(Notice::denied(&name(info), "register_agents", why));
         if let Some(peer) = peer {
-            out.send_to_agent(peer, ToAgent::Refused { why: why.into() });
+            let message = ToAgent::Refused {
+                why: why.into(),
+                is_duplicate: false,
+            };
+            out.send_to_agent(peer, message);
             self.refuse_agent(peer, info.id.clone(), why, out);
         }
     }

@@ -70,7 +70,10 @@ impl Leading {
             agent_id: id.clone(),
             tasks,
         });
-        self.retire_reregister_timer();
+        // This leader has no record of the tasks of an agent that was missing since the election.
+        // Their schedulers would only ask again after up to 30 seconds.
+        self.end_doubts(id, out);
+        self.on_missing_agent_lost();
     }
 
     pub(super) fn on_marked_gone(&mut self, id: &AgentId, at: Wall, out: &mut Out<'_>) {
@@ -100,8 +103,17 @@ impl Leading {
             self.lose_task(task, loss, out);
         }
         self.agents.forget(id);
+        self.duplicates.forget(id);
         self.end_doubts(id, out);
+        self.on_missing_agent_lost();
+    }
+
+    /// Stops waiting for agents if none is missing any more. With quotas, offers wait for them too.
+    fn on_missing_agent_lost(&mut self) {
         self.retire_reregister_timer();
+        if self.agents.recovered().is_empty() {
+            self.allocation.resume();
+        }
     }
 
     /// The registry forgets an unreachable agent, so the tasks that were kept for it are forgotten
@@ -109,6 +121,7 @@ impl Leading {
     pub(super) fn forget_unreachable(&mut self, id: &AgentId, out: &Out<'_>) {
         self.operator.forget(id);
         self.agents.forget_unreachable(id);
+        self.duplicates.forget(id);
         for task in self.tasks.out_of_sight(id).collect::<Vec<_>>() {
             self.remove_task(task, out);
         }

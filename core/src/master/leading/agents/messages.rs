@@ -20,7 +20,8 @@ impl Leading {
                 run,
                 nonce,
                 kept,
-            } => self.on_register(peer, &info, (run, nonce), &kept, out),
+                work_dir,
+            } => self.on_register(peer, &info, (run, nonce), &kept, work_dir, out),
             M::Reregister(report) => self.on_reregister(peer, report, out),
             message => match self.agent_of(peer) {
                 Some(index) => self.on_registered_agent(index, message, out),
@@ -55,7 +56,12 @@ impl Leading {
                 self.on_unregister(&agent_id, out);
             }
             M::Operation(report) => self.on_operation_report(index, &report, out),
-            M::Room { left, revocable } => {
+            M::Room {
+                left,
+                revocable,
+                used_at,
+            } => {
+                self.duplicates.on_used(&self.agents[index].id, used_at);
                 self.on_revocable(index, &revocable, out);
                 self.on_room(index, left, out);
             }

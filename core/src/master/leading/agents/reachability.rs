@@ -25,8 +25,7 @@ impl Leading {
     /// How many agents are connected, and have missed no ping since their last answer.
     pub(in crate::master) fn agents_answering(&self) -> usize {
         let agents = self.agents.iter();
-        let answering = agents.filter(|(_, agent)| agent.peer.is_some() && agent.ping.missed == 0);
-        answering.count()
+        agents.filter(|(_, agent)| agent.is_answering()).count()
     }
 
     /// Marks no agent unreachable before `until`.
@@ -49,13 +48,29 @@ impl Leading {
             self.operator.check_later(&self.agents[index].id);
             self.answer_late(index, out);
         }
+        if self.agents[index].ping.missed > 0 {
+            out.notice(Notice::AgentSilent {
+                agent_id: self.agents[index].id.clone(),
+                is_silent: false,
+            });
+        }
         if self.agents.cancel_removal(index) {
             out.probe(Probe::RemovalCancelled);
+        }
+        if self.duplicates.on_pong(&self.agents[index].id) {
+            self.send_ping(index, out);
         }
     }
 
     pub(in super::super) fn on_ping_due(&mut self, index: AgentIndex, out: &mut Out<'_>) {
         let ping = self.agents.count_missed(index);
+        if ping.missed > 0 && ping.silent_since.is_none() {
+            self.agents.on_silent(index, out.now.wall);
+            out.notice(Notice::AgentSilent {
+                agent_id: self.agents[index].id.clone(),
+                is_silent: true,
+            });
+        }
         let silent = ping.missed >= self.config.max_agent_ping_timeouts;
         if silent && ping.removal.is_none() {
             self.agents.queue_removal(index);
@@ -72,6 +87,7 @@ impl Leading {
 
     /// Marks the queued agents as unreachable, as fast as the rate limit allows.
     pub(in super::super) fn on_removal_permit(&mut self, out: &mut Out<'_>) {
+        self.check_mass_failure(out.now);
         if self.given_up.0 != out.now.mono {
             self.given_up = (out.now.mono, 0);
         }
@@ -97,6 +113,7 @@ impl Leading {
         }
         if self.agents.removals() == 0 {
             self.timers.cancel(&Timer::Removal);
+            self.end_mass_failure(out.now.mono);
         } else {
             // This timer must not be due in the current tick, since the limit applies to each tick.
             let next_tick = out.now.mono + Duration::from_nanos(1);
@@ -111,6 +128,11 @@ impl Leading {
         let known = missing + self.agents.len();
         let limit = usize::from(self.config.recovery_agent_removal_limit_percent);
         if missing * 100 > limit * known {
+            let full_time = self.reregister_deadline();
+            if out.now.mono < full_time {
+                // Only `agent_failover_timeout` has passed, and the limit is for the full time.
+                return self.timers.set(Timer::Reregister, full_time);
+            }
             let why = alloc::format!(
                 "{missing} of {known} agents did not return after the election, which is more \
                  than {limit} %: an operator has to look"
@@ -125,6 +147,7 @@ impl Leading {
     }
 
     pub(in super::super) fn on_agent_disconnected(&mut self, index: AgentIndex, out: &mut Out<'_>) {
+        self.agents.on_silent(index, out.now.wall);
         self.agents.disconnect(index);
         let agent_id = self.agents[index].id.clone();
         self.allocation.set_agent_active(index, false);

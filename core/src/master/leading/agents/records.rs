@@ -405,6 +405,11 @@ impl Agents {
         *ping
     }
 
+    /// Notes that the agent is silent at this time, unless it was so before.
+    pub fn on_silent(&mut self, index: AgentIndex, at: Wall) {
+        self.arena[index].ping.silent_since.get_or_insert(at);
+    }
+
     /// How many agents wait to be marked unreachable.
     pub fn removals(&self) -> usize {
         self.removals.len()
@@ -460,6 +465,7 @@ impl Agents {
         let ping = &mut self.arena[index].ping;
         ping.missed = 0;
         ping.waits = false;
+        ping.silent_since = None;
         match ping.removal.take() {
             Some(place) => self.removals.remove(&place).is_some(),
             None => false,

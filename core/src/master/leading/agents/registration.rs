@@ -4,10 +4,11 @@
 use super::super::notice::{Notice, Probe};
 use super::super::out::Out;
 use super::super::{Leading, Owner, Timer};
+use super::duplicates::Claimant;
 use super::pending::{Pending, Returning};
 use crate::ids::{AgentId, Peer};
 use crate::master::arena::AgentIndex;
-use crate::message::agent::{AgentRun, Reregistration, ToAgent, ToMaster};
+use crate::message::agent::{AgentRun, Reregistration, ToAgent, ToMaster, WorkDirReport};
 use crate::model::AgentInfo;
 use crate::registry::Operation;
 use crate::resources::Resources;
@@ -24,6 +25,7 @@ impl Leading {
         info: &Arc<AgentInfo>,
         (run, nonce): (AgentRun, u64),
         kept: &Resources,
+        work_dir: Option<WorkDirReport>,
         out: &mut Out<'_>,
     ) {
         if let Err(error) = info.resources.unallocated().with_stored_changes(kept) {
@@ -45,10 +47,23 @@ impl Leading {
         }
         if let Some(id) = self.agents.registered_with(nonce).cloned() {
             out.probe(Probe::DuplicateRegistration);
-            let report = first_report(info, run, kept);
+            let report = first_report(info, run, kept, work_dir);
             return self.on_duplicate_registration(peer, &id, report, out);
         }
+        let claimant = Claimant {
+            peer: Some(peer),
+            info,
+            kept,
+            work_dir: work_dir.as_ref(),
+        };
+        // A renamed copy of a host gives up the agent's id, but not its volumes.
+        if let Some(former_id) = claimant.work_dir.and_then(|own| own.former_id.as_ref())
+            && !self.check_claimant(former_id, claimant, out)
+        {
+            return;
+        }
         let id = self.agents.next_id();
+        self.duplicates.on_accepted(&id, info, claimant.work_dir);
         let mut admitted = (**info).clone();
         admitted.id = Some(id.clone());
         let info = Arc::new(admitted);
@@ -99,7 +114,10 @@ impl Leading {
             let why = "this agent is of another cluster: correct its --master, or start it with an \
                        empty --work_dir to move it here. Keep the former one: it contains the \
                        persistent volumes and the sandboxes";
-            let message = ToAgent::Refused { why: why.into() };
+            let message = ToAgent::Refused {
+                why: why.into(),
+                is_duplicate: false,
+            };
             out.send_to_agent(peer, message);
             return self.refuse_agent(peer, Some(id), why, out);
         }
@@ -142,6 +160,9 @@ impl Leading {
         let info = &returning.report.info;
         if self.is_down(info) {
             return self.refuse_down(Some(id), returning.peer, out);
+        }
+        if !self.check_claimant(id, Claimant::of(&returning), out) {
+            return;
         }
         if let Some(index) = self.agents.find(id) {
             let agent = &self.agents[index];
@@ -336,7 +357,12 @@ pub(super) fn total_of(info: &AgentInfo, kept: &Resources) -> Resources {
 
 /// The report of an agent that repeats its first registration. It never received its id, so it has
 /// nothing to report but the reservations and volumes that it already had.
-fn first_report(info: &Arc<AgentInfo>, run: AgentRun, kept: &Resources) -> Reregistration {
+fn first_report(
+    info: &Arc<AgentInfo>,
+    run: AgentRun,
+    kept: &Resources,
+    work_dir: Option<WorkDirReport>,
+) -> Reregistration {
     Reregistration {
         info: info.clone(),
         run,
@@ -347,5 +373,6 @@ fn first_report(info: &Arc<AgentInfo>, run: AgentRun, kept: &Resources) -> Rereg
         frameworks: Vec::new(),
         kept: kept.clone(),
         operations: Vec::new(),
+        work_dir,
     }
 }

@@ -49,6 +49,8 @@ impl Leading {
         let at = out.now.wall;
         self.agents.on_reregistered(index, report.run, at);
         let agent_id = self.agents[index].id.clone();
+        self.duplicates
+            .on_accepted(&agent_id, &report.info, report.work_dir.as_ref());
         self.take_total(index, report);
         self.recover_frameworks(report, out);
         self.merge_operations(index, &report.operations, out);

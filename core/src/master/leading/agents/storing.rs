@@ -142,6 +142,7 @@ impl Leading {
         match self.take_pending(id) {
             Some(Pending::Admit { peer, .. }) => {
                 self.agents.forget_nonce(id);
+                self.duplicates.forget(id);
                 if let Some(peer) = peer {
                     self.refuse_agent(peer, Some(id.clone()), &why.to_string(), out);
                 }
@@ -189,6 +190,7 @@ impl Leading {
         match self.take_pending(id) {
             Some(Pending::Admit { peer, .. }) => {
                 self.agents.forget_nonce(id);
+                self.duplicates.forget(id);
                 if let (Some(peer), Refused::Large { .. }) = (peer, why) {
                     self.refuse_agent(peer, None, &why.to_string(), out);
                 }

@@ -64,6 +64,8 @@ pub struct AgentPart {
     pub connected: bool,
     /// How many pings in a row the agent has not answered.
     pub missed_pings: u32,
+    /// Since when the agent has been disconnected, or has missed pings.
+    pub silent_since: Option<Wall>,
     /// When the agent first registered with this leader.
     pub registered_at: Wall,
     /// When the agent last re-registered.
@@ -287,6 +289,7 @@ impl Leading {
             info: agent.info.clone(),
             connected: agent.peer.is_some(),
             missed_pings: agent.ping.missed,
+            silent_since: agent.ping.silent_since,
             registered_at: agent.registered_at,
             reregistered_at: agent.reregistered_at,
             total: agent.total.clone(),

@@ -2,7 +2,7 @@
 //! any size.
 
 use super::super::Leading;
-use crate::ids::{AgentId, FrameworkId, OfferId};
+use crate::ids::{AgentId, FrameworkId, OfferId, TaskId};
 use crate::model::{Offer, TaskState};
 use crate::time::Wall;
 use alloc::sync::Arc;
@@ -62,6 +62,19 @@ impl Leading {
     pub fn known_agents(&self) -> impl Iterator<Item = (&AgentId, bool)> {
         let known = self.agents.by_id();
         known.map(|(id, index)| (id, self.agents[index].peer.is_some()))
+    }
+
+    /// The tasks that schedulers have asked about, on agents that have not returned since the
+    /// election. The leader has no other record of these tasks.
+    pub fn tasks_on_missing_agents(
+        &self,
+    ) -> impl Iterator<Item = (&AgentId, &FrameworkId, &TaskId)> {
+        let asked = self.tasks.in_doubt().iter();
+        let missing = asked.filter(|(id, _)| self.agents.recovered().contains_key(*id));
+        missing.flat_map(|(id, tasks)| {
+            let tasks = tasks.iter();
+            tasks.map(move |(framework, task)| (id, framework, task))
+        })
     }
 
     /// Frameworks that have not ended, and whether their schedulers are subscribed.

@@ -123,7 +123,7 @@ impl Leading {
     }
 
     /// Answers for the tasks without a record that were reported as unreachable, or not at all,
-    /// because this agent was away. Call this when it is back, or lost for good.
+    /// because this agent was away. Call this when it is back, unreachable, or lost for good.
     pub(in super::super) fn end_doubts(&mut self, agent_id: &AgentId, out: &mut Out<'_>) {
         for (framework, task) in self.tasks.take_in_doubt(agent_id) {
             let framework = self.frameworks.find(&framework);

@@ -294,6 +294,10 @@ impl Tasks {
         }
     }
 
+    pub fn in_doubt(&self) -> &BTreeMap<AgentId, BTreeSet<(FrameworkId, TaskId)>> {
+        &self.in_doubt
+    }
+
     /// Removes and returns the tasks in `in_doubt` of this agent.
     pub fn take_in_doubt(&mut self, agent: &AgentId) -> BTreeSet<(FrameworkId, TaskId)> {
         self.in_doubt.remove(agent).unwrap_or_default()

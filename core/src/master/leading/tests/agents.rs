@@ -28,6 +28,7 @@ fn register(nonce: u64, run: u64) -> ToMaster {
         run: AgentRun(run),
         nonce,
         kept: crate::resources::Resources::EMPTY,
+        work_dir: None,
     }
 }
 

@@ -16,6 +16,7 @@ fn register(harness: &mut Harness, from: u64, info: AgentInfo) {
         run: AgentRun(1),
         nonce: from,
         kept: Resources::EMPTY,
+        work_dir: None,
     };
     harness.agent(from, message);
     harness.take();

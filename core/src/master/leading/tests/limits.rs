@@ -68,6 +68,7 @@ fn what_a_new_agent_brings_with_it_counts_at_once() {
             run: AgentRun(1),
             nonce: 2,
             kept: reserved("cpus:1"),
+            work_dir: None,
         },
     );
     assert_eq!(standing(&harness), 0, "four of four were offered");

@@ -445,6 +445,7 @@ fn what_cannot_be_counted_is_not_offered() {
             run: AgentRun(1),
             nonce: number,
             kept: crate::resources::Resources::EMPTY,
+            work_dir: None,
         };
         let (now, leading) = (harness.at(), &mut harness.leading);
         let peer = super::harness::peer(number);

@@ -387,6 +387,7 @@ fn machines_go_down_with_their_agents_and_come_up_again() {
         run: AgentRun(1),
         nonce: 99,
         kept: crate::resources::Resources::EMPTY,
+        work_dir: None,
     };
     harness.agent(2, register.clone());
     let told = harness.take();

@@ -5,6 +5,7 @@ use crate::master::leading::Config;
 use crate::message::agent::ToMaster;
 use crate::message::scheduler::Call;
 use crate::resources::Resources;
+use crate::time::Wall;
 
 fn revocable(text: &str) -> Resources {
     let items = resources(text);
@@ -22,7 +23,14 @@ fn estimates_are_offered_to_frameworks_that_accept_them() {
     let own = agent_info(None).resources;
     let estimate = |harness: &mut Harness, revocable: Resources| {
         let left = true;
-        harness.agent(1, ToMaster::Room { left, revocable });
+        harness.agent(
+            1,
+            ToMaster::Room {
+                left,
+                revocable,
+                used_at: Wall(0),
+            },
+        );
     };
     estimate(&mut harness, revocable("cpus:2"));
     harness.subscribe(2, framework_info(None));
@@ -43,7 +51,11 @@ fn estimates_are_offered_to_frameworks_that_accept_them() {
 
 fn room(left: bool) -> ToMaster {
     let revocable = Resources::EMPTY;
-    ToMaster::Room { left, revocable }
+    ToMaster::Room {
+        left,
+        revocable,
+        used_at: Wall(0),
+    }
 }
 
 #[test]

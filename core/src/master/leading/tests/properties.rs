@@ -180,17 +180,20 @@ impl World {
         }
     }
 
+    fn register(&mut self, peer: usize, nonce: u64, run: u64) {
+        let message = ToMaster::Register {
+            info: Arc::new(agent_info(None)),
+            run: AgentRun(run),
+            nonce,
+            kept: crate::resources::Resources::EMPTY,
+            work_dir: None,
+        };
+        self.harness.agent(self.peers[peer], message);
+    }
+
     fn run_agent(&mut self, step: Step) {
         match step {
-            Step::Register { peer, nonce, run } => self.harness.agent(
-                self.peers[peer as usize],
-                ToMaster::Register {
-                    info: Arc::new(agent_info(None)),
-                    run: AgentRun(run),
-                    nonce,
-                    kept: crate::resources::Resources::EMPTY,
-                },
-            ),
+            Step::Register { peer, nonce, run } => self.register(peer as usize, nonce, run),
             Step::Reregister {
                 peer,
                 agent,

@@ -445,6 +445,7 @@ fn an_agent_without_an_id_cannot_return_nor_one_with_an_id_register() {
         frameworks: Vec::new(),
         kept: Resources::EMPTY,
         operations: Vec::new(),
+        work_dir: None,
     };
     harness.agent(1, ToMaster::Reregister(Arc::new(report)));
     harness.agent(
@@ -454,6 +455,7 @@ fn an_agent_without_an_id_cannot_return_nor_one_with_an_id_register() {
             run: AgentRun(1),
             nonce: 1,
             kept: Resources::EMPTY,
+            work_dir: None,
         },
     );
     let close = |n| Effect::Close {
@@ -478,6 +480,7 @@ fn what_an_agent_was_given_before_it_knew_its_id_is_over() {
         run: AgentRun(1),
         nonce: 1,
         kept: Resources::EMPTY,
+        work_dir: None,
     };
     harness.agent(3, again);
     let kill = ToAgent::Kill {

@@ -44,6 +44,7 @@ fn registration(host: Option<u64>, nonce: u64) -> ToMaster {
         run: AgentRun(1),
         nonce,
         kept: Resources::EMPTY,
+        work_dir: None,
     }
 }
 

@@ -19,6 +19,7 @@ fn add_agent(harness: &mut Harness, number: u64, hostname: &str) {
         run: AgentRun(number),
         nonce: number,
         kept: Resources::EMPTY,
+        work_dir: None,
     };
     harness.agent(number, message);
     harness.store_all();

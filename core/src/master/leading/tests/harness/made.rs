@@ -137,6 +137,7 @@ pub(in super::super) fn reregistration(
             .collect(),
         kept: Resources::EMPTY,
         operations: Vec::new(),
+        work_dir: None,
     }
 }
 

@@ -252,6 +252,7 @@ impl Harness {
                 run: AgentRun(1),
                 nonce: from,
                 kept: Resources::EMPTY,
+                work_dir: None,
             },
         );
         self.store_all();

@@ -43,7 +43,7 @@ fn reserved(text: &str, role_name: &str) -> Resources {
     })
 }
 
-fn volume(size: u32, id: &str, shared: bool) -> Resources {
+pub(super) fn volume(size: u32, id: &str, shared: bool) -> Resources {
     let space = reserved(&alloc::format!("disk:{size}"), "web");
     Resources::new(space.iter().map(|item| {
         let mut item = item.clone();
@@ -125,6 +125,7 @@ fn register(harness: &mut Harness, described: crate::model::AgentInfo) -> AgentI
         run: AgentRun(1),
         nonce: 1,
         kept: Resources::EMPTY,
+        work_dir: None,
     };
     harness.agent(1, message);
     let told = harness.take().into_iter().find_map(|effect| match effect {

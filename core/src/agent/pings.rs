@@ -1,0 +1,72 @@
+//! Answers the leader's pings. An answer does not wait for a slow disk: the leader would mark the
+//! agent unreachable, and all its tasks would be replaced.
+
+use super::node::{AgentNode, Stage, Timer};
+use super::{Context, Effect};
+use crate::durable::{Parked, WriteSequence};
+use crate::ids::Peer;
+use crate::message::agent::ToMaster;
+use crate::time::Time;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+
+/// An agent whose disk has completed no write for this long can neither start nor end tasks. It
+/// stops answering, so that its tasks are replaced.
+const DISK_STALL_MAX: Duration = Duration::from_secs(60);
+
+/// What decides whether an answer may overtake the effects that wait for the disk.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Pings {
+    /// Whether a ping has arrived since the last registration.
+    has_arrived: bool,
+    /// The last durable write, and the time of the first ping that found the next one in progress.
+    stalled: Option<(WriteSequence, Time)>,
+}
+
+impl Pings {
+    pub(super) fn on_registered(&mut self) {
+        self.has_arrived = false;
+    }
+
+    /// Notes a ping. Returns whether its answer is sent at once.
+    fn on_ping(&mut self, now: Time, parked: &Parked<Effect>) -> bool {
+        let durable = parked.durable();
+        let since = match self.stalled {
+            Some((last, since)) if last == durable => since,
+            _ => now,
+        };
+        self.stalled = (durable < parked.issued()).then_some((durable, since));
+        // The first answer confirms the registration, so it follows the updates that the agent has
+        // sent again with it.
+        let is_first = !core::mem::replace(&mut self.has_arrived, true);
+        !is_first && now.since(since) < DISK_STALL_MAX
+    }
+}
+
+impl AgentNode {
+    pub(super) fn on_ping(&mut self, peer: Peer, registered: bool, cx: &mut Context<'_>) {
+        let message = ToMaster::Pong;
+        let pong = Effect::ToMaster { peer, message };
+        if self.registration.registered().is_none() {
+            // The agent is already waiting for the answer to its registration.
+            return self.emit_when_durable(pong, cx);
+        }
+        if !registered {
+            self.emit_when_durable(pong, cx);
+            if self.stage == Stage::Serving {
+                // The master considers the agent disconnected, so it must register again.
+                self.pause_updates();
+                self.ask(peer, cx);
+            }
+            return;
+        }
+        if self.pings.on_ping(cx.now.mono, &self.parked) {
+            cx.push(pong);
+        } else {
+            self.emit_when_durable(pong, cx);
+        }
+        let deadline = cx.now.mono + self.registration.ping_timeout();
+        self.timers.set(Timer::Registration, deadline);
+        self.record_use(cx);
+    }
+}

@@ -1,0 +1,74 @@
+//! What the agent stores and reports, so that a leader can tell it from a copy of its work
+//! directory, such as that of a cloned virtual machine.
+
+use super::node::AgentNode;
+use super::{Context, Write};
+use crate::message::agent::WorkDirReport;
+use crate::rng::Rng;
+use crate::time::Wall;
+use core::time::Duration;
+
+/// The shortest time between two writes of `used_at`, however often the leader pings.
+const USE_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+impl AgentNode {
+    pub(super) fn work_dir_report(&self) -> WorkDirReport {
+        WorkDirReport {
+            boot: Rng::from_seed(0, &self.boot_id).next_u64(),
+            used_at: self.checkpoint.used_at,
+            is_duplicate: self.checkpoint.is_duplicate,
+            former_id: self.checkpoint.former_id.clone(),
+        }
+    }
+
+    /// Stores that the volumes are in use now, and tells the leader. Tasks change their data
+    /// without any write of the agent, so nothing else would show that a copy is outdated.
+    pub(super) fn record_use(&mut self, cx: &mut Context<'_>) {
+        // A write to a full disk would end the agent.
+        if self.full || cx.now.mono < self.next_use_at || !self.checkpoint.kept.has_volumes() {
+            return;
+        }
+        self.next_use_at = cx.now.mono + USE_INTERVAL_MIN;
+        // The clock may have been set back.
+        let later = Wall(self.checkpoint.used_at.0.saturating_add(1));
+        let write = Write::OfCluster {
+            cluster: self.checkpoint.cluster,
+            used_at: cx.now.wall.max(later),
+            is_duplicate: self.checkpoint.is_duplicate,
+        };
+        self.persist(write, cx);
+        self.tell_room(cx);
+    }
+
+    /// Stores that a leader has refused this work directory as a copy. A later leader could not
+    /// find that out while the original is down.
+    pub(super) fn note_duplicate(&mut self, cx: &mut Context<'_>) {
+        if self.checkpoint.is_duplicate {
+            return;
+        }
+        let write = Write::OfCluster {
+            cluster: self.checkpoint.cluster,
+            used_at: self.checkpoint.used_at,
+            is_duplicate: true,
+        };
+        self.persist(write, cx);
+    }
+
+    /// Stores the cluster whose leader has accepted the agent; zero if it is unknown. Ballots of
+    /// different clusters are not comparable.
+    pub(super) fn note_cluster(&mut self, cluster: u64, cx: &mut Context<'_>) {
+        let cluster = match cluster {
+            0 => self.checkpoint.cluster,
+            cluster => cluster,
+        };
+        if cluster == self.checkpoint.cluster && !self.checkpoint.is_duplicate {
+            return;
+        }
+        let write = Write::OfCluster {
+            cluster,
+            used_at: self.checkpoint.used_at,
+            is_duplicate: false,
+        };
+        self.persist(write, cx);
+    }
+}

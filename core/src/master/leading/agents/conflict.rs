@@ -1,0 +1,78 @@
+//! What the leader reports about a host that has, or may have, a copy of an agent's work directory.
+
+use crate::ids::AgentId;
+use crate::model::AgentInfo;
+use crate::time::Wall;
+use alloc::sync::Arc;
+use core::fmt;
+use serde::{Deserialize, Serialize};
+
+/// What the leader has found out about the other host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ConflictKind {
+    /// It runs at the same time as the agent, and is refused.
+    BothLive,
+    /// The agent is away. The other host has an older copy, and is refused.
+    OlderCopy,
+    /// It was accepted as the agent, although its volumes may be older than the agent's were.
+    Unverified {
+        /// When these volumes were last in use.
+        used_at: Wall,
+    },
+}
+
+/// Two hosts with the identity of one agent.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Conflict {
+    /// The agent.
+    pub agent_id: AgentId,
+    /// What was found.
+    pub kind: ConflictKind,
+    /// The agent's description in the registry when the other host asked to register.
+    pub registered: Arc<AgentInfo>,
+    /// The other host's description.
+    pub other: Arc<AgentInfo>,
+    /// When it was found.
+    pub since: Wall,
+}
+
+struct Address<'a>(&'a AgentInfo);
+
+impl fmt::Display for Address<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Address(info) = self;
+        let host = if info.ip.is_empty() {
+            &info.hostname
+        } else {
+            &info.ip
+        };
+        write!(f, "{host}:{}", info.port)
+    }
+}
+
+/// Both addresses, and what to do.
+impl fmt::Display for Conflict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (registered, other) = (Address(&self.registered), Address(&self.other));
+        match self.kind {
+            ConflictKind::BothLive => write!(
+                f,
+                "The host at {other} is refused: it has the identity of the running agent at \
+                 {registered}. Stop the one that is a copy, move its work directory away, and \
+                 add it as a new host"
+            ),
+            ConflictKind::OlderCopy => write!(
+                f,
+                "The host at {other} is refused: it has an older copy of the work directory of \
+                 the agent at {registered}. Start that agent. If it is lost for good, run `tepui \
+                 mark-gone {}`",
+                self.agent_id
+            ),
+            ConflictKind::Unverified { .. } => write!(
+                f,
+                "The agent at {registered} has returned at {other}, and its volumes may be an \
+                 older copy. If that host is a clone, stop it and start the original"
+            ),
+        }
+    }
+}

@@ -1,0 +1,373 @@
+//! Tells an agent from a copy of its work directory, such as that of a cloned virtual machine.
+//!
+//! A host that claims an agent's id from another address, or after another boot, is the agent
+//! itself or a copy. The leader uses this evidence, in this order:
+//!
+//! 1. The connected agent still answers pings. Then there are two hosts.
+//! 2. An agent with volumes stores the time at each ping, and reports it. A copy has an older time.
+//! 3. A refused copy stores that, and reports it to later leaders.
+//!
+//! The registry stores none of this. So a new leader first waits for the agent at its registered
+//! address. Then it accepts another address, and reports that it could not verify the volumes.
+
+use super::super::notice::Notice;
+use super::super::out::Out;
+use super::super::{Leading, Timer};
+use super::conflict::{Conflict, ConflictKind};
+use super::pending::Returning;
+use crate::ids::{AgentId, Peer};
+use crate::master::arena::AgentIndex;
+use crate::message::agent::{ToAgent, WorkDirReport};
+use crate::model::AgentInfo;
+use crate::resources::Resources;
+use crate::time::{Time, Wall};
+use alloc::collections::BTreeMap;
+use alloc::string::ToString;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+
+/// For how many agents claims are kept, and also unverified returns. Further copies are refused
+/// without a report.
+const AGENTS_MAX: usize = 1_000;
+
+/// How many claims are kept for each agent.
+const CLAIMS_MAX: usize = 16;
+
+/// The most answers that a connected agent must send to prove that it runs.
+const PONGS_MAX: u32 = 32;
+
+/// How long a claim is kept after its host has last asked. A refused agent asks every few seconds.
+const CLAIM_KEPT: Duration = Duration::from_secs(30);
+
+/// How long an unverified return is reported.
+const UNVERIFIED_KEPT: Duration = Duration::from_secs(3600);
+
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Running agents find a new leader within this time.
+const RETURN_WITHIN: Duration = Duration::from_secs(5);
+
+/// A host that asks to register.
+#[derive(Clone, Copy)]
+pub(super) struct Claimant<'a> {
+    pub peer: Option<Peer>,
+    pub info: &'a Arc<AgentInfo>,
+    pub kept: &'a Resources,
+    pub work_dir: Option<&'a WorkDirReport>,
+}
+
+impl<'a> Claimant<'a> {
+    pub(super) fn of(returning: &'a Returning) -> Claimant<'a> {
+        Claimant {
+            peer: returning.peer,
+            info: &returning.report.info,
+            kept: &returning.report.kept,
+            work_dir: returning.report.work_dir.as_ref(),
+        }
+    }
+}
+
+/// What the host that this leader has accepted as an agent has reported.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Accepted {
+    boot: u64,
+    used_at: Wall,
+}
+
+/// A host that has asked for an agent's id, and was not accepted.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Claim {
+    info: Arc<AgentInfo>,
+    boot: Option<u64>,
+    /// How many more pings the connected agent must answer before this host is refused.
+    pongs_left: u32,
+    asked_at: Time,
+    /// Set once the host is refused.
+    conflict: Option<Conflict>,
+}
+
+impl Claim {
+    fn is_of(&self, info: &AgentInfo, work_dir: Option<&WorkDirReport>) -> bool {
+        is_same_address(&self.info, info) && self.boot == work_dir.map(|own| own.boot)
+    }
+}
+
+fn is_same_address(one: &AgentInfo, other: &AgentInfo) -> bool {
+    one.hostname == other.hostname && one.ip == other.ip && one.port == other.port
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Duplicates {
+    /// Also for agents that have become unreachable. Agents before wire version 7 have no entry.
+    accepted: BTreeMap<AgentId, Accepted>,
+    claims: BTreeMap<AgentId, Vec<Claim>>,
+    /// With the time at which each is removed.
+    unverified: BTreeMap<AgentId, (Conflict, Time)>,
+}
+
+impl Duplicates {
+    pub(super) fn on_accepted(
+        &mut self,
+        id: &AgentId,
+        info: &AgentInfo,
+        work_dir: Option<&WorkDirReport>,
+    ) {
+        if let Some(claims) = self.claims.get_mut(id) {
+            claims.retain(|claim| claim.conflict.is_some() && !claim.is_of(info, work_dir));
+        }
+        match work_dir {
+            Some(&WorkDirReport { boot, used_at, .. }) => {
+                self.accepted.insert(id.clone(), Accepted { boot, used_at });
+            }
+            None => {
+                self.accepted.remove(id);
+            }
+        }
+    }
+
+    pub(super) fn on_used(&mut self, id: &AgentId, used_at: Wall) {
+        if let Some(accepted) = self.accepted.get_mut(id) {
+            accepted.used_at = used_at;
+        }
+    }
+
+    /// Counts an answer of the connected agent. Returns whether a claim needs another one.
+    pub(super) fn on_pong(&mut self, id: &AgentId) -> bool {
+        let mut needs_more = false;
+        for claim in self.claims.get_mut(id).into_iter().flatten() {
+            claim.pongs_left = claim.pongs_left.saturating_sub(1);
+            needs_more |= claim.pongs_left > 0;
+        }
+        needs_more
+    }
+
+    /// Forgets an agent that has left the cluster.
+    pub(super) fn forget(&mut self, id: &AgentId) {
+        self.accepted.remove(id);
+        self.claims.remove(id);
+        self.unverified.remove(id);
+    }
+
+    /// The claim of this host, which is added if it is new. `None` if there are too many.
+    fn claim(&mut self, id: &AgentId, claimant: Claimant<'_>, pongs: u32) -> Option<&mut Claim> {
+        if self.claims.len() >= AGENTS_MAX && !self.claims.contains_key(id) {
+            return None;
+        }
+        let claims = self.claims.entry(id.clone()).or_default();
+        let is_own = |claim: &Claim| claim.is_of(claimant.info, claimant.work_dir);
+        if let Some(at) = claims.iter().position(is_own) {
+            return claims.get_mut(at);
+        }
+        if claims.len() >= CLAIMS_MAX {
+            return None;
+        }
+        claims.push(Claim {
+            info: Arc::clone(claimant.info),
+            boot: claimant.work_dir.map(|own| own.boot),
+            pongs_left: pongs,
+            asked_at: Time::ZERO,
+            conflict: None,
+        });
+        claims.last_mut()
+    }
+}
+
+/// What to do with a host that claims an agent's id.
+enum Verdict {
+    Accept,
+    /// Accept it, and report that its volumes, last in use at this time, may be outdated.
+    AcceptUnverified(Wall),
+    /// Find out whether the connected agent still runs.
+    Challenge(AgentIndex),
+    /// Close its connection, so that it asks again.
+    Postpone,
+    RefuseOlderCopy,
+}
+
+impl Leading {
+    /// The hosts that are refused as copies of agents, and the returns that are unverified.
+    pub fn conflicts(&self) -> impl Iterator<Item = &Conflict> {
+        let claims = self.duplicates.claims.values().flatten();
+        let refused = claims.filter_map(|claim| claim.conflict.as_ref());
+        let unverified = self.duplicates.unverified.values();
+        refused.chain(unverified.map(|(conflict, _)| conflict))
+    }
+
+    /// Returns whether a host may continue as the agent `id`, or with that agent's volumes.
+    /// Otherwise its connection is closed.
+    pub(super) fn check_claimant(
+        &mut self,
+        id: &AgentId,
+        claimant: Claimant<'_>,
+        out: &mut Out<'_>,
+    ) -> bool {
+        let Some(registered) = self.agents.info(id).cloned() else {
+            return true;
+        };
+        let now = out.now;
+        let conflict = |kind| Conflict {
+            agent_id: id.clone(),
+            kind,
+            registered: Arc::clone(&registered),
+            other: Arc::clone(claimant.info),
+            since: now.wall,
+        };
+        match self.judge_claimant(id, &registered, claimant, now.mono) {
+            Verdict::Accept => return true,
+            Verdict::AcceptUnverified(used_at) => {
+                self.report_unverified(conflict(ConflictKind::Unverified { used_at }), out);
+                return true;
+            }
+            Verdict::Challenge(index) => {
+                if self.challenge(index, claimant, out) {
+                    self.refuse_copy(&conflict(ConflictKind::BothLive), claimant, out);
+                }
+            }
+            Verdict::Postpone => {}
+            Verdict::RefuseOlderCopy => {
+                self.refuse_copy(&conflict(ConflictKind::OlderCopy), claimant, out);
+            }
+        }
+        if let Some(peer) = claimant.peer
+            && !self.peers.contains_key(&peer)
+        {
+            out.close(peer);
+        }
+        false
+    }
+
+    fn judge_claimant(
+        &self,
+        id: &AgentId,
+        registered: &AgentInfo,
+        claimant: Claimant<'_>,
+        now: Time,
+    ) -> Verdict {
+        let accepted = self.duplicates.accepted.get(id);
+        let has_moved = !is_same_address(registered, claimant.info);
+        let both = accepted.zip(claimant.work_dir);
+        let has_booted = both.is_some_and(|(accepted, own)| accepted.boot != own.boot);
+        let was_refused = claimant.work_dir.is_some_and(|own| own.is_duplicate);
+        if let Some(index) = self.agents.find(id) {
+            let agent = &self.agents[index];
+            if agent.peer.is_some() && agent.peer == claimant.peer {
+                return Verdict::Accept;
+            }
+            if agent.is_answering() && (has_moved || has_booted || was_refused) {
+                return Verdict::Challenge(index);
+            }
+        }
+        let Some(&WorkDirReport { used_at, .. }) = claimant.work_dir else {
+            return Verdict::Accept;
+        };
+        if let Some(accepted) = accepted
+            && accepted.used_at > Wall(0)
+        {
+            return if used_at >= accepted.used_at {
+                Verdict::Accept
+            } else if has_moved || was_refused {
+                Verdict::RefuseOlderCopy
+            } else if has_booted {
+                // An operator has restored the host itself from a backup.
+                Verdict::AcceptUnverified(used_at)
+            } else {
+                // The report was delayed on an earlier connection.
+                Verdict::Accept
+            };
+        }
+        let has_volumes = claimant.kept.has_volumes();
+        // A copy without data can do no harm once the agent's tasks have been given up.
+        if was_refused && (has_volumes || self.agents.unreachable_since(id).is_none()) {
+            return Verdict::RefuseOlderCopy;
+        }
+        if !has_moved || accepted.is_some() {
+            return Verdict::Accept;
+        }
+        let wait = RETURN_WITHIN.min(self.config.failover_timeout() / 2);
+        if self.agents.recovered().contains_key(id) && now < self.elected_at.mono + wait {
+            return Verdict::Postpone;
+        }
+        if has_volumes && used_at > Wall(0) {
+            return Verdict::AcceptUnverified(used_at);
+        }
+        Verdict::Accept
+    }
+
+    /// Returns whether the connected agent has proved that it still ran after this host first
+    /// asked. If it has ended, its connection breaks or it misses a ping, which ends the challenge.
+    fn challenge(&mut self, index: AgentIndex, claimant: Claimant<'_>, out: &mut Out<'_>) -> bool {
+        // Answers to earlier pings may still be on their way from a process that has ended.
+        let pongs = self.config.max_agent_ping_timeouts.min(PONGS_MAX) + 2;
+        self.plan_expiry(out);
+        let agent = &self.agents[index];
+        let Some(claim) = self.duplicates.claim(&agent.id, claimant, pongs) else {
+            return false;
+        };
+        claim.asked_at = out.now.mono;
+        if claim.pongs_left == 0 {
+            return true;
+        }
+        if !agent.ping.waits {
+            self.send_ping(index, out);
+        }
+        false
+    }
+
+    fn refuse_copy(&mut self, conflict: &Conflict, claimant: Claimant<'_>, out: &mut Out<'_>) {
+        self.plan_expiry(out);
+        let why = conflict.to_string();
+        if let Some(claim) = self.duplicates.claim(&conflict.agent_id, claimant, 0) {
+            claim.asked_at = out.now.mono;
+            if claim.conflict.as_ref().map(|known| known.kind) != Some(conflict.kind) {
+                claim.conflict = Some(conflict.clone());
+                out.notice(Notice::AgentDuplicate {
+                    agent_id: conflict.agent_id.clone(),
+                    why: why.clone(),
+                });
+            }
+        }
+        if let Some(peer) = claimant.peer {
+            let is_duplicate = true;
+            out.send_to_agent(peer, ToAgent::Refused { why, is_duplicate });
+        }
+    }
+
+    fn report_unverified(&mut self, conflict: Conflict, out: &mut Out<'_>) {
+        self.plan_expiry(out);
+        let agent_id = conflict.agent_id.clone();
+        out.notice(Notice::AgentDuplicate {
+            agent_id: agent_id.clone(),
+            why: conflict.to_string(),
+        });
+        if self.duplicates.unverified.len() < AGENTS_MAX {
+            let until = out.now.mono + UNVERIFIED_KEPT;
+            self.duplicates
+                .unverified
+                .insert(agent_id, (conflict, until));
+        }
+    }
+
+    fn plan_expiry(&mut self, out: &Out<'_>) {
+        if self.timers.at(&Timer::Duplicates).is_none() {
+            let at = out.now.mono + EXPIRY_INTERVAL;
+            self.timers.set(Timer::Duplicates, at);
+        }
+    }
+
+    pub(in super::super) fn expire_duplicates(&mut self, out: &Out<'_>) {
+        let now = out.now.mono;
+        let Duplicates {
+            claims, unverified, ..
+        } = &mut self.duplicates;
+        claims.retain(|_, claims| {
+            claims.retain(|claim| now.since(claim.asked_at) < CLAIM_KEPT);
+            !claims.is_empty()
+        });
+        unverified.retain(|_, (_, until)| now < *until);
+        if !claims.is_empty() || !unverified.is_empty() {
+            self.plan_expiry(out);
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! When the leader waits longer than usual before it marks agents unreachable.
+//!
+//! One silent agent has probably failed. If most are silent, or the masters have all just started,
+//! the cause is rather the network or the power supply. The remaining agents have no room for all
+//! replacements, and the silent ones are likely to return.
+
+use super::super::{Leading, Timer};
+use crate::time::{Now, Time, Wall};
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+
+/// The time between two counts of the silent agents. A count reads all agents.
+const COUNT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Why the leader does not mark agents unreachable yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitReason {
+    /// The agents have not returned since the election.
+    Election,
+    /// As `Election`, and this leader is the first since the masters started.
+    ColdStart,
+    /// More than half of the agents do not answer.
+    MassFailure,
+}
+
+/// The leader waits for agents.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AgentWait {
+    /// Why it waits.
+    pub reason: WaitReason,
+    /// When it marks the agents unreachable that have not returned.
+    pub until: Wall,
+}
+
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Waits {
+    is_cold_start: bool,
+    next_count_at: Time,
+    /// The end of the wait for a mass failure. It stays until the queue of agents to be marked is
+    /// empty, so that one failure causes one wait.
+    mass_failure: Option<Now>,
+}
+
+impl Leading {
+    /// Gives missing agents the full `agent_reregister_timeout`. Call this before the first input.
+    pub(in crate::master) fn on_cold_start(&mut self) {
+        self.waits.is_cold_start = true;
+        if !self.agents.recovered().is_empty() {
+            let deadline = self.reregister_deadline();
+            self.timers.set(Timer::Reregister, deadline);
+        }
+    }
+
+    pub(super) fn reregister_deadline(&self) -> Time {
+        self.elected_at.mono + self.config.agent_reregister_timeout
+    }
+
+    /// What keeps the leader from marking agents unreachable, apart from their pings. Its time may
+    /// have just passed.
+    #[must_use]
+    pub fn agent_wait(&self) -> Option<AgentWait> {
+        if let Some(end) = self.waits.mass_failure {
+            return Some(AgentWait {
+                reason: WaitReason::MassFailure,
+                until: end.wall,
+            });
+        }
+        let due = self.timers.at(&Timer::Reregister)?;
+        let (reason, until) = if self.waits.is_cold_start {
+            (WaitReason::ColdStart, due)
+        } else if self.are_most_missing() {
+            (WaitReason::MassFailure, due.max(self.reregister_deadline()))
+        } else {
+            (WaitReason::Election, due)
+        };
+        let until = self.elected_at.wall_at(until);
+        Some(AgentWait { reason, until })
+    }
+
+    /// Whether more than half of the agents have not returned since the election.
+    fn are_most_missing(&self) -> bool {
+        self.agents.recovered().len() > self.agents.len()
+    }
+
+    /// When the wait would end that begins at `now`. `None` if there is no mass failure.
+    fn mass_failure_end(&self, now: Time) -> Option<Time> {
+        let config = &self.config;
+        let waits =
+            config.agent_failover_timeout.is_some() || config.mass_failure_timeout.is_some();
+        if waits && self.are_most_missing() {
+            return Some(self.reregister_deadline());
+        }
+        let timeout = config.mass_failure_timeout?;
+        let admitted = self.agents.recovered().len() + self.agents.len();
+        let silent = admitted - self.agents_answering();
+        (2 * silent > admitted).then_some(now + timeout)
+    }
+
+    /// Call this when no agent is queued to be marked unreachable.
+    pub(super) fn end_mass_failure(&mut self, now: Time) {
+        if let Some(end) = self.waits.mass_failure.take()
+            && end.mono <= now
+        {
+            // Until their marks are stored, the agents that were given up would count as silent.
+            self.waits.next_count_at = now + self.config.agent_timeout();
+        }
+    }
+
+    /// Postpones the marking of the queued agents while a mass failure lasts.
+    pub(super) fn check_mass_failure(&mut self, now: Now) {
+        if self.agents.removals() == 0 || now.mono < self.waits.next_count_at {
+            return;
+        }
+        if self
+            .waits
+            .mass_failure
+            .is_some_and(|end| end.mono <= now.mono)
+        {
+            return;
+        }
+        let next_count_at = now.mono + COUNT_INTERVAL;
+        self.waits.next_count_at = next_count_at;
+        match (self.mass_failure_end(now.mono), self.waits.mass_failure) {
+            (Some(_), Some(end)) => self.postpone_unreachable(next_count_at.min(end.mono)),
+            (Some(mono), None) => {
+                let wall = now.wall_at(mono);
+                self.waits.mass_failure = Some(Now { mono, wall });
+                self.postpone_unreachable(next_count_at.min(mono));
+            }
+            (None, Some(end)) => {
+                // Agents are returning, and the others may be about to. They get their usual time.
+                self.waits.mass_failure = None;
+                let until = now.mono + self.config.agent_timeout();
+                self.postpone_unreachable(until.min(end.mono));
+            }
+            (None, None) => {}
+        }
+    }
+}

@@ -1,0 +1,14 @@
+# What breaks: all masters lose power, and one agent is cut off for nine minutes after they boot.
+# What must hold: the first leader waits for it, also with the timeouts of `tepui init`.
+cluster:
+  masters: 3
+  agents: 4
+  master:
+    leading: { agent_ping_timeout: 3s, agent_failover_timeout: 15s, mass_failure_timeout: 10min }
+workload:
+  - service: { name: web, instances: 12, settings: { unreachable_replace_after: 0s } }
+faults:
+  - { at: 10s, power_cut: masters, for: 20s }
+  - { at: 10s, partition: { isolate: agent-1 }, for: 560s }
+expect:
+  at_most: { agents_unreachable: 0, task_starts: 12 }
