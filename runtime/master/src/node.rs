@@ -32,6 +32,9 @@ use tepui_core::time::Now;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::{Notify, mpsc};
 
+/// The first wire version whose agents can use secrets and certificates.
+const SECRETS_SINCE_VERSION: u16 = 6;
+
 /// For each master, makes the link to it reconnect without delay.
 pub type Wakers = Arc<Mutex<BTreeMap<MasterId, Arc<Notify>>>>;
 
@@ -344,7 +347,7 @@ impl MasterPeers {
                 return;
             }
             Kind::Agent => {
-                if stream.version() < tepui_core::wire::VERSION {
+                if stream.version() < SECRETS_SINCE_VERSION {
                     self.guard.connections.note_former_agent(peer);
                 }
                 let requests = self.agents.open(peer);

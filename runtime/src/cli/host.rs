@@ -15,6 +15,7 @@ mod owners;
 mod parts;
 mod running;
 mod setup;
+mod shared;
 mod units;
 
 pub use init::{Flags as InitFlags, run as init};

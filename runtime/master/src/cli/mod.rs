@@ -13,6 +13,7 @@ mod secure;
 mod serve;
 mod texts;
 mod tuning;
+mod waits;
 mod whitelist;
 
 use crate::http;
@@ -110,6 +111,8 @@ pub struct Flags {
         value_parser = duration::parse
     )]
     pub(crate) agent_reregister_timeout: Option<Duration>,
+    #[command(flatten)]
+    waits: waits::Waits,
     /// The time between two rounds of offers [default: 1secs].
     #[arg(
         long = "allocation_interval",
@@ -129,6 +132,9 @@ pub struct Flags {
     /// Exit with 2 instead of 0 after the removal from the cluster, so that the unit stops.
     #[arg(long = "fail_if_removed", hide = true)]
     fail_if_removed: bool,
+    /// The settings of this host that joining hosts copy. The master only shows them in /flags.
+    #[arg(long = "cluster_settings", hide = true)]
+    cluster_settings: Option<String>,
     /// How long a framework may hold an offer before the offer is rescinded [default: for ever].
     #[arg(long = "offer_timeout", env = "TEPUI_OFFER_TIMEOUT", value_parser = duration::parse)]
     pub(crate) offer_timeout: Option<Duration>,
@@ -260,6 +266,8 @@ impl Flags {
         leading.max_agent_ping_timeouts = self
             .max_agent_ping_timeouts
             .unwrap_or(leading.max_agent_ping_timeouts);
+        self.waits
+            .apply(leading, self.agent_reregister_timeout.is_some());
         leading.agent_order = self.agent_order.unwrap_or(leading.agent_order);
         leading.offer_timeout = self.offer_timeout.or(leading.offer_timeout);
         leading.region = self.domain.as_ref().map(|domain| domain.region.clone());

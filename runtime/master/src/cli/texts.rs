@@ -106,6 +106,12 @@ fn given(flags: &Flags) -> BTreeMap<String, String> {
     for (name, time) in flags.tuning.elections() {
         set(name, duration::format(time));
     }
+    for (name, value) in flags.waits.given() {
+        set(name, value);
+    }
+    if let Some(settings) = &flags.cluster_settings {
+        set("cluster_settings", settings.clone());
+    }
     if !flags.cluster.is_empty() {
         set("cluster", flags.cluster.clone());
     }

@@ -20,7 +20,8 @@ const HEAD: &str = "\
 ";
 
 /// Flags that follow from the host's identity.
-const AUTOMATIC: [&str; 6] = [
+const AUTOMATIC: [&str; 7] = [
+    super::shared::FLAG,
     "id",
     "master",
     "masters",

@@ -4,6 +4,7 @@ use super::config::{NodeConfig, Role};
 use super::parts::{Host, MASTERS};
 use super::running::{self, post};
 use super::setup::{self, SECURITY, SetupFlags};
+use super::shared;
 use crate::cli::supervisor::print;
 use clap::Args;
 use std::net::IpAddr;
@@ -79,7 +80,8 @@ fn found(flags: &Flags, folder: &Path) -> Result<(), Failure> {
              shows them. To try Tepui on this host alone, use 'tepui local'",
         )
     })?;
-    let config = flags.setup.config(ip, &Role::ALL)?;
+    let mut config = flags.setup.config(ip, &Role::ALL)?;
+    flags.setup.adopt(shared::of_new_cluster(), &mut config)?;
     let own = flags.ca_file.as_ref().zip(flags.ca_key_file.as_ref());
     let own = own.map(|(certificate, key)| {
         Ok::<_, Failure>(OwnAuthority {

@@ -1,9 +1,9 @@
 //! `tepui join`: adds this host to a secure cluster, and runs it.
 
-use super::config::Role;
+use super::config::{NodeConfig, Role};
 use super::parts::Host;
 use super::setup::{self, SECURITY, SetupFlags};
-use super::units;
+use super::{running, units};
 use crate::cli::supervisor::{Part, print};
 use clap::Args;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
@@ -110,10 +110,13 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
             } else {
                 &[Role::Agent]
             };
-            let config = flags.setup.config(ip, roles)?;
+            let mut config = flags.setup.config(ip, roles)?;
             let own = config.advertised(roles[0]).unwrap_or_default();
             let (masters, names) = ([master], flags.setup.names(&config));
             wait(folder::join(&security, &masters, &token, &own, &names))?;
+            if is_master {
+                copy_settings(flags, &security, &masters[0], &mut config)?;
+            }
             config.write(&folder)?;
         }
         (None, ..) => return Err(Failure::usage(format!("this host has not joined: {USAGE}"))),
@@ -141,6 +144,25 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         "cannot start: {}",
         start.command().exec()
     )))
+}
+
+/// Gives a new master's host the settings of the cluster that it has joined.
+fn copy_settings(
+    flags: &Flags,
+    security: &Folder,
+    master: &str,
+    config: &mut NodeConfig,
+) -> Result<ExitCode, Failure> {
+    process::block_on(1, async {
+        security.install().map_err(Failure::run)?;
+        let answer = running::flags_of(master).await.map_err(|why| {
+            Failure::run(format!(
+                "cannot read the cluster's settings from {master}: {why}. Repeat this command"
+            ))
+        })?;
+        flags.setup.adopt(answer.shared(), config)?;
+        Ok(ExitCode::SUCCESS)
+    })
 }
 
 fn wait(joining: impl Future<Output = Result<Identity, Refused>>) -> Result<ExitCode, Failure> {

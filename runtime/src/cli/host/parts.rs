@@ -2,7 +2,7 @@
 
 use super::config::{self, NodeConfig, Role, Settings};
 use super::setup::SECURITY;
-use super::units;
+use super::{shared, units};
 use crate::cli::supervisor::Part;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -131,6 +131,8 @@ impl Host {
             flags.extend(self.id.map(|id| ("id", id.to_string())));
             flags.push(("masters", members.join(",")));
             flags.push(("fail_if_removed", String::from("true")));
+            flags.push(("agent_failover_timeout", String::from("auto")));
+            flags.push((shared::FLAG, shared::describe(&self.config)));
         } else {
             flags.push(("master", self.masters().join(",")));
         }

@@ -2,6 +2,7 @@
 
 use super::config::Role;
 use super::parts::Host;
+use super::shared::MasterFlags;
 use crate::cli::supervisor::{self, READY_PAUSE, StopSignals, Supervisor, WATCH_PAUSE, print};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -231,6 +232,18 @@ pub(super) async fn leader(host: &Host) -> Result<(String, Masters), String> {
     errors.sort();
     errors.dedup();
     Err(errors.join("; "))
+}
+
+/// The flags of a master. It may not have stored the join of this host yet, so this asks for a
+/// few seconds.
+pub(super) async fn flags_of(master: &str) -> Result<MasterFlags, String> {
+    let began = Instant::now();
+    loop {
+        match client::get(master, "/flags").await.and_then(read) {
+            Err(_) if began.elapsed() < PATIENCE => tokio::time::sleep(READY_PAUSE).await,
+            result => return result,
+        }
+    }
 }
 
 /// Sends a request with this host's certificate.

@@ -1,6 +1,7 @@
 //! What `tepui init` and `tepui join` share: their flags, and the checks before a host is set up.
 
 use super::config::{self, NodeConfig, Role, Settings};
+use super::shared::Shared;
 use super::{Place, units};
 use clap::{Args, ValueEnum};
 use std::collections::BTreeMap;
@@ -147,6 +148,19 @@ impl SetupFlags {
         let open = parts.map(|(role, settings)| choose_port(ip, *role, settings));
         open.collect::<Result<Vec<_>, _>>()?;
         Ok(config)
+    }
+
+    /// Adds the settings of the host's cluster to `config`, except those that `--set` has given.
+    pub(super) fn adopt(&self, shared: Shared, config: &mut NodeConfig) -> Result<(), Failure> {
+        let given = self.given()?;
+        for (name, value) in shared {
+            if !given.contains_key(&name)
+                && let Some(settings) = config.parts.get_mut(&name.0)
+            {
+                settings.insert(name.1, value);
+            }
+        }
+        Ok(())
     }
 
     /// Checks that a repeated command asks for nothing else than what the host has stored.

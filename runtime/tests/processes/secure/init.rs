@@ -201,6 +201,28 @@ fn rescue(cluster: &mut SecureCluster, left: usize, lost: usize) {
 }
 
 #[test]
+fn a_host_that_joins_as_a_master_gets_the_settings_of_the_cluster() {
+    let own = [
+        "--set=master.max_agent_ping_timeouts=7",
+        "--set=service.keep_volumes=2days",
+    ];
+    let mut cluster = SecureCluster::start(&own);
+    let second = cluster.join("master", &["--set=master.mass_failure_timeout=1mins"]);
+    let file = |host: usize| fs::read_to_string(cluster.hosts[host].path("node.toml")).unwrap();
+    contains(&file(0), "mass_failure_timeout = \"10mins\"");
+    for line in [
+        "agent_ping_timeout = \"3secs\"",
+        "max_agent_ping_timeouts = 7",
+        "mass_failure_timeout = \"1mins\"",
+        "keep_volumes = \"2days\"",
+    ] {
+        contains(&file(second), line);
+    }
+    let flags = cluster.operator().get(&cluster.leader(), "/flags").json();
+    assert_eq!(flags["flags"]["agent_failover_timeout"], "auto");
+}
+
+#[test]
 fn masters_join_at_the_same_time() {
     let mut cluster = SecureCluster::start(&[]);
     let token = cluster.new_token(&json!({ "purpose": "master", "uses": 6 }));

@@ -1,0 +1,85 @@
+//! Flags for how long the leader waits for agents, beyond those that Mesos has.
+
+use clap::Args;
+use std::time::Duration;
+use tepui_core::master::leading::Config;
+use tepui_mesos::duration;
+
+#[derive(Clone, Copy, Debug)]
+enum FailoverTimeout {
+    Auto,
+    Fixed(Duration),
+}
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct Waits {
+    /// Shortens --agent_reregister_timeout after a change of leader, unless the masters have all
+    /// just started or more than half of the agents are missing. With auto, it is as long as pings
+    /// may stay unanswered, unless --agent_reregister_timeout is given [default: not shortened;
+    /// with 'tepui start', auto].
+    #[arg(long = "agent_failover_timeout", env = "TEPUI_AGENT_FAILOVER_TIMEOUT",
+          value_parser = failover_timeout)]
+    agent_failover_timeout: Option<FailoverTimeout>,
+    /// For how long no agent is marked unreachable while more than half of them do not answer
+    /// [default: no wait; 'tepui init' sets 10mins].
+    #[arg(long = "mass_failure_timeout", env = "TEPUI_MASS_FAILURE_TIMEOUT",
+          value_parser = duration::parse)]
+    mass_failure_timeout: Option<Duration>,
+}
+
+impl Waits {
+    /// Call this after the flags for pings are applied.
+    pub(super) fn apply(&self, config: &mut Config, has_reregister_timeout: bool) {
+        config.agent_failover_timeout = match self.agent_failover_timeout {
+            Some(FailoverTimeout::Fixed(timeout)) => Some(timeout),
+            Some(FailoverTimeout::Auto) if !has_reregister_timeout => Some(config.agent_timeout()),
+            Some(FailoverTimeout::Auto) | None => None,
+        };
+        config.mass_failure_timeout = self.mass_failure_timeout;
+    }
+
+    /// The flags that were given, with their values.
+    pub(super) fn given(&self) -> Vec<(&'static str, String)> {
+        let mut given = Vec::new();
+        if let Some(timeout) = self.agent_failover_timeout {
+            let value = match timeout {
+                FailoverTimeout::Auto => String::from("auto"),
+                FailoverTimeout::Fixed(timeout) => duration::format(timeout),
+            };
+            given.push(("agent_failover_timeout", value));
+        }
+        if let Some(timeout) = self.mass_failure_timeout {
+            given.push(("mass_failure_timeout", duration::format(timeout)));
+        }
+        given
+    }
+}
+
+fn failover_timeout(text: &str) -> Result<FailoverTimeout, String> {
+    match text {
+        "auto" => Ok(FailoverTimeout::Auto),
+        text => duration::parse(text).map(FailoverTimeout::Fixed),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn auto_follows_the_pings_unless_the_operator_has_set_the_wait() {
+        let seconds = |flag: Option<&str>, has_reregister_timeout| {
+            let waits = Waits {
+                agent_failover_timeout: flag.map(|text| failover_timeout(text).unwrap()),
+                mass_failure_timeout: None,
+            };
+            let mut config = Config::default();
+            waits.apply(&mut config, has_reregister_timeout);
+            config.failover_timeout().as_secs()
+        };
+        assert_eq!(seconds(None, false), 600);
+        assert_eq!(seconds(Some("auto"), false), 75);
+        assert_eq!(seconds(Some("auto"), true), 600);
+        assert_eq!(seconds(Some("20secs"), true), 20);
+    }
+}

@@ -1,0 +1,122 @@
+//! The settings that all masters' hosts of a cluster should have in common. `tepui init` writes
+//! them to `node.toml`, and `tepui join` copies them from the master that it joins.
+
+use super::config::{self, NodeConfig, Role};
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use tepui_base::cli::report;
+use tepui_core::master::leading;
+use tepui_mesos::duration;
+
+/// What `tepui init` sets. Clusters that were made without one of these keep its flag's default.
+const NEW_CLUSTER: &[(Role, &str, &str)] = &[
+    (Role::Master, "agent_ping_timeout", "3secs"),
+    (Role::Master, "mass_failure_timeout", "10mins"),
+];
+
+/// Further flags that a joining host copies.
+const ALSO_SHARED: &[(Role, &str)] = &[
+    (Role::Master, "max_agent_ping_timeouts"),
+    (Role::Master, "agent_reregister_timeout"),
+    (Role::Master, "agent_failover_timeout"),
+    (Role::Service, "mesos_role"),
+    (Role::Service, "keep_volumes"),
+];
+
+/// The master's flag by which it publishes [`describe`].
+pub(super) const FLAG: &str = "cluster_settings";
+
+/// Values of flags, by their parts and names.
+pub(super) type Shared = BTreeMap<(Role, String), String>;
+
+fn keys() -> impl Iterator<Item = (Role, &'static str)> {
+    let set_by_init = NEW_CLUSTER.iter().map(|&(role, key, _)| (role, key));
+    set_by_init.chain(ALSO_SHARED.iter().copied())
+}
+
+pub(super) fn of_new_cluster() -> Shared {
+    let all = NEW_CLUSTER.iter();
+    all.map(|&(role, key, value)| ((role, key.to_owned()), value.to_owned()))
+        .collect()
+}
+
+/// The shared settings of a host, as a JSON object with keys such as `service.mesos_role`.
+pub(super) fn describe(config: &NodeConfig) -> String {
+    let mut all = BTreeMap::new();
+    for (role, key) in keys() {
+        if let Some(value) = config.parts.get(&role).and_then(|part| part.get(key)) {
+            all.insert(format!("{}.{key}", role.name()), value);
+        }
+    }
+    serde_json::to_string(&all).expect("plain data can be written")
+}
+
+/// A master's answer to `/flags`.
+#[derive(Deserialize)]
+pub(super) struct MasterFlags {
+    flags: BTreeMap<String, String>,
+}
+
+impl MasterFlags {
+    /// The settings of this master's cluster.
+    pub(super) fn shared(&self) -> Shared {
+        let described = self.flags.get(FLAG);
+        let described = described.and_then(|text| serde_json::from_str(text).ok());
+        let described: BTreeMap<String, String> = described.unwrap_or_default();
+        let mut shared = Shared::new();
+        for (role, key) in keys() {
+            let value = match described.get(&format!("{}.{key}", role.name())) {
+                Some(value) => value,
+                // The master may have got its timeouts as flags or variables.
+                None => match self.flags.get(key) {
+                    Some(value) if role == Role::Master && !is_default(key, value) => value,
+                    _ => continue,
+                },
+            };
+            match config::check(&role.command(), key, value) {
+                Ok(()) => drop(shared.insert((role, key.to_owned()), value.clone())),
+                Err(why) => report(format_args!("a setting of the cluster is left out: {why}")),
+            }
+        }
+        shared
+    }
+}
+
+/// Whether a host's master has this value also without a line in `node.toml`.
+fn is_default(key: &str, value: &str) -> bool {
+    let defaults = leading::Config::default();
+    match key {
+        "agent_ping_timeout" => duration::parse(value) == Ok(defaults.agent_ping_timeout),
+        "agent_reregister_timeout" => {
+            duration::parse(value) == Ok(defaults.agent_reregister_timeout)
+        }
+        "max_agent_ping_timeouts" => value.parse() == Ok(defaults.max_agent_ping_timeouts),
+        "agent_failover_timeout" => value == "auto",
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_settings_of_a_new_cluster_are_valid_flags() {
+        for ((role, key), value) in of_new_cluster() {
+            assert_eq!(config::check(&role.command(), &key, &value), Ok(()));
+        }
+    }
+
+    #[test]
+    fn a_master_of_an_earlier_release_passes_on_only_the_timeouts_that_it_was_given() {
+        let answer = json!({ "flags": {
+            "agent_ping_timeout": "15secs",
+            "max_agent_ping_timeouts": "9",
+            "agent_reregister_timeout": "10mins",
+        } });
+        let flags: MasterFlags = serde_json::from_value(answer).unwrap();
+        let key = (Role::Master, String::from("max_agent_ping_timeouts"));
+        assert_eq!(flags.shared(), Shared::from([(key, String::from("9"))]));
+    }
+}
