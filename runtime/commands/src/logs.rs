@@ -287,7 +287,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
                 has_output |= !lines.is_empty() || !source.rest.is_empty();
                 write(session, source, &lines, names)?;
             }
-            Err(failure) if names.is_none() && !(flags.follow && source.task.state.is_live()) => {
+            Err(failure) if names.is_none() && !(flags.follow && source.task.is_live()) => {
                 return Err(failure);
             }
             Err(failure) => complain(session, source, &failure),
@@ -325,7 +325,7 @@ fn nothing_written(source: &Source) -> String {
             let all = command(&["tasks", &id]);
             format!("{id} wrote nothing to {file}: see `{all}`")
         }
-        _ if task.state.is_live() => format!("{id} has written nothing to {file} yet"),
+        _ if task.is_live() => format!("{id} has written nothing to {file} yet"),
         _ => format!("{id} wrote nothing to {file}"),
     }
 }
@@ -349,7 +349,7 @@ fn follow(session: &mut Session<'_, '_>, source: &mut Source) -> Result<(), Fail
             continue;
         }
         match session.view::<TaskDetail>(&task) {
-            Ok(newest) if newest.row.state.is_live() => {}
+            Ok(newest) if newest.row.is_live() => {}
             Ok(newest) => {
                 // If it never wrote anything, this fails with the reason.
                 source.task = newest.row;

@@ -1,8 +1,10 @@
 //! Each condition as a function that finds what it holds for.
 
-use super::{Condition, Finder, Severity};
+use super::{Condition, Finder, Severity, duplicates};
 use crate::html::{self as h, link};
-use crate::model::{Agent, AgentState, Amounts, Cluster, FrameworkState, app_of, job_of};
+use crate::model::{
+    Agent, AgentState, Amounts, Cluster, FrameworkState, WaitReason, app_of, job_of,
+};
 use crate::query::start;
 use crate::schedulers::Api;
 use crate::text::{counted, shortened};
@@ -16,7 +18,7 @@ const POSITIONS_MAX: u64 = 10_000;
 const FAILURES_MIN: usize = 3;
 
 /// At most this many faults of one condition are listed one by one.
-const LISTED: usize = 5;
+pub(super) const LISTED: usize = 5;
 
 /// The most of a task's message in a fault.
 const MESSAGE_BYTES_MAX: usize = 200;
@@ -46,8 +48,14 @@ pub(super) const ALL: &[Condition] = &[
     Condition {
         id: "agents_away",
         severity: Severity::Critical,
-        meaning: "Agents are unreachable, or have not returned after an election.",
+        meaning: "Agents are unreachable, disconnected, or have not returned after an election.",
         find: agents_away,
+    },
+    Condition {
+        id: "duplicate_host",
+        severity: Severity::Critical,
+        meaning: "Two hosts have one identity, for example because one is a clone of the other.",
+        find: duplicates::find,
     },
     Condition {
         id: "no_agent_in_use",
@@ -161,10 +169,11 @@ fn replica_behind(cluster: &Cluster, _: Moment, found: &mut Finder) {
     }
 }
 
-fn agents_away(cluster: &Cluster, _: Moment, found: &mut Finder) {
+fn agents_away(cluster: &Cluster, now: Moment, found: &mut Finder) {
     for (state, what) in [
         (AgentState::Unreachable, "unreachable"),
         (AgentState::Missing, "not back since the last election"),
+        (AgentState::Disconnected, "disconnected"),
     ] {
         let count = cluster.count_agents(|other| other == state) as usize;
         if count == 0 {
@@ -182,6 +191,9 @@ fn agents_away(cluster: &Cluster, _: Moment, found: &mut Finder) {
         let mut text = format!("{} {what}", counted(count, "agent"));
         if tasks > 0 {
             text += &format!(", with {}", counted(tasks as usize, "task"));
+            if state.is_silent() {
+                text += " in an unknown state";
+            }
         }
         text += &format!(": {}", hosts(away, count));
         let filter = format!("state:{}", state.names()[0]);
@@ -192,6 +204,25 @@ fn agents_away(cluster: &Cluster, _: Moment, found: &mut Finder) {
             text,
             (path(link::list("agents", &filter)), &command),
         );
+    }
+    if let Some(wait) = cluster.agent_wait
+        && now < wait.until
+        && cluster.count_agents(AgentState::is_silent) > 0
+    {
+        let why = match wait.reason {
+            WaitReason::Election => "The leader is new",
+            WaitReason::ColdStart => "The masters have just started",
+            WaitReason::MassFailure => "More than half of the agents are away",
+        };
+        let text = format!(
+            "{why}: the cluster waits for agents until {} UTC ({} left) before it replaces their \
+             tasks",
+            wait.until.near(now),
+            span(wait.until.since(now))
+        );
+        let page = path(link::list("agents", "state:away"));
+        // The agents are counted above.
+        found.add(0, None, text, (page, &["agents", "--state", "away"]));
     }
 }
 

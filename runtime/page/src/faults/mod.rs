@@ -2,6 +2,7 @@
 //! and the alert rules all read this one table, so they cannot disagree.
 
 mod conditions;
+mod duplicates;
 pub mod notes;
 
 use crate::html::link;

@@ -1,6 +1,6 @@
 //! What an operator should know, although nothing is broken.
 
-use super::Fault;
+use super::{Fault, duplicates};
 use crate::html::link;
 use crate::model::{AgentState, Cluster, FrameworkState};
 use crate::query::start;
@@ -12,6 +12,7 @@ pub const APP_HINT: &str = "app_hint";
 pub const TASKS_FAILED: &str = "tasks_failed";
 pub const UNCHECKED: &str = "unchecked";
 pub const LIBPROCESS_REFUSED: &str = "libprocess_refused";
+pub const UNVERIFIED_VOLUMES: &str = "unverified_volumes";
 pub const RESERVE_HOST: &str = "reserve_host";
 pub const RESERVE_RACK: &str = "reserve_rack";
 pub const RESERVE_UPGRADE: &str = "reserve_upgrade";
@@ -35,6 +36,10 @@ pub const NOTES: &[(&str, &str)] = &[
     (
         LIBPROCESS_REFUSED,
         "A scheduler with libmesos inside was refused in the last 2 minutes.",
+    ),
+    (
+        UNVERIFIED_VOLUMES,
+        "An agent has returned in the last hour with volumes that may be an older copy.",
     ),
     (
         RESERVE_HOST,
@@ -68,6 +73,7 @@ pub fn find(cluster: &Cluster) -> Vec<Fault> {
     unauthenticated(cluster)
         .into_iter()
         .chain(refused)
+        .chain(duplicates::unverified(cluster))
         .collect()
 }
 

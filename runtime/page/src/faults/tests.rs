@@ -1,5 +1,5 @@
 use super::{CONDITIONS, find};
-use crate::model::{AgentState, TaskState};
+use crate::model::{AgentState, AgentWait, Amounts, Task, TaskState, WaitReason};
 use crate::sample::{self, NOW, Size};
 use crate::time::{MINUTE, Moment};
 use std::collections::BTreeSet;
@@ -136,4 +136,76 @@ fn a_job_that_has_succeeded_since_its_failures_is_no_fault() {
         cluster.put_task(task.clone());
     }
     assert_eq!(texts(&cluster), Vec::<String>::new());
+}
+
+#[test]
+fn the_tasks_of_a_silent_agent_are_unknown_and_the_wait_is_named() {
+    let mut cluster = sample::cluster(Size::Well);
+    cluster.set_roles([]);
+    let is_running = |task: &&Task| task.state == TaskState::Running;
+    let task = cluster.tasks().iter().find(is_running).cloned().unwrap();
+    let mut agent = cluster.agent(&task.agent_id).cloned().unwrap();
+    let (live, before) = (
+        cluster.tasks().tally_of_agent(&agent.id),
+        cluster.task_counts(),
+    );
+    agent.state = AgentState::Disconnected;
+    cluster.put_agent(agent);
+    cluster.agent_wait = Some(AgentWait {
+        reason: WaitReason::MassFailure,
+        until: Moment(NOW.0 + 9 * MINUTE),
+    });
+    let counts = cluster.task_counts();
+    assert_eq!(counts[&TaskState::Unknown], live.live());
+    let running = before[&TaskState::Running] - live.of(TaskState::Running);
+    assert_eq!(counts[&TaskState::Running], running);
+    let row = crate::view::task(&cluster, &task.framework_id, &task.id)
+        .unwrap()
+        .row;
+    assert!(row.state == TaskState::Unknown && row.is_live());
+    let texts = texts(&cluster);
+    assert!(
+        texts[0].starts_with("1 agent disconnected, with "),
+        "{texts:?}"
+    );
+    let until = format!("until {} UTC", Moment(NOW.0 + 9 * MINUTE).near(NOW));
+    assert!(texts[1].starts_with("More than half") && texts[1].contains(&until));
+}
+
+#[test]
+fn agents_that_are_lost_use_no_capacity() {
+    for state in [
+        AgentState::Missing,
+        AgentState::Unreachable,
+        AgentState::Gone,
+    ] {
+        let mut cluster = sample::cluster(Size::Well);
+        let mut agent = cluster.agents().values().next().cloned().unwrap();
+        cluster.remove_agent(&agent.id);
+        let without = *cluster.totals();
+        agent.state = state;
+        agent.free = Amounts::ZERO;
+        cluster.put_agent(agent.clone());
+        assert_eq!(*cluster.totals(), without);
+        assert_eq!(cluster.used_on(&agent), Amounts::ZERO);
+    }
+}
+
+#[test]
+fn one_host_key_at_two_addresses_is_a_fault() {
+    let mut cluster = sample::cluster(Size::Well);
+    cluster.set_roles([]);
+    let agents: Vec<_> = cluster.agents().values().take(3).cloned().collect();
+    let addresses = ["10.9.0.1:5051", "10.9.0.1:5052", "10.9.0.2:5051"];
+    for (mut agent, address) in agents.into_iter().zip(addresses) {
+        assert_eq!(texts(&cluster), Vec::<String>::new());
+        agent.host_id = Some(7);
+        agent.address = address.into();
+        cluster.put_agent(agent);
+    }
+    let text = &texts(&cluster)[0];
+    assert!(
+        text.starts_with("The agents at 10.9.0.1:5051 and 10.9.0.2:5051"),
+        "{text}"
+    );
 }

@@ -26,7 +26,8 @@ pub enum AgentState {
     Deactivated,
     /// Its machine is down for maintenance.
     Down,
-    /// The connection is broken; it may return within the time that pings allow.
+    /// The connection is broken, or a ping was missed. It may return within the time that pings
+    /// allow.
     Disconnected,
     /// In the registry, but not back since the last election.
     Missing,
@@ -94,6 +95,22 @@ impl AgentState {
             AgentState::Disconnected | AgentState::Missing | AgentState::Unreachable
         )
     }
+
+    /// Whether the agent is away, and schedulers have not been told. The state of its tasks is
+    /// unknown then.
+    #[must_use]
+    pub const fn is_silent(self) -> bool {
+        matches!(self, AgentState::Disconnected | AgentState::Missing)
+    }
+
+    /// Whether the agent's resources count for the cluster, as used or as free.
+    #[must_use]
+    pub const fn has_capacity(self) -> bool {
+        !matches!(
+            self,
+            AgentState::Missing | AgentState::Unreachable | AgentState::Gone
+        )
+    }
 }
 
 /// An agent, also one that is away or gone.
@@ -103,6 +120,8 @@ pub struct Agent {
     pub hostname: Arc<str>,
     /// As in `10.0.1.7:5051`.
     pub address: Arc<str>,
+    /// The id of the host's key in a secure cluster.
+    pub host_id: Option<u64>,
     pub version: Arc<str>,
     pub region: Arc<str>,
     pub zone: Arc<str>,
@@ -154,4 +173,31 @@ pub struct Volume {
     pub path: Arc<str>,
     /// In MiB.
     pub size: u64,
+}
+
+/// The leader waits for agents before it marks them unreachable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AgentWait {
+    pub reason: WaitReason,
+    pub until: Moment,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitReason {
+    Election,
+    /// The election was the first since the masters started.
+    ColdStart,
+    /// More than half of the agents are away.
+    MassFailure,
+}
+
+/// A host that has, or may have, a copy of an agent's work directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Duplicate {
+    pub agent_id: Arc<str>,
+    /// Both addresses, and what to do.
+    pub text: String,
+    pub since: Moment,
+    /// If the host was accepted: when its volumes were last in use before that.
+    pub accepted_with_data_of: Option<Moment>,
 }

@@ -1,6 +1,6 @@
 use super::{
-    Agent, AgentState, Amounts, Event, Framework, FrameworkState, Master, Measured, Offer, Release,
-    Role, Tally, Task, Tasks, Window,
+    Agent, AgentState, AgentWait, Amounts, Duplicate, Event, Framework, FrameworkState, Master,
+    Measured, Offer, Release, Role, Tally, Task, TaskState, Tasks, Window,
 };
 use crate::reserve::Reserve;
 use crate::time::Moment;
@@ -43,7 +43,7 @@ impl About {
 /// Sums over all agents.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// Of agents that are not gone.
+    /// Without agents that are missing, unreachable or gone.
     pub total: Amounts,
     pub free: Amounts,
     pub offered: Amounts,
@@ -98,6 +98,8 @@ pub struct Cluster {
     pub reserve: Reserve,
     /// Which schedulers with libmesos are being refused, and why, in one sentence each.
     pub refused_drivers: Vec<String>,
+    pub agent_wait: Option<AgentWait>,
+    pub duplicates: Vec<Duplicate>,
     pub(super) agents: BTreeMap<Arc<str>, Agent>,
     /// Each agent's host. Lists of tasks need it for each task.
     pub(super) hosts: HashMap<Arc<str>, Arc<str>>,
@@ -157,6 +159,39 @@ impl Cluster {
         states.map(|state| self.agent_states[state as usize]).sum()
     }
 
+    /// The agents whose tasks have an unknown state.
+    pub fn silent_agents(&self) -> impl Iterator<Item = &Agent> {
+        let count = self.count_agents(AgentState::is_silent) as usize;
+        let silent = self.agents.values().filter(|agent| agent.state.is_silent());
+        silent.take(count)
+    }
+
+    /// The task's agent, if the task may still run there and the agent is silent.
+    #[must_use]
+    pub fn silent_agent_of(&self, task: &Task) -> Option<&Agent> {
+        if !task.state.is_live() || self.count_agents(AgentState::is_silent) == 0 {
+            return None;
+        }
+        let agent = self.agent(&task.agent_id)?;
+        agent.state.is_silent().then_some(agent)
+    }
+
+    /// How many tasks are shown in each state. Those of silent agents are unknown.
+    #[must_use]
+    pub fn task_counts(&self) -> BTreeMap<TaskState, u32> {
+        let tally = self.tasks.tally();
+        let mut counts = BTreeMap::from(TaskState::ALL.map(|state| (state, tally.of(state))));
+        for agent in self.silent_agents() {
+            let there = self.tasks.tally_of_agent(&agent.id);
+            for state in TaskState::ALL.into_iter().filter(|state| state.is_live()) {
+                *counts.entry(state).or_default() -= there.of(state);
+                *counts.entry(TaskState::Unknown).or_default() += there.of(state);
+            }
+        }
+        counts.retain(|_, count| *count > 0);
+        counts
+    }
+
     #[must_use]
     pub fn framework(&self, id: &str) -> Option<&Framework> {
         self.frameworks.get(id)
@@ -208,8 +243,7 @@ impl Cluster {
     /// What tasks and executors have been given on one agent.
     #[must_use]
     pub fn used_on(&self, agent: &Agent) -> Amounts {
-        // It has nothing free, but the leader knows none of its tasks.
-        if agent.state == AgentState::Missing {
+        if !agent.state.has_capacity() {
             return Amounts::ZERO;
         }
         agent
@@ -249,7 +283,7 @@ impl Cluster {
         self.remove_agent(&agent.id.clone());
         self.measured.extend(measured);
         self.agent_states[agent.state as usize] += 1;
-        if agent.state != AgentState::Gone {
+        if agent.state.has_capacity() {
             self.totals.add(&agent);
         }
         self.hosts.insert(agent.id.clone(), agent.hostname.clone());
@@ -270,7 +304,7 @@ impl Cluster {
         self.hosts.remove(id);
         self.measured.remove(id);
         self.agent_states[agent.state as usize] -= 1;
-        if agent.state != AgentState::Gone {
+        if agent.state.has_capacity() {
             self.totals.remove(&agent);
         }
         Some(agent)

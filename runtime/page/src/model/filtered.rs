@@ -36,6 +36,8 @@ impl Cluster {
             releases: self.releases.clone(),
             reserve: self.reserve.filtered(&|id| visible.app(id)),
             refused_drivers: self.refused_drivers.clone(),
+            agent_wait: self.agent_wait,
+            duplicates: self.duplicates.clone(),
             hosts: self.hosts.clone(),
             measured: self.measured.clone(),
             agent_states: self.agent_states,

@@ -14,7 +14,9 @@ mod sandboxes;
 mod task;
 mod tasks;
 
-pub use agent::{Agent, AgentState, Executor, Measured, Volume, host_alone};
+pub use agent::{
+    Agent, AgentState, AgentWait, Duplicate, Executor, Measured, Volume, WaitReason, host_alone,
+};
 pub use amounts::{Amounts, milli};
 pub use cluster::{About, Cluster, Totals};
 pub use failures::{Failing, Failures};

@@ -21,7 +21,7 @@ fn check(cluster: &Cluster) {
     for agent in cluster
         .agents()
         .values()
-        .filter(|agent| agent.state != AgentState::Gone)
+        .filter(|agent| agent.state.has_capacity())
     {
         total += agent.total;
         free += agent.free;

@@ -86,7 +86,7 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
     };
     let name = format!("{framework_id}/{task_id}");
     let mut buttons = Vec::new();
-    if view.row.state.is_live() {
+    if view.row.is_live() {
         let parameters = [("do", "kill"), ("task", &*name)];
         buttons.push(context.button("Kill…", (Verb::KillTasks, &object), &parameters));
     }

@@ -45,6 +45,7 @@ pub fn add(cluster: &mut Cluster, random: &mut Random, count: usize, has_trouble
             id: format!("d3f1-S{number}").into(),
             hostname: format!("agent-{number:04}").into(),
             address: format!("10.0.{high}.{low}:5051").into(),
+            host_id: None,
             version: version.clone(),
             region: region.clone(),
             zone: zones[number % 3].clone(),

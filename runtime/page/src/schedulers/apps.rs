@@ -6,6 +6,7 @@ use super::deployments::{DEPLOYMENTS, Deployment};
 use super::{Autoscale, Container, Rollout, Setback, Volume, pods};
 use super::{Call, Connection, Reply, Rows, Scheduler, Stop, Wanted, counted, with_query};
 use crate::answer::Refusal;
+use crate::faults::Severity;
 use crate::html::link::encoded;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,10 @@ const LISTED_MAX: usize = 50;
 
 /// The most ports of one instance, and the most containers.
 const ENDPOINTS_MAX: usize = 8;
+
+/// The most silent agents that a request names to the scheduler. Instances on further ones are
+/// shown as the scheduler last saw them.
+const SILENT_AGENTS_MAX: usize = 400;
 
 /// An app in a list.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -55,6 +60,9 @@ pub struct Progress {
     pub serving: u32,
     /// Instances of an earlier definition.
     pub outdated: u32,
+    /// Instances whose agent is disconnected or missing. They do not count as serving.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub unknown: u32,
     /// The names of the secrets that it uses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<String>,
@@ -68,7 +76,23 @@ pub struct Progress {
     pub pod: bool,
 }
 
+const fn is_zero(count: &u32) -> bool {
+    *count == 0
+}
+
 impl App {
+    /// How urgent it is that the app is short of instances: critical if none of them serves.
+    #[must_use]
+    pub const fn severity(&self) -> Severity {
+        // The scheduler does not report whether instances of an earlier definition serve.
+        let old_ones_run = self.progress.outdated > 0 && self.running > 0;
+        if self.instances > 0 && self.progress.serving == 0 && !old_ones_run {
+            Severity::Critical
+        } else {
+            Severity::Warning
+        }
+    }
+
     /// Its status, or a word that is more exact: `sleeping` or `paused`.
     #[must_use]
     pub fn word(&self) -> &str {
@@ -92,7 +116,7 @@ impl App {
     #[must_use]
     pub const fn wanted(&self) -> u32 {
         match self.progress.every_agent && self.instances > 0 {
-            true => self.progress.serving,
+            true => self.progress.serving.saturating_add(self.progress.unknown),
             false => self.instances,
         }
     }
@@ -272,6 +296,14 @@ pub(super) fn path(list: &str, id: &str) -> String {
     })
 }
 
+/// The parameter that makes the scheduler show the instances on silent agents as unknown. It is not
+/// told about these agents until they are unreachable.
+fn silent_agents(to: &Connection<'_>) -> String {
+    let silent = to.cluster().silent_agents().take(SILENT_AGENTS_MAX);
+    let ids: Vec<&str> = silent.map(|agent| &*agent.id).collect();
+    ids.join(",")
+}
+
 pub(crate) fn apps(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<App>, Stop> {
     #[derive(Deserialize)]
     struct Listed {
@@ -292,6 +324,7 @@ pub(crate) fn apps(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<
         ("label", wanted.label),
         ("offset", &wanted.offset.to_string()),
         ("limit", &wanted.limit.to_string()),
+        ("silentAgents", &silent_agents(to)),
     ];
     let [reply] = to.ask([Call::get(with_query("/v2/apps?embed=tepui", &query))])?;
     let Listed { apps, mut tepui } = reply.read()?;
@@ -329,8 +362,10 @@ struct Own {
 
 pub(crate) fn app(to: &mut Connection<'_>, id: &str) -> Result<AppDetail, Stop> {
     let path = path("apps", id);
+    let silent = silent_agents(to);
+    let query = [("embed", "tepui"), ("silentAgents", &silent)];
     let [own, versions, running] = to.ask([
-        Call::get(format!("{path}?embed=tepui")),
+        Call::get(with_query(&path, &query)),
         Call::get(format!("{path}/versions?embed=tepui")),
         Call::get(DEPLOYMENTS.to_string()),
     ])?;

@@ -75,8 +75,6 @@ impl Resources {
 #[must_use]
 pub fn overview(cluster: &Cluster, now: Moment) -> Overview {
     let voting = cluster.masters.iter().filter(|master| master.votes);
-    let tally = cluster.tasks().tally();
-    let tasks = TaskState::ALL.map(|state| (state, tally.of(state)));
     let agents = AgentState::ALL.map(|state| (state, cluster.count_agents(|s| s == state)));
     Overview {
         cluster: cluster.about.name.clone(),
@@ -90,7 +88,7 @@ pub fn overview(cluster: &Cluster, now: Moment) -> Overview {
         faults: faults::find(cluster, now),
         notes: [faults::notes::find(cluster), crate::reserve::notes(cluster)].concat(),
         resources: Resources::of(cluster),
-        tasks: tasks.into_iter().filter(|(_, count)| *count > 0).collect(),
+        tasks: cluster.task_counts(),
         agents: agents.into_iter().filter(|(_, count)| *count > 0).collect(),
         frameworks: cluster.frameworks_live(),
         offers: cluster.offers().len(),

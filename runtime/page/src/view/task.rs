@@ -8,6 +8,9 @@ use std::sync::Arc;
 /// How many other runs of the same application a task's page lists.
 const RUNS: usize = 8;
 
+/// The names in filters of the state of a task whose agent is silent.
+const UNKNOWN_NAMES: &[&str] = &["unknown", "TASK_UNKNOWN", "live"];
+
 /// A task in a list.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct TaskRow {
@@ -32,6 +35,9 @@ pub struct TaskRow {
     /// When the task entered its state.
     pub changed_at: Moment,
     pub healthy: Option<bool>,
+    /// Whether the state is unknown because the agent is disconnected or missing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub agent_is_silent: bool,
 }
 
 /// Everything about one task.
@@ -102,6 +108,7 @@ impl Row for Found<'_> {
             } else {
                 &task.name
             }),
+            "state" if cluster.silent_agent_of(task).is_some() => Value::Names(UNKNOWN_NAMES),
             "state" => Value::Names(task.state.names()),
             "framework" => Value::Text(cluster.framework_name(&task.framework_id)),
             "agent" => Value::Text(cluster.hostname(&task.agent_id)),
@@ -157,7 +164,7 @@ impl Row for Found<'_> {
 impl TaskRow {
     pub(super) fn new(task: &Task, cluster: &Cluster) -> TaskRow {
         let explanation = task.explanation();
-        TaskRow {
+        let mut row = TaskRow {
             task_id: task.id.clone(),
             framework_id: task.framework_id.clone(),
             framework: cluster.framework_name(&task.framework_id).clone(),
@@ -175,7 +182,23 @@ impl TaskRow {
             ports: task.ports.clone(),
             changed_at: task.changed_at,
             healthy: task.healthy,
+            agent_is_silent: false,
+        };
+        if let Some(agent) = cluster.silent_agent_of(task) {
+            row.state = TaskState::Unknown;
+            row.reason = None;
+            row.message = Arc::from("The leader has no contact with its agent");
+            row.changed_at = agent.since;
+            row.healthy = None;
+            row.agent_is_silent = true;
         }
+        row
+    }
+
+    /// Whether the task may still run.
+    #[must_use]
+    pub const fn is_live(&self) -> bool {
+        self.state.is_live() || self.agent_is_silent
     }
 
     /// Whether a list says why the task is in its state. For a task that runs, that has finished,

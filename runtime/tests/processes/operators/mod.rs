@@ -2,6 +2,7 @@
 
 mod advice;
 mod finding;
+mod lost_hosts;
 mod trouble;
 mod watching;
 mod whitelist;

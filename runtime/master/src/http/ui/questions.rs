@@ -7,6 +7,7 @@ mod shape;
 use crate::http::master::MasterHttp;
 use shape::{like, of_resources, of_text};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 use tepui_base::access::Caller;
 use tepui_base::http::client;
@@ -110,7 +111,8 @@ pub async fn why(
 /// The answer for a framework that suppresses offers. `None` if none of its tasks runs.
 fn has_all(framework: &Framework, cluster: &Cluster) -> Option<Cause> {
     let tasks = cluster.tasks().of_framework(&framework.id);
-    let running = tasks.filter(|task| task.state == TaskState::Running);
+    let known = tasks.filter(|task| cluster.silent_agent_of(task).is_none());
+    let running = known.filter(|task| task.state == TaskState::Running);
     let (name, running) = (&framework.name, running.count());
     (running > 0).then(|| Cause {
         id: String::from("B3"),
@@ -331,11 +333,17 @@ fn of_task(cluster: &Cluster, name: &str) -> Result<Understood, String> {
     let newest = same.max_by_key(|task| task.changed_at);
     let task = newest.ok_or_else(|| format!("There is no task or application {name}."))?;
     let framework = cluster.framework(&task.framework_id);
+    let mut newest = task.clone();
+    if let Some(agent) = cluster.silent_agent_of(task) {
+        newest.state = TaskState::Unknown;
+        newest.changed_at = agent.since;
+        newest.statuses = Arc::default();
+    }
     Ok(Understood {
         waiting: waiting(framework, &task.role, Some(like(task)))?,
         asked: task.app().to_owned(),
         framework: framework.cloned(),
-        newest: Some(task.clone()),
+        newest: Some(newest),
     })
 }
 
@@ -353,6 +361,9 @@ fn state_of(task: &Task) -> Cause {
         }
         Family::Over => format!("Task {id} finished at {at}."),
         Family::Bad => format!("Task {id} failed at {at}: {message}"),
+        Family::Unseen if task.state == TaskState::Unknown && newest.is_none() => {
+            format!("The state of task {id} is unknown: its agent is silent since {at}.")
+        }
         Family::Unseen => format!("Task {id} is out of sight since {at}: {message}"),
     };
     let remedies = match task.state.family() {

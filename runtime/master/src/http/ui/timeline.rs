@@ -280,6 +280,7 @@ fn of_agent(notice: &Of) -> Option<(&str, String)> {
             };
             (agent_id, text.to_owned())
         }
+        Of::AgentDuplicate { agent_id, why } => (agent_id, format!("may have a copy. {why}")),
         Of::AgentRefused {
             agent_id: Some(agent_id),
             why,

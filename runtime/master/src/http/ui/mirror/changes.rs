@@ -75,6 +75,7 @@ impl Changed {
             | Of::AgentGone { agent_id }
             | Of::AgentRemoved { agent_id }
             | Of::AgentMarked { agent_id, .. }
+            | Of::AgentSilent { agent_id, .. }
             | Of::AgentListed { agent_id, .. }
             | Of::AgentRoom { agent_id, .. }
             | Of::Operation { agent_id, .. } => drop(self.agents.insert(agent_id.clone())),

@@ -2,22 +2,26 @@
 //! small values only; another thread converts them.
 
 use super::changes::Changed;
-use super::copy::amounts;
+use super::copy::{self, Texts, amounts, moment};
 use crate::http::masters::Masters;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tepui_core::ids::{AgentId, FrameworkId, MasterId, TaskId};
 use tepui_core::master::MasterNode;
 use tepui_core::master::leading::{
-    AgentPart, FrameworkPart, KnownTask, Leading, MaintenanceStatus, OfferMemory, Snapshot,
+    AgentPart, AgentWait, Conflict, FrameworkPart, KnownTask, Leading, MaintenanceStatus,
+    OfferMemory, Snapshot,
 };
-use tepui_core::model::{AgentMark, FrameworkInfo, MachineMode, Offer};
+use tepui_core::model::{AgentInfo, AgentMark, FrameworkInfo, MachineMode, Offer};
 use tepui_core::registry::{OperatorState, Unreachable};
 use tepui_core::time::Wall;
-use tepui_page::model::Amounts;
+use tepui_page::model::{Agent, AgentState, Amounts, Cluster};
 
 /// How many agents, frameworks and tasks are read at once. The node does nothing else meanwhile.
 const READ_MAX: usize = 200;
+
+/// The most tasks on missing agents that are shown.
+const MISSING_TASKS_MAX: usize = 10_000;
 
 /// What a whole cluster is made of.
 #[derive(Debug)]
@@ -26,8 +30,8 @@ pub struct Everything {
     pub snapshot: Snapshot,
     /// Agents that are unreachable.
     pub unreachable: Vec<Unreachable>,
-    /// Agents that are gone, and since when.
-    pub gone: Vec<(AgentId, Wall)>,
+    /// Agents that are gone, since when, and their descriptions if this master has them.
+    pub gone: Vec<(AgentId, Wall, Option<Arc<AgentInfo>>)>,
     /// What changes seldom.
     pub settings: Settings,
 }
@@ -49,6 +53,12 @@ pub struct Settings {
     pub ended: BTreeSet<FrameworkId>,
     /// The names of replicated schedulers, by their frameworks.
     pub schedulers: BTreeMap<FrameworkId, String>,
+    /// Until when the leader waits for agents.
+    pub agent_wait: Option<AgentWait>,
+    /// Hosts with copies of agents' work directories.
+    pub conflicts: Vec<Conflict>,
+    /// The tasks on missing agents that schedulers have asked about.
+    pub missing_tasks: Vec<(AgentId, FrameworkId, TaskId)>,
 }
 
 /// An agent, as far as it is known.
@@ -67,6 +77,37 @@ pub enum AgentFact {
     Gone(AgentId, Wall),
     /// It was removed.
     Removed(AgentId),
+}
+
+impl AgentFact {
+    /// Stores it in the copy.
+    pub fn put(self, cluster: &mut Cluster, texts: &mut Texts) {
+        let (id, state, since) = match self {
+            AgentFact::Known {
+                part,
+                mark,
+                is_down,
+                offered,
+            } => {
+                let agent = copy::agent(&part, mark.as_ref(), is_down, texts);
+                return cluster.put_agent_with_offered(agent, offered);
+            }
+            AgentFact::Removed(id) => {
+                cluster.remove_agent(id.as_str());
+                return;
+            }
+            AgentFact::Unreachable(id, at) => (id, AgentState::Unreachable, at),
+            AgentFact::Gone(id, at) => (id, AgentState::Gone, at),
+        };
+        let known = cluster.agent(id.as_str()).cloned();
+        let known = known.unwrap_or_else(|| copy::gone(id.as_str(), since, texts));
+        cluster.put_agent(Agent {
+            state,
+            since: moment(since),
+            free: Amounts::ZERO,
+            ..known
+        });
+    }
 }
 
 /// A framework, as far as it is known.
@@ -94,7 +135,13 @@ impl Settings {
     pub fn read(node: &MasterNode) -> Option<Settings> {
         let leading = node.leading()?;
         let masters = Masters::of(node);
+        let missing = leading.tasks_on_missing_agents().take(MISSING_TASKS_MAX);
         Some(Settings {
+            agent_wait: leading.agent_wait(),
+            conflicts: leading.conflicts().cloned().collect(),
+            missing_tasks: missing
+                .map(|(agent, framework, task)| (agent.clone(), framework.clone(), task.clone()))
+                .collect(),
             operator: node.registry().operator().clone(),
             maintenance: leading.maintenance_status(),
             positions: positions(node, &masters),
@@ -135,7 +182,9 @@ impl Everything {
         Some(Everything {
             snapshot: node.leading()?.snapshot(),
             unreachable: registry.unreachable().values().cloned().collect(),
-            gone: gone.map(|(id, at)| (id.clone(), *at)).collect(),
+            gone: gone
+                .map(|(id, at)| (id.clone(), *at, node.gone_agent(id).cloned()))
+                .collect(),
             settings: Settings::read(node)?,
         })
     }

@@ -1,7 +1,8 @@
 //! Fills the copy, and keeps it up to date.
 
 use super::copy::{self, Texts, moment};
-use super::facts::{AgentFact, Everything, Facts, FrameworkFact, Settings, is_down, offers};
+use super::facts::{Everything, Facts, FrameworkFact, Settings, is_down, offers};
+use super::missing::Missing;
 use super::settled::Settled;
 use super::{Mirror, Update};
 use crate::http::master::MasterHttp;
@@ -18,7 +19,7 @@ use tepui_core::master::MasterNode;
 use tepui_core::master::leading::KnownTask;
 use tepui_core::model::{Offer, TaskState};
 use tepui_core::time::Wall;
-use tepui_page::model::{self, AgentState, Amounts, Cluster, FrameworkState};
+use tepui_page::model::{self, AgentState, Cluster, FrameworkState};
 
 /// How often what changed is read.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -51,6 +52,7 @@ pub struct Keeper {
     /// Tasks with a status that was not acknowledged when they were read last. An acknowledgement
     /// is no news for others, so these are read again.
     awaiting: BTreeSet<(FrameworkId, TaskId)>,
+    missing: Missing,
     disks: Disks,
     usage: Usage,
     releases: Releases,
@@ -69,6 +71,7 @@ impl Keeper {
             number: 0,
             seen: 0,
             awaiting: BTreeSet::new(),
+            missing: Missing::default(),
             disks: Disks::default(),
             usage: Usage::default(),
             releases: Releases::default(),
@@ -194,8 +197,11 @@ impl Keeper {
                 ..agent
             });
         }
-        for (id, at) in &gone {
-            cluster.put_agent(copy::gone(id.as_str(), *at, texts));
+        for (id, at, info) in &gone {
+            cluster.put_agent(match info {
+                Some(info) => copy::gone_with_name(info, *at, texts),
+                None => copy::gone(id.as_str(), *at, texts),
+            });
         }
         for ended in &snapshot.frameworks_ended {
             let times = [ended.registered_at, ended.at];
@@ -234,7 +240,7 @@ impl Keeper {
             }
         }
         let settled = Settled::of(&settings, cluster);
-        self.settle(settled, cluster);
+        self.settle(settled, &settings, cluster);
     }
 
     /// Reads what changed since the last time. `None` if this master no longer leads.
@@ -294,8 +300,8 @@ impl Keeper {
         let changes = self.releases.store(cluster);
         self.update.agents += changes;
         self.update.others += changes;
-        if let Some(settled) = settled {
-            self.settle(settled, cluster);
+        if let (Some(settled), Some(settings)) = (settled, &settings) {
+            self.settle(settled, settings, cluster);
         }
         let seen = shared.timeline.copy(self.seen, cluster);
         self.update.others += seen - self.seen;
@@ -367,7 +373,7 @@ impl Keeper {
         }
         self.update.agents += facts.agents.len() as u64;
         for agent in facts.agents {
-            self.put_agent(agent, cluster);
+            agent.put(cluster, &mut self.texts);
         }
     }
 
@@ -429,40 +435,8 @@ impl Keeper {
         cluster.put_task(task);
     }
 
-    fn put_agent(&mut self, agent: AgentFact, cluster: &mut Cluster) {
-        let (id, state, since) = match agent {
-            AgentFact::Known {
-                part,
-                mark,
-                is_down,
-                offered,
-            } => {
-                let agent = copy::agent(&part, mark.as_ref(), is_down, &mut self.texts);
-                return cluster.put_agent_with_offered(agent, offered);
-            }
-            AgentFact::Removed(id) => {
-                cluster.remove_agent(id.as_str());
-                return;
-            }
-            AgentFact::Unreachable(id, at) => (id, AgentState::Unreachable, at),
-            AgentFact::Gone(id, at) => (id, AgentState::Gone, at),
-        };
-        let known = cluster.agent(id.as_str()).cloned();
-        let known = known.unwrap_or_else(|| copy::gone(id.as_str(), since, &mut self.texts));
-        cluster.put_agent(model::Agent {
-            state,
-            since: moment(since),
-            free: match state {
-                // Its tasks have what they had.
-                AgentState::Unreachable => known.free,
-                _ => Amounts::ZERO,
-            },
-            ..known
-        });
-    }
-
     /// Stores what changes seldom.
-    fn settle(&mut self, settled: Settled, cluster: &mut Cluster) {
+    fn settle(&mut self, settled: Settled, settings: &Settings, cluster: &mut Cluster) {
         let Settled {
             mut masters,
             maintenance,
@@ -471,6 +445,10 @@ impl Keeper {
             schedulers,
         } = settled;
         cluster.schedulers = schedulers;
+        if self.missing.update(settings, cluster) {
+            self.update.tasks += 1;
+            self.update.others += 1;
+        }
         cluster.about.is_secure = self.is_secure();
         self.disks.describe(&mut masters);
         self.update.agents += self.usage.update(cluster);

@@ -7,6 +7,7 @@ mod changes;
 pub mod copy;
 mod facts;
 mod keeper;
+mod missing;
 mod roles;
 mod settled;
 

@@ -3,12 +3,14 @@
 use super::{Texts, amounts, moment, only};
 use std::net::IpAddr;
 use std::sync::Arc;
-use tepui_core::master::leading::AgentPart;
+use tepui_core::master::leading::{self, AgentPart, Conflict, ConflictKind};
 use tepui_core::model::{AgentInfo, AgentMark, DrainState};
 use tepui_core::resources::{Attributes, Resources, Role, Value};
 use tepui_core::time::Wall;
 use tepui_mesos::convert::agent::MESOS_VERSION;
-use tepui_page::model::{Agent, AgentState, Amounts, Executor, Volume};
+use tepui_page::model::{
+    Agent, AgentState, AgentWait, Amounts, Duplicate, Executor, Volume, WaitReason,
+};
 use tepui_page::time::Moment;
 
 /// An agent that has registered with this leader. `is_down` tells whether its machine is down for
@@ -21,7 +23,7 @@ pub fn agent(
 ) -> Agent {
     let state = match mark {
         _ if is_down => AgentState::Down,
-        _ if !part.connected => AgentState::Disconnected,
+        _ if !part.connected || part.missed_pings > 0 => AgentState::Disconnected,
         None if part.full => AgentState::DiskFull,
         None if part.unlisted => AgentState::Unlisted,
         None => AgentState::InUse,
@@ -31,7 +33,10 @@ pub fn agent(
             DrainState::Drained => AgentState::Drained,
         },
     };
-    let since = part.drain_started_at.or(part.reregistered_at);
+    let since = part
+        .silent_since
+        .or(part.drain_started_at)
+        .or(part.reregistered_at);
     let drain = mark.and_then(|mark| mark.drain);
     let grace = drain.and_then(|drain| drain.config.max_grace_period);
     let ends_at = part.drain_started_at.zip(grace);
@@ -72,6 +77,37 @@ pub fn missing(info: &AgentInfo, since: Wall, texts: &mut Texts) -> Agent {
     }
 }
 
+/// A gone agent whose description this master still has.
+pub fn gone_with_name(info: &AgentInfo, since: Wall, texts: &mut Texts) -> Agent {
+    Agent {
+        state: AgentState::Gone,
+        ..missing(info, since, texts)
+    }
+}
+
+pub fn agent_wait(wait: leading::AgentWait) -> AgentWait {
+    AgentWait {
+        reason: match wait.reason {
+            leading::WaitReason::Election => WaitReason::Election,
+            leading::WaitReason::ColdStart => WaitReason::ColdStart,
+            leading::WaitReason::MassFailure => WaitReason::MassFailure,
+        },
+        until: moment(wait.until),
+    }
+}
+
+pub fn duplicate(conflict: &Conflict) -> Duplicate {
+    Duplicate {
+        agent_id: Arc::from(conflict.agent_id.as_str()),
+        text: conflict.to_string(),
+        since: moment(conflict.since),
+        accepted_with_data_of: match conflict.kind {
+            ConflictKind::Unverified { used_at } => Some(moment(used_at)),
+            ConflictKind::BothLive | ConflictKind::OlderCopy => None,
+        },
+    }
+}
+
 /// An agent by its own description, without resources.
 fn described(info: &AgentInfo, texts: &mut Texts) -> Agent {
     let attributes = info.attributes.iter().map(|attribute| {
@@ -93,6 +129,7 @@ fn described(info: &AgentInfo, texts: &mut Texts) -> Agent {
             Err(_) => texts.share(&info.hostname),
         },
         address: Arc::from(format!("{host}:{}", info.port)),
+        host_id: info.host,
         version: texts.share(MESOS_VERSION),
         region: texts.share(&domain.region),
         zone: texts.share(&domain.zone),

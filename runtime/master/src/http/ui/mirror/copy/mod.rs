@@ -5,7 +5,7 @@ mod frameworks;
 mod masters;
 mod tasks;
 
-pub use agents::{agent, gone, missing};
+pub use agents::{agent, agent_wait, duplicate, gone, gone_with_name, missing};
 pub use frameworks::{ended_framework, framework, offer, offers};
 pub use masters::{maintenance, masters, without_leader};
 pub use tasks::task;
