@@ -37,29 +37,6 @@ impl Share {
         }
     }
 
-    /// What a container around containers with these shares needs.
-    pub(super) fn sum<'a>(parts: impl IntoIterator<Item = &'a Share>) -> Share {
-        let add = |sum: Share, part: &Share| {
-            // An own limit of one container raises the limit of all. The others add their requests.
-            let most = |own: [Option<f64>; 2], requests: [f64; 2]| {
-                let [sum, part] = own;
-                let any = sum.is_some() || part.is_some();
-                any.then(|| sum.unwrap_or(requests[0]) + part.unwrap_or(requests[1]))
-            };
-            let amounts = |name: &str| [sum.amount(name), part.amount(name)];
-            Share {
-                cpus_max: most([sum.cpus_max, part.cpus_max], amounts("cpus")),
-                megabytes_max: most([sum.megabytes_max, part.megabytes_max], amounts("mem")),
-                // If the sum is not possible, leave this part out.
-                requested: sum
-                    .requested
-                    .checked_add(&part.requested.unallocated())
-                    .unwrap_or(sum.requested),
-            }
-        };
-        parts.into_iter().fold(Share::default(), add)
-    }
-
     /// Whether a container with this share needs other limits than one with `granted`.
     pub(super) fn exceeds(&self, granted: &Share) -> bool {
         let exceeds = |name: &str| self.amount(name) > granted.amount(name);
@@ -124,6 +101,80 @@ impl Share {
     }
 }
 
+/// A sum of shares, from which one can be removed again.
+#[derive(Clone, Debug, Default)]
+pub struct ShareSum {
+    requested: Resources,
+    cpus: LimitSum,
+    megabytes: LimitSum,
+}
+
+/// The own limits for one resource. One of them raises the limit of all containers together, to
+/// which the containers without one add their requests.
+#[derive(Clone, Copy, Debug, Default)]
+struct LimitSum {
+    limits: i64,
+    infinite_limits: i64,
+    /// In thousandths, so that removing a share undoes adding it exactly.
+    milli: i128,
+}
+
+impl LimitSum {
+    /// `sign` is 1 to add a share, and -1 to remove it.
+    fn count(&mut self, sign: i64, limit: Option<f64>, request: f64) {
+        if limit.is_some() {
+            self.limits += sign;
+        }
+        let amount = limit.unwrap_or(request);
+        if amount.is_finite() {
+            self.milli += i128::from(sign) * i128::from((amount * 1000.0).round() as i64);
+        } else {
+            self.infinite_limits += sign;
+        }
+    }
+
+    fn total(self) -> Option<f64> {
+        if self.infinite_limits > 0 {
+            return Some(f64::INFINITY);
+        }
+        (self.limits > 0).then(|| self.milli as f64 / 1000.0)
+    }
+}
+
+impl ShareSum {
+    /// Adds a share. Resources whose sum is not possible are left out.
+    pub fn add(&mut self, part: &Share) {
+        self.count_limits(1, part);
+        if let Ok(sum) = self.requested.checked_add(&part.requested.unallocated()) {
+            self.requested = sum;
+        }
+    }
+
+    /// Removes a share that was added.
+    pub fn remove(&mut self, part: &Share) {
+        self.count_limits(-1, part);
+        if let Ok(rest) = self.requested.checked_sub(&part.requested.unallocated()) {
+            self.requested = rest;
+        }
+    }
+
+    fn count_limits(&mut self, sign: i64, part: &Share) {
+        self.cpus.count(sign, part.cpus_max, part.amount("cpus"));
+        self.megabytes
+            .count(sign, part.megabytes_max, part.amount("mem"));
+    }
+
+    /// What a container around containers with these shares needs.
+    #[must_use]
+    pub fn total(&self) -> Share {
+        Share {
+            requested: self.requested.clone(),
+            cpus_max: self.cpus.total(),
+            megabytes_max: self.megabytes.total(),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -134,6 +185,14 @@ mod tests {
             ((*name).to_owned(), Scalar { value })
         });
         Share::new(resources.parse().unwrap(), &limits.collect())
+    }
+
+    fn sum_of<'a>(parts: impl IntoIterator<Item = &'a Share>) -> Share {
+        let mut sum = ShareSum::default();
+        for part in parts {
+            sum.add(part);
+        }
+        sum.total()
     }
 
     #[test]
@@ -155,6 +214,17 @@ mod tests {
     }
 
     #[test]
+    fn removing_a_share_from_a_sum_undoes_adding_it() {
+        let stays = share("cpus:0.1;mem:64", &[("mem", 100.5)]);
+        let ends = share("cpus:0.7;mem:32", &[("cpus", 1.1), ("mem", f64::INFINITY)]);
+        let mut sum = ShareSum::default();
+        sum.add(&ends);
+        sum.add(&stays);
+        sum.remove(&ends);
+        assert_eq!(sum.total(), stays);
+    }
+
+    #[test]
     fn gpus_are_whole() {
         assert_eq!(share("gpus:2", &[]).gpus(), Ok(2));
         let error = share("gpus:0.5", &[]).gpus().unwrap_err();
@@ -167,7 +237,7 @@ mod tests {
             share("cpus:0.5;mem:64", &[]),
             share("cpus:0.5;mem:32", &[("mem", 100.0)]),
         ];
-        let sum = Share::sum(&parts);
+        let sum = sum_of(&parts);
         assert_eq!(sum, share("cpus:1;mem:96", &[("mem", 164.0)]));
         assert!(sum.exceeds(&share("cpus:1;mem:96", &[])));
         assert!(!share("cpus:1;mem:90", &[("mem", 164.0)]).exceeds(&sum));
@@ -175,9 +245,7 @@ mod tests {
         assert!(!share("disk:10", &[]).exceeds(&share("cpus:1;disk:10", &[])));
         let unlimited = share("cpus:0.1;mem:32", &[("mem", f64::INFINITY)]);
         assert_eq!(
-            Share::sum([&sum, &unlimited])
-                .limits(false)
-                .memory_max_bytes,
+            sum_of([&sum, &unlimited]).limits(false).memory_max_bytes,
             None
         );
     }

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use tepui_core::ids::ContainerId;
 use tepui_core::message::executor::Event;
 use tepui_core::model::{ExecutorInfo, TaskInfo};
-use tepui_core::resources::Resources;
 use tepui_mesos::v1::executor_info::Type;
 
 /// An executor that receives tasks while it runs.
@@ -23,7 +22,7 @@ struct RunningExecutor {
     /// The user of its sandbox.
     user: String,
     /// What the executor and all its tasks that have not ended need.
-    needed: Vec<Share>,
+    needed: Share,
     /// Why the description of one of these tasks is invalid.
     invalid: Option<String>,
 }
@@ -47,11 +46,10 @@ impl Containers {
         let executor = tasks.first().and_then(|task| task.executor.as_ref());
         let running = executor.and_then(|executor| self.running_executor(executor));
         running.is_some_and(|running| {
-            let needs_more = || {
-                let needed = Share::sum(&running.needed);
-                self.table().needs_more(&running.container_id, &needed)
-            };
-            has_volumes || needs_more()
+            has_volumes
+                || self
+                    .table()
+                    .needs_more(&running.container_id, &running.needed)
         })
     }
 
@@ -93,8 +91,7 @@ impl Containers {
         }
         let user = settings.isolation.user(Some(&running.user))?;
         let root = settings.work_dir.root();
-        let needed = running.needed.iter().map(|share| share.requested.clone());
-        let needed: Vec<Resources> = needed.collect();
+        let needed = [running.needed.requested.clone()];
         with_volumes.try_for_each(|task| {
             volumes::add(root, &sandbox, &task.resources, &needed, &user)?;
             self.show_volumes(&running.container_id, &task.resources)
@@ -102,7 +99,7 @@ impl Containers {
     }
 
     fn raise_limits(&self, running: &RunningExecutor) -> Result<(), String> {
-        let (id, sum) = (&running.container_id, Share::sum(&running.needed));
+        let (id, sum) = (&running.container_id, running.needed.clone());
         if !self.table().needs_more(id, &sum) {
             return Ok(());
         }
@@ -131,7 +128,7 @@ impl Containers {
     pub(super) fn restore_limits(&self, id: &ContainerId) {
         let _turn = self.limits_turn();
         let needed = self.settings().history.lock().executor_in(id).map(needs);
-        let Some(needed) = needed.map(|needed| Share::sum(&needed)) else {
+        let Some(needed) = needed else {
             return;
         };
         match self.set_limits(id, &needed) {
@@ -152,7 +149,7 @@ impl Containers {
             let history = self.settings().history.lock();
             // The processes of an executor that is being shut down may still use its GPUs.
             let living = history.executor_in(&id).filter(|found| !found.terminating);
-            let needed = living.map(|found| Share::sum(&needs(found)));
+            let needed = living.map(needs);
             let Some(needed) = needed.filter(|needed| needed.gpus() == Ok(0)) else {
                 continue;
             };
@@ -168,7 +165,7 @@ impl Containers {
 
     /// What an executor and all its tasks need. `None` if it has ended.
     pub(super) fn needed(&self, executor: &ExecutorInfo) -> Option<Share> {
-        Some(Share::sum(&self.running_executor(executor)?.needed))
+        Some(self.running_executor(executor)?.needed)
     }
 
     /// `None` for an executor that has ended.
@@ -178,28 +175,19 @@ impl Containers {
         let running = framework.executors.get(&executor.executor_id)?;
         let of_framework = framework.info.as_ref().map_or("", |info| &info.user);
         let user = self.user_name(&running.info.command, of_framework);
-        let mut living = running
-            .tasks
-            .values()
-            .filter(|task| !task.state().is_terminal());
         Some(RunningExecutor {
             container_id: running.container_id.clone(),
             is_custom: running.kind != Some(Type::Default),
             user: user.to_owned(),
             needed: needs(running),
-            invalid: living.find_map(|task| task.share().as_ref().err().cloned()),
+            invalid: running.needs().invalid().cloned(),
         })
     }
 }
 
 /// What an executor and all its tasks that have not ended need.
-fn needs(running: &ExecutorEntry) -> Vec<Share> {
-    let tasks = running.tasks.values();
-    let living = tasks.filter(|task| !task.state().is_terminal());
-    // An invalid task is never started.
-    let needed = living.filter_map(|task| task.share().clone().ok());
-    let own = running.info.resources.clone().into();
-    needed.chain([own]).collect()
+fn needs(running: &ExecutorEntry) -> Share {
+    running.needs().share()
 }
 
 /// Checks that an executor with an image has a task's volumes already. They were mounted when it

@@ -4,7 +4,6 @@
 //! It is computed from the agent's own journal, so it is also correct after a restart. Readers lock
 //! it only briefly, so that they do not delay the agent.
 
-use crate::container::kind;
 use crate::container::share::Share;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
@@ -17,6 +16,7 @@ use tepui_mesos::protobuf;
 use tepui_mesos::v1::{self, executor_info::Type};
 
 mod counts;
+mod needs;
 
 pub use counts::Counts;
 
@@ -47,15 +47,6 @@ pub struct TaskEntry {
 }
 
 impl TaskEntry {
-    /// What the task adds to the container of its executor, or why it is invalid. The result is
-    /// kept, because each new task of an executor needs those of all others.
-    pub fn share(&self) -> &Result<Share, String> {
-        self.share.get_or_init(|| {
-            let described: v1::TaskInfo = kind::decode(&self.info.verbatim)?;
-            Ok(Share::new(self.info.resources.clone(), &described.limits))
-        })
-    }
-
     /// The task's newest state.
     #[must_use]
     pub fn state(&self) -> TaskState {
@@ -96,6 +87,7 @@ pub struct ExecutorEntry {
     pub tasks: BTreeMap<TaskId, TaskEntry>,
     /// Tasks that ended and whose updates were all acknowledged, oldest first.
     pub completed_tasks: VecDeque<TaskEntry>,
+    needs: OnceLock<needs::Needs>,
 }
 
 impl ExecutorEntry {
@@ -322,6 +314,7 @@ impl AgentHistory {
             terminating: false,
             tasks: BTreeMap::new(),
             completed_tasks: VecDeque::new(),
+            needs: OnceLock::new(),
         };
         let whose = (executor.framework_id.clone(), executor.executor_id.clone());
         self.containers.insert(container_id.clone(), whose);
@@ -340,21 +333,25 @@ impl AgentHistory {
             share: OnceLock::new(),
         };
         if let Some(executor) = self.executor_mut(f, e) {
-            executor.tasks.insert(task.task_id.clone(), entry);
+            let id = &task.task_id;
+            executor.change_task(id, |tasks| drop(tasks.insert(id.clone(), entry)));
         }
     }
 
     fn add_status(&mut self, framework_id: &FrameworkId, status: &Arc<TaskStatus>) {
         let named = status.executor_id.as_ref();
-        let executor = self.executor_of(framework_id, named, &status.task_id);
-        let Some(task) = executor.and_then(|e| e.tasks.get_mut(&status.task_id)) else {
+        let Some(executor) = self.executor_of(framework_id, named, &status.task_id) else {
             return;
         };
-        if task.state() == status.state {
-            task.statuses.pop();
-        }
-        task.statuses.push(Arc::clone(status));
-        task.received += 1;
+        executor.change_task(&status.task_id, |tasks| {
+            if let Some(task) = tasks.get_mut(&status.task_id) {
+                if task.state() == status.state {
+                    task.statuses.pop();
+                }
+                task.statuses.push(Arc::clone(status));
+                task.received += 1;
+            }
+        });
     }
 
     fn acknowledge(&mut self, framework_id: &FrameworkId, task_id: &TaskId) {
@@ -481,6 +478,7 @@ impl ExecutorEntry {
         let (ended, running): (BTreeMap<_, _>, BTreeMap<_, _>) =
             tasks.partition(|(_, task)| task.state().is_terminal());
         self.tasks = ended;
+        self.needs.take();
         for mut task in running.into_values() {
             task.killed = true;
             push_within(&mut self.completed_tasks, task, COMPLETED_TASKS_MAX);

@@ -1,0 +1,88 @@
+//! What an executor and its live tasks need together. Each new task of an executor asks for this,
+//! so it is kept up to date, and not added up each time.
+
+use super::{ExecutorEntry, TaskEntry};
+use crate::container::kind;
+use crate::container::share::{Share, ShareSum};
+use std::collections::BTreeMap;
+use tepui_core::ids::TaskId;
+use tepui_mesos::v1;
+
+/// The shares of an executor and of its live tasks.
+#[derive(Clone, Debug, Default)]
+pub struct Needs {
+    sum: ShareSum,
+    /// Tasks with invalid descriptions, which are never started, and the reasons.
+    invalid: BTreeMap<TaskId, String>,
+}
+
+impl Needs {
+    /// What the executor's container needs.
+    #[must_use]
+    pub fn share(&self) -> Share {
+        self.sum.total()
+    }
+
+    /// Why the description of one of the tasks is invalid.
+    #[must_use]
+    pub fn invalid(&self) -> Option<&String> {
+        self.invalid.values().next()
+    }
+
+    fn add(&mut self, task: &TaskEntry) {
+        match task.share() {
+            Ok(share) => self.sum.add(share),
+            Err(why) => drop(self.invalid.insert(task.info.task_id.clone(), why.clone())),
+        }
+    }
+
+    fn remove(&mut self, task: &TaskEntry) {
+        match task.share() {
+            Ok(share) => self.sum.remove(share),
+            Err(_) => drop(self.invalid.remove(&task.info.task_id)),
+        }
+    }
+}
+
+impl TaskEntry {
+    /// What the task adds to the container of its executor, or why it is invalid.
+    pub fn share(&self) -> &Result<Share, String> {
+        self.share.get_or_init(|| {
+            let described: v1::TaskInfo = kind::decode(&self.info.verbatim)?;
+            Ok(Share::new(self.info.resources.clone(), &described.limits))
+        })
+    }
+}
+
+impl ExecutorEntry {
+    /// What the executor and its live tasks need. Only the first call reads all tasks.
+    pub fn needs(&self) -> &Needs {
+        self.needs.get_or_init(|| {
+            let mut needs = Needs::default();
+            needs.sum.add(&self.info.resources.clone().into());
+            for task in self.tasks.values() {
+                if !task.state().is_terminal() {
+                    needs.add(task);
+                }
+            }
+            needs
+        })
+    }
+
+    /// Changes, adds or replaces a task through `change`, and updates the needs.
+    pub(super) fn change_task(
+        &mut self,
+        task_id: &TaskId,
+        change: impl FnOnce(&mut BTreeMap<TaskId, TaskEntry>),
+    ) {
+        let is_live = |task: &&TaskEntry| !task.state().is_terminal();
+        let mut needs = self.needs.get_mut();
+        if let (Some(needs), Some(task)) = (&mut needs, self.tasks.get(task_id).filter(is_live)) {
+            needs.remove(task);
+        }
+        change(&mut self.tasks);
+        if let (Some(needs), Some(task)) = (needs, self.tasks.get(task_id).filter(is_live)) {
+            needs.add(task);
+        }
+    }
+}
