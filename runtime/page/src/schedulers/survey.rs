@@ -145,6 +145,7 @@ impl Rows<App> {
             );
             Some(Fault {
                 since,
+                severity: app.severity(),
                 ..warning(APP_SHORT, &text, &app.id)
             })
         });
@@ -220,6 +221,7 @@ fn listed(
     (id, list, which): (&str, &str, &str),
 ) -> Vec<Fault> {
     let count = faults.len().saturating_sub(LISTED).saturating_add(unread);
+    faults.sort_by_key(|fault| fault.severity);
     faults.truncate(LISTED);
     if count > 0 {
         let thing = format!("more {}", list.trim_end_matches('s'));

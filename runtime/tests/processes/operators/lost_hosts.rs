@@ -53,11 +53,22 @@ fn the_instances_of_a_host_that_is_lost_with_the_leader_are_unknown_and_then_rep
     until_says(&cluster, other, &["tasks"], "unknown");
     let status = until_says(&cluster, other, &["status"], "1 agent disconnected");
     assert!(status.contains("0 tasks on 2 agents"), "{status}");
+    let unknown = "The state of 1 instance is unknown: the leader has no contact with";
+    for words in [&["apps"][..], &apps, &["why", "/web"]] {
+        let text = until_says(&cluster, other, words, unknown);
+        assert!(
+            text.contains("degraded") && text.contains("0 of 1"),
+            "{text}"
+        );
+    }
+    let check = cluster.run(other, &["check", "app_short"]);
+    assert_eq!(check.status.code(), Some(2), "no instance serves");
 
     cluster.masters[leader].kill();
     let waits = "The leader is new: the cluster waits for agents until";
     let status = until_says(&cluster, other, &["status"], waits);
     assert!(status.contains("memory 0"), "{status}");
+    until_says(&cluster, other, &apps, unknown);
     until_says(&cluster, other, &["tasks"], "unknown");
     until("another task runs", || {
         let app = service.api.get("/v2/apps/web").json();

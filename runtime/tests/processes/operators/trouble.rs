@@ -130,7 +130,8 @@ fn status_and_check_name_each_app_and_job_in_trouble_once() {
     define(&cluster, &sick);
     shows(&cluster, 0, &["apps", "sick"], "running, 1 of 1 serves");
     fs::remove_file(&ready).unwrap();
-    assert_eq!(shows(&cluster, 0, &check, "App /sick is degraded").0, 1);
+    // No instance serves, which is critical.
+    assert_eq!(shows(&cluster, 0, &check, "App /sick is degraded").0, 2);
     assert!(cluster.says(0, &["apps"]).contains("degraded  0 of 1"));
 
     define(

@@ -7,6 +7,7 @@ use crate::marathon::read::{self, Problems};
 use crate::marathon::request::{Embed, Query, Selector};
 use crate::marathon::write::adaptive::has_setback;
 use crate::marathon::write::hints::Advice;
+use crate::marathon::write::silent::SilentAgents;
 use crate::marathon::write::status::Context;
 use crate::marathon::write::{self, Timestamp};
 use std::collections::BTreeMap;
@@ -64,7 +65,9 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
         Ok((Context::read(services, now, embed, &apps), apps, root))
     });
     let (context, mut apps, root) = read.await??;
+    let silent = SilentAgents::of(&call.query);
     aside(context.size(&apps), move || {
+        apps.iter_mut().for_each(|view| silent.mark(view));
         let advice = root.map(|root| Advice::of(&root, &apps, &context));
         apps.retain(|view| embed.shows(view) && filter.matches(&view.definition.app));
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
@@ -109,8 +112,10 @@ pub async fn show(call: &Call, id: &str) -> Answer {
             .ok_or_else(|| Error::unknown("App", &id))?];
         Ok::<_, Error>((Context::read(services, now, embed, &apps), apps))
     });
-    let (context, apps) = read.await??;
+    let (context, mut apps) = read.await??;
+    let silent = SilentAgents::of(&call.query);
     aside(context.size(&apps), move || {
+        silent.mark(&mut apps[0]);
         json(write::object(|json| {
             json.object("app", |json| context.app(json, &apps[0]));
         }))

@@ -13,6 +13,7 @@ mod object;
 pub mod pod;
 pub mod pod_status;
 pub mod queue;
+pub mod silent;
 pub mod status;
 pub mod task;
 

@@ -1,6 +1,6 @@
 //! Apps with the state of their tasks.
 
-use super::{Number, Object, Timestamp, adaptive, app, pod, task};
+use super::{Number, Object, Timestamp, adaptive, app, pod, silent, task};
 use crate::marathon::request::Embed;
 use std::collections::BTreeMap;
 use tepui_core::model::TaskState;
@@ -154,7 +154,10 @@ impl Context {
         }
         let unsettled = self.unsettled.get(&app.id);
         json.put("status", self.status(view));
-        json.put("why", unsettled.map(|unsettled| &unsettled.why));
+        let why = unsettled.map(|unsettled| unsettled.why.as_str());
+        json.put("why", silent::why(view, why));
+        let unknown = silent::unknown(view).count();
+        json.put_some("unknown", (unknown > 0).then_some(unknown));
         json.put("everyAgent", app.every_agent);
         let current = view.tasks.values().filter(|task| !task.is_outdated);
         json.put(
