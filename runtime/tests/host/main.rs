@@ -16,6 +16,7 @@ mod environment;
 mod exec;
 mod fetches;
 mod gpus;
+mod grace;
 mod hostile;
 mod images;
 mod isolation;

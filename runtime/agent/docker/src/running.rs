@@ -61,6 +61,7 @@ pub(crate) struct State {
     pub(crate) id: String,
     pid: Option<u32>,
     process: Option<Process>,
+    has_init: bool,
     stop_signal: String,
     addresses: Vec<IpAddr>,
     ports: Vec<Port>,
@@ -128,6 +129,18 @@ impl Running {
         self.state.pid
     }
 
+    /// Whether the container's first process is the engine's init, and the program its child.
+    #[must_use]
+    pub fn has_init(&self) -> bool {
+        self.state.has_init
+    }
+
+    /// The signal that asks the container's program to end. SIGTERM stands for unusual ones.
+    #[must_use]
+    pub fn stop_signal(&self) -> Signal {
+        signal_of(&self.state.stop_signal)
+    }
+
     /// The container's own addresses. Empty with the host's network.
     #[must_use]
     pub fn addresses(&self) -> &[IpAddr] {
@@ -165,13 +178,21 @@ impl Running {
         ended.unwrap_or_else(|| End::unknown("the agent is stopping"))
     }
 
+    /// Sends the image's stop signal, usually SIGTERM, to the container's first process.
+    ///
+    /// # Errors
+    /// When the container cannot be signalled.
+    pub async fn terminate(&self) -> Result<(), Error> {
+        self.signal(&self.state.stop_signal).await
+    }
+
     /// Sends the image's stop signal, usually SIGTERM, and kills the container if it has not ended
     /// after `grace`. Returns then, or when it has ended. A second call can shorten the time.
     ///
     /// # Errors
     /// When the container cannot be signalled. It may still run.
     pub async fn stop(&self, grace: Duration) -> Result<(), Error> {
-        self.signal(&self.state.stop_signal).await?;
+        self.terminate().await?;
         match timeout(grace, self.state.ended(&self.engine)).await {
             Ok(()) => Ok(()),
             Err(_) => self.kill().await,
@@ -243,10 +264,8 @@ impl State {
         let pid = pid.filter(|_| process.is_some());
         let written = written::folders(&inspected, pid);
         let config = inspected.config.unwrap_or_default();
-        let memory = inspected
-            .host_config
-            .and_then(|host| host.memory)
-            .filter(|most| *most > 0);
+        let host = inspected.host_config.unwrap_or_default();
+        let memory = host.memory.filter(|most| *most > 0);
         let network = inspected.network_settings.unwrap_or_default();
         let endpoints = network.networks.unwrap_or_default().into_values();
         let addresses =
@@ -264,6 +283,7 @@ impl State {
             process,
             name,
             id,
+            has_init: host.init == Some(true),
             pid: pid.and_then(|pid| u32::try_from(pid).ok()),
             stop_signal: config
                 .stop_signal

@@ -3,9 +3,12 @@
 //! The engine's containers survive the agent's restarts. As far as the rest of the agent is
 //! concerned, such a container is the tree of its first process, which another process has started.
 
+mod grace;
 mod removal;
 mod substitute;
 mod visit;
+
+pub(super) use grace::terminate;
 
 use super::end::Ended;
 use super::host_paths::allow;

@@ -20,7 +20,6 @@ use super::tree::Tree;
 use rustix::process::Signal;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 use tepui_base::driver::Handle;
 use tepui_core::agent::ContainerLaunch;
 use tepui_core::executor::CommandExecutor;
@@ -62,17 +61,10 @@ impl From<Entry> for TaskContainer {
 impl TaskContainer {
     /// Asks its program to end.
     pub fn terminate(&self) {
-        let Some(running) = self.docker.clone() else {
-            self.tree.signal(Signal::TERM);
-            return;
-        };
-        // Images of Docker may ask for another signal. The caller decides when to kill
-        // the container.
-        tokio::spawn(async move {
-            if let Err(error) = running.stop(Duration::MAX).await {
-                tracing::warn!("{error}");
-            }
-        });
+        match self.docker.clone() {
+            Some(running) => drop(tokio::spawn(docker::terminate(running, self.tree.clone()))),
+            None => self.tree.signal(Signal::TERM),
+        }
     }
 
     /// Kills all its processes, in the background.

@@ -92,6 +92,18 @@ impl Process {
         Environment(fs::read(format!("/proc/{}/environ", self.pid)).unwrap_or_default())
     }
 
+    /// Whether the process has a handler for `signal`, or ignores it.
+    #[must_use]
+    pub fn handles(&self, signal: Signal) -> bool {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid)).unwrap_or_default();
+        let bit = 1_u64 << (signal.as_raw() - 1);
+        ["SigCgt:", "SigIgn:"].into_iter().any(|name| {
+            let mask = status.lines().find_map(|line| line.strip_prefix(name));
+            let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+            mask.is_some_and(|mask| mask & bit != 0)
+        })
+    }
+
     /// How long ago the process started.
     #[must_use]
     pub fn age(&self) -> Option<Duration> {

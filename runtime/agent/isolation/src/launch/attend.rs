@@ -1,9 +1,17 @@
 //! Waits for a child, passes signals on to it, and reaps orphans.
 
+use super::program::Running;
+use super::relay::Relay;
 use super::{Explain, NOT_STARTED};
 use nix::sys::signal::SigSet;
 use nix::sys::signalfd::{SfdFlags, SignalFd};
-use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process, wait};
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, WaitStatus, kill_process, kill_process_group,
+    wait, waitid,
+};
+use std::collections::BTreeSet;
+use std::os::fd::AsFd;
 use std::time::Duration;
 use std::{fs, thread};
 
@@ -22,7 +30,12 @@ impl Signals {
 
     /// Waits until `child` has ended. Returns its exit code, or 128 + signal. `pass_on` is called
     /// for each signal that is meant for the container.
-    pub(super) fn attend(&self, child: Pid, pass_on: impl Fn(Signal)) -> u8 {
+    pub(super) fn attend(
+        &self,
+        child: Pid,
+        relay: &mut Relay,
+        mut pass_on: impl FnMut(Signal),
+    ) -> u8 {
         loop {
             // One signal may stand for the end of many children.
             loop {
@@ -34,15 +47,104 @@ impl Signals {
                     Err(_) => return NOT_STARTED,
                 }
             }
-            let received = self.0.read_signal().ok().flatten();
-            let number = received.and_then(|signal| i32::try_from(signal.ssi_signo).ok());
-            let signal = number.and_then(Signal::from_named_raw);
-            signal
-                .filter(|signal| *signal != Signal::CHILD)
-                .into_iter()
-                .for_each(&pass_on);
+            match self.next(relay) {
+                None | Some(Signal::CHILD) => {}
+                Some(signal) => pass_on(signal),
+            }
         }
     }
+
+    /// As [`Signals::attend`], for the program of a container, which receives `stop` in place of
+    /// SIGTERM. After that signal, this also waits for all other processes of the container: a
+    /// shell ends at once, while the program that it has started may need its grace period. The
+    /// agent kills the container when that period is over.
+    pub(super) fn attend_container(
+        &self,
+        program: &Running,
+        stop: Signal,
+        relay: &mut Relay,
+    ) -> u8 {
+        let mut is_stopping = false;
+        let status = self.attend(program.pid, relay, |signal| {
+            if signal == Signal::TERM {
+                is_stopping = true;
+                program.signal(stop);
+            } else {
+                program.signal(signal);
+            }
+        });
+        if is_stopping {
+            self.stop_orphans(program.pid, stop, relay);
+        }
+        status
+    }
+
+    /// Waits until this process has no children. Each process group among them receives `stop`
+    /// once, unless it is `signalled`. Processes that still have a parent are left to that parent:
+    /// a database, for example, stops its workers in an order of its own.
+    fn stop_orphans(&self, signalled: Pid, stop: Signal, relay: &mut Relay) {
+        let mut signalled = BTreeSet::from([signalled.as_raw_nonzero()]);
+        while reap() {
+            for child in children() {
+                if let Some(group) = group_of(child)
+                    && signalled.insert(group.as_raw_nonzero())
+                {
+                    // The group may have ended.
+                    let _ = kill_process_group(group, stop);
+                }
+            }
+            // The container is ending, so further signals are not passed on.
+            let _ = self.next(relay);
+        }
+    }
+
+    /// Copies output until a signal arrives. `None` if that signal has no name.
+    fn next(&self, relay: &mut Relay) -> Option<Signal> {
+        loop {
+            let files = [self.0.as_fd()].into_iter().chain(relay.pipes());
+            let files = files.map(|file| PollFd::from_borrowed_fd(file, PollFlags::IN));
+            let mut waiting: Vec<PollFd<'_>> = files.collect();
+            // A wait that is interrupted finds nothing, and is repeated.
+            let _ = poll(&mut waiting, None);
+            let has_signal = !waiting[0].revents().is_empty();
+            let has_output = waiting[1..].iter().any(|pipe| !pipe.revents().is_empty());
+            if has_output {
+                relay.copy();
+            }
+            if has_signal {
+                let received = self.0.read_signal().ok()??;
+                return Signal::from_named_raw(i32::try_from(received.ssi_signo).ok()?);
+            }
+        }
+    }
+}
+
+/// Reaps the children that have ended. Returns whether any is left.
+fn reap() -> bool {
+    loop {
+        match wait(WaitOptions::NOHANG) {
+            Ok(Some(_)) => {}
+            Ok(None) => return true,
+            Err(_) => return false,
+        }
+    }
+}
+
+/// The children of this process. Their pids are not reused before it reaps them.
+fn children() -> Vec<Pid> {
+    let listed = fs::read_to_string("/proc/thread-self/children").unwrap_or_default();
+    let pids = listed.split_ascii_whitespace();
+    let pids = pids.filter_map(|pid| Pid::from_raw(pid.parse().ok()?));
+    // A container that may mount file systems can replace /proc.
+    let only_look = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    pids.filter(|pid| waitid(WaitId::Pid(*pid), only_look).is_ok())
+        .collect()
+}
+
+/// `None` for a process group outside of this pid namespace.
+fn group_of(process: Pid) -> Option<Pid> {
+    let process = nix::unistd::Pid::from_raw(process.as_raw_nonzero().get());
+    Pid::from_raw(nix::unistd::getpgid(Some(process)).ok()?.as_raw())
 }
 
 /// Kills the orphans that this process has adopted, and their descendants. Without a pid namespace
@@ -51,18 +153,11 @@ pub(super) fn end_orphans() {
     /// A fork bomb may outrun the kills. The agent goes on with what is left.
     const ROUNDS_MAX: usize = 400;
     for _ in 0..ROUNDS_MAX {
-        let mut reaped = wait(WaitOptions::NOHANG);
-        while matches!(reaped, Ok(Some(_))) {
-            reaped = wait(WaitOptions::NOHANG);
-        }
-        // There is no child left.
-        if reaped.is_err() {
+        if !reap() {
             return;
         }
-        let children = fs::read_to_string("/proc/thread-self/children").unwrap_or_default();
-        let pids = children.split_ascii_whitespace();
-        for pid in pids.filter_map(|pid| Pid::from_raw(pid.parse().ok()?)) {
-            // The pid of a child is not reused before the child is reaped. It may have ended.
+        for pid in children() {
+            // It may have ended.
             let _ = kill_process(pid, Signal::KILL);
         }
         thread::sleep(Duration::from_millis(1));

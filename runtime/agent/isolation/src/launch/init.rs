@@ -30,9 +30,7 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     // The kernel forgets this setting when a process changes its privileges.
     stage.end_with_parent()?;
     stage.release_files()?;
-    Ok(signals.attend(running.pid, |signal| {
-        running.signal(if signal == Signal::TERM { stop } else { signal });
-    }))
+    Ok(signals.attend_container(&running, stop, &mut stage.relay))
 }
 
 /// Makes the mounts, and starts the program. Also returns the container's user namespace.

@@ -39,7 +39,8 @@ pub struct Inherited<'a> {
     pub label: &'a OsStr,
     /// Its working directory.
     pub folder: BorrowedFd<'a>,
-    /// The program's output. The program's user becomes the owner of the file.
+    /// The program's output. A regular file is filled through a pipe. The program's user becomes
+    /// the owner of the pipe.
     pub stdout: BorrowedFd<'a>,
     /// As `stdout`, for the program's error output.
     pub stderr: BorrowedFd<'a>,

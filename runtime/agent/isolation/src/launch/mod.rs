@@ -5,10 +5,10 @@
 //! to three processes with a single thread:
 //!
 //! 1. The **supervisor** is the agent's child. It enters the control groups, writes the pid file,
-//!    and later stores the exit status. It stays on the host's side.
-//! 2. The **init** makes the namespaces and mounts. It is process 1 of the container, stays as long
-//!    as the program runs, passes signals on to it, and reaps orphans. A container without
-//!    namespaces of its own has none: its supervisor does this work.
+//!    copies the output, and later stores the exit status. It stays on the host's side.
+//! 2. The **init** makes the namespaces and mounts. It is process 1 of the container, passes
+//!    signals on to the program, and reaps orphans. It ends with the program or, after SIGTERM,
+//!    with the last process. In a container without namespaces, the supervisor does this work.
 //! 3. The **starter** takes on the program's user and restrictions, and then becomes the program.
 //!
 //! The supervisor has a socket as its standard input. Over the socket it receives the record and
@@ -27,6 +27,7 @@ mod namespaces;
 mod privileges;
 mod program;
 mod record;
+mod relay;
 mod report;
 mod stage;
 mod starter;

@@ -1,5 +1,6 @@
 //! What the helper processes of a launch work with, and how the next one is started.
 
+use super::relay::Relay;
 use super::{Explain, NOT_STARTED, report};
 use crate::spec::{ContainerSpec, Process};
 use nix::errno::Errno;
@@ -46,6 +47,8 @@ pub(super) struct Stage {
     pub(super) spec: &'static ContainerSpec,
     /// The process whose container is joined.
     pub(super) target: Option<OwnedFd>,
+    /// The output that this process copies. Only the supervisor has any.
+    pub(super) relay: Relay,
     /// `None` as soon as the program was started, or is another stage's task.
     files: Option<Files>,
 }
@@ -90,6 +93,7 @@ impl Stage {
             supervisor,
             spec: Box::leak(Box::new(spec)),
             target: None,
+            relay: Relay::default(),
             files: Some(Files {
                 stdin: input,
                 report,
@@ -120,6 +124,8 @@ impl Stage {
         }
         drop(ours);
         self.line = theirs;
+        // These are files of the host, which no process in the container may have open.
+        self.relay = Relay::default();
         end(self.play(role))
     }
 

@@ -3,11 +3,12 @@
 use super::attend::{Signals, end_orphans};
 use super::mounts::Tree;
 use super::program::{Program, Running};
+use super::relay::Relay;
 use super::stage::{Role, Stage};
 use super::{Explain, init, join, namespaces, record};
 use crate::spec::{ContainerSpec, Namespaces, PidFile};
 use rustix::fs::Mode;
-use rustix::process::{Pid, getppid, kill_process, set_child_subreaper, umask};
+use rustix::process::{Pid, Signal, getppid, kill_process, set_child_subreaper, umask};
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::net::UnixStream;
@@ -22,19 +23,29 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     let signals = Signals::catch()?;
     let spec = stage.spec;
     enter(stage)?;
+    // Other programs, such as those that fetch files, must see the errors of their own writes.
+    if spec.pid_file.is_some() {
+        stage.relay = Relay::start()?;
+    }
     let child = start(stage, spec)?;
     stage.release_files()?;
     let is_container = spec.pid_file.is_some() && spec.join.is_none();
+    let relay = &mut stage.relay;
     let status = match &child {
-        Child::Init(pid, _line) => signals.attend(*pid, |signal| {
+        Child::Init(pid, _line) => signals.attend(*pid, relay, |signal| {
             // It may have ended already.
             let _ = kill_process(*pid, signal);
         }),
-        Child::Program(running) => signals.attend(running.pid, |signal| running.signal(signal)),
+        Child::Program(running) if is_container => {
+            let status = signals.attend_container(running, Signal::TERM, relay);
+            end_orphans();
+            status
+        }
+        Child::Program(running) => {
+            signals.attend(running.pid, relay, |signal| running.signal(signal))
+        }
     };
-    if is_container && matches!(child, Child::Program(_)) {
-        end_orphans();
-    }
+    relay.finish();
     if let Some(path) = &spec.status_file {
         // If the file cannot be written, a restarted agent treats the container as killed.
         let _ = record::write_status(path, status);

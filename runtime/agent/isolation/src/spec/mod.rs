@@ -25,7 +25,8 @@ use std::path::PathBuf;
 /// A container and its program.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ContainerSpec {
-    /// The program that the container runs. The container ends with it.
+    /// The program that the container runs. The container ends with it, except after SIGTERM: then
+    /// it ends with its last process.
     pub program: Program,
     /// The file by which a restarted agent finds the container. It exists before the supervisor
     /// starts any other process.

@@ -44,7 +44,7 @@ impl Stream<'_> {
         }
         let (mut index, length) = self.index(&current)?;
         if length < seen {
-            // The task has truncated the file, as `> /dev/stdout` does.
+            // The task has truncated the file, as `> stdout` does.
             index = self.start_anew(&current, seen, limit)?;
         } else if index != self.stored_index() {
             self.store(&index)?;

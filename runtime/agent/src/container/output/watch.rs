@@ -280,7 +280,7 @@ impl Watched {
 }
 
 /// Whether all processes of a container that write to a file append to it. One that has opened it
-/// again, as in `program > /dev/stdout`, writes at a position of its own: the file must not get
+/// again, as in `program > stdout`, writes at a position of its own: the file must not get
 /// shorter then.
 fn all_append(run_dir: &RunDir, id: &str, inode: u64) -> bool {
     let file = PidFile::read(&run_dir.pid_file(id)).ok().flatten();

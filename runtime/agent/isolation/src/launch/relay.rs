@@ -1,0 +1,104 @@
+//! Copies a container's output from pipes to its files.
+//!
+//! A program that opens `/dev/stdout` gets a new descriptor for whatever its output is. A file
+//! would be truncated by that, or overwritten from its start, and a pipe is not. The supervisor
+//! does the copying, so that the output does not depend on the agent.
+
+use super::Explain;
+use rustix::buffer::spare_capacity;
+use rustix::fs::{FileType, Mode, OFlags, fchmod, fcntl_setfl, fstat};
+use rustix::io::{Errno, ioctl_fionread, read};
+use rustix::pipe::{PipeFlags, pipe_with};
+use rustix::stdio::{dup2_stderr, dup2_stdout, stderr, stdout};
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+
+/// The most that is copied at once: the default capacity of a pipe.
+const CHUNK_BYTES: usize = 64 << 10;
+
+/// The streams that a supervisor copies. The default has none.
+#[derive(Default)]
+pub(super) struct Relay {
+    streams: Vec<Stream>,
+    /// Never initialized, so that only the pages that output has filled take memory.
+    buffer: Vec<u8>,
+}
+
+struct Stream {
+    /// The reading end, which does not block.
+    pipe: OwnedFd,
+    file: File,
+}
+
+impl Relay {
+    /// Replaces this process' output and error output by pipes, if they are regular files.
+    pub(super) fn start() -> Result<Relay, String> {
+        let what = "make a pipe for the output";
+        let output = Stream::replace(stdout(), dup2_stdout).cannot(what)?;
+        let errors = Stream::replace(stderr(), dup2_stderr).cannot(what)?;
+        Ok(Relay {
+            streams: output.into_iter().chain(errors).collect(),
+            buffer: Vec::new(),
+        })
+    }
+
+    /// The pipes that may still receive output.
+    pub(super) fn pipes(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+        self.streams.iter().map(|stream| stream.pipe.as_fd())
+    }
+
+    /// Copies at most one chunk of each stream, so that a fast writer delays no signal.
+    pub(super) fn copy(&mut self) {
+        let buffer = &mut self.buffer;
+        self.streams.retain(|stream| stream.copy(buffer).is_some());
+    }
+
+    /// Copies what is in the pipes now. It does not wait for their ends, which a process outside of
+    /// the container may have open.
+    pub(super) fn finish(&mut self) {
+        for stream in self.streams.drain(..) {
+            let mut left = ioctl_fionread(&stream.pipe).unwrap_or(0);
+            while left > 0
+                && let Some(bytes @ 1..) = stream.copy(&mut self.buffer)
+            {
+                left = left.saturating_sub(bytes as u64);
+            }
+        }
+    }
+}
+
+impl Stream {
+    /// `install` puts the writing end of the pipe in the place of `current`.
+    fn replace(
+        current: BorrowedFd<'_>,
+        install: impl FnOnce(OwnedFd) -> Result<(), Errno>,
+    ) -> io::Result<Option<Stream>> {
+        if FileType::from_raw_mode(fstat(current)?.st_mode) != FileType::RegularFile {
+            return Ok(None);
+        }
+        let file = File::from(current.try_clone_to_owned()?);
+        let (pipe, writing) = pipe_with(PipeFlags::CLOEXEC)?;
+        fcntl_setfl(&pipe, OFlags::NONBLOCK)?;
+        // A program may change its user before it opens /dev/stdout. The only path to a pipe leads
+        // through /proc, where the kernel closes a process' files to other users.
+        fchmod(&pipe, Mode::from_raw_mode(0o666))?;
+        install(writing)?;
+        Ok(Some(Stream { pipe, file }))
+    }
+
+    /// Copies one chunk. Returns its length, or `None` if all writers have closed the pipe.
+    fn copy(&self, buffer: &mut Vec<u8>) -> Option<usize> {
+        buffer.clear();
+        buffer.reserve(CHUNK_BYTES);
+        match read(&self.pipe, spare_capacity(buffer)) {
+            Err(Errno::AGAIN | Errno::INTR) => Some(0),
+            Ok(0) | Err(_) => None,
+            Ok(bytes) => {
+                // On a full disk the output is dropped. Waiting for room would block the program.
+                let _ = (&self.file).write_all(buffer);
+                Some(bytes)
+            }
+        }
+    }
+}
