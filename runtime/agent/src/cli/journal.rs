@@ -51,8 +51,7 @@ fn records(work_dir: &WorkDir, found: &Found) -> Result<Vec<Write>, Failure> {
     let folder = work_dir.checkpoints();
     let remedy = format!(
         "to start as a new agent, end its tasks and move {} elsewhere. The new agent has no \
-         reservations and no persistent volumes. Their files stay in {}: copy them, because \
-         creating a volume of the same name deletes them",
+         reservations and no persistent volumes. Their files stay in {}",
         folder.display(),
         work_dir.root().join("volumes").display()
     );

@@ -24,6 +24,7 @@ use crate::container::run_dir::RunDir;
 use crate::container::sandbox::WorkDir;
 use crate::container::settings::Settings;
 use crate::container::token::ExecutorKey;
+use crate::container::volumes::Directories;
 use crate::container::{Containers, Reaper, environment, keeper, oversubscription};
 use crate::http;
 use crate::http::executor::{ExecutorApi, Streams};
@@ -42,6 +43,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
+use tepui_base::access::Gate;
 use tepui_base::cli::flags::{EndWithParent, Listen, Logging, WireVersion, domain};
 use tepui_base::cli::limits::Limits;
 use tepui_base::cli::process;
@@ -288,6 +290,7 @@ impl Flags {
         &self,
         work_dir: &WorkDir,
         (run_dir, reaper): (RunDir, Reaper),
+        gate: Gate,
         history: &SharedHistory,
         ended: mpsc::Sender<PathBuf>,
         (hidden, executor_key): (Vec<PathBuf>, ExecutorKey),
@@ -303,6 +306,7 @@ impl Flags {
         })?;
         Ok(Settings {
             work_dir: work_dir.clone(),
+            volumes: Arc::new(Directories::new(work_dir.root(), Some(gate))),
             run_dir,
             endpoint: self.endpoint(),
             masters: self.master.clone(),

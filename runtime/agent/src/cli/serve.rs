@@ -24,7 +24,7 @@ use tepui_base::cli::{Failure, exposure};
 use tepui_base::driver::{Clock, Ended, Handle, NodeLoop};
 use tepui_base::net::listener::listen;
 use tepui_base::node::fresh_rng;
-use tepui_core::agent::{AgentNode, Recovered};
+use tepui_core::agent::{AgentNode, Recovered, Write};
 use tepui_core::model::AgentInfo;
 use tepui_recorder::Tapped;
 use tokio::sync::Notify;
@@ -45,10 +45,9 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let (released, ended) = mpsc::channel();
     let places = (&work_dir, run_dir);
     let (containers, reports) = flags.open_containers(places, &security, &info, released)?;
-    let history = containers.settings().history.clone();
     let progress = Arc::new(Notify::new());
     let (journal, writes) = open_journal(&work_dir, flags.recovery.resources(&info), &progress)?;
-    *history.lock() = AgentHistory::replay(&writes);
+    let history = replay(&containers, &writes).map_err(failed)?;
     let Some(info) = flags.recovery.describe(info, &writes) else {
         return Ok(ExitCode::SUCCESS);
     };
@@ -101,6 +100,15 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     finish(flags, &containers, ended).await
 }
 
+/// Gives the journal to the parts that follow it beside the state machine.
+fn replay(containers: &Containers, writes: &[Write]) -> io::Result<SharedHistory> {
+    let settings = containers.settings();
+    *settings.history.lock() = AgentHistory::replay(writes);
+    settings.volumes.recover(writes);
+    Arc::clone(&settings.volumes).watch()?;
+    Ok(settings.history.clone())
+}
+
 async fn finish(flags: &Flags, containers: &Containers, ended: Ended) -> Result<ExitCode, Failure> {
     if flags.kill_on_exit {
         containers.destroy_all().await;
@@ -146,6 +154,7 @@ impl Flags {
         let settings = self.settings(
             work_dir,
             places,
+            security.gate(),
             &history,
             released,
             private.map_err(failed)?,

@@ -151,7 +151,7 @@ impl Containers {
                 false => order.sandbox,
             },
             outer: order.outer.sandbox,
-            work_dir: self.settings().work_dir.root(),
+            directories: &self.settings().volumes,
             volumes: order.volumes,
             outer_volumes: order.outer.volumes,
             has_root,
@@ -250,7 +250,7 @@ impl Containers {
         let Some(resources) = order.volumes.filter(|resources| volumes::are_in(resources)) else {
             return Ok(());
         };
-        for volume in volumes::find(settings.work_dir.root(), resources, order.user)? {
+        for volume in volumes::find(&settings.volumes, resources, order.user)? {
             let target = match (has_root, volume.path.starts_with('/')) {
                 (true, true) => PathBuf::from(volume.path),
                 (true, false) => settings.sandbox_directory.join(volume.path),

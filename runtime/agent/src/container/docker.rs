@@ -228,8 +228,7 @@ impl Containers {
         let prepared = self.make(launch, kind, stop)?;
         seclude(&prepared.sandbox)
             .map_err(|error| format!("cannot close the sandbox to other users: {error}"))?;
-        let work_dir = settings.work_dir.root();
-        for found in volumes::find(work_dir, &task.resources, &prepared.user)? {
+        for found in volumes::find(&settings.volumes, &task.resources, &prepared.user)? {
             lead_into(&found, &mut info);
             let volume = host_volume(&found.folder, found.path, found.read_only);
             info.volumes.push(volume);

@@ -16,7 +16,7 @@ use super::stop::{DESTROYED, Stop};
 use super::table::{Run, Table};
 use super::terminals::Terminals;
 use super::tree::Tree;
-use super::volumes::{self, folder_of};
+use super::volumes::folder_of;
 use parking_lot::{Mutex, MutexGuard};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
@@ -211,13 +211,11 @@ impl Containers {
         true
     }
 
-    /// Deletes all data in these volumes.
-    pub fn wipe(&self, doomed: &Resources) {
-        let root = self.settings().work_dir.root().to_owned();
-        if let Err(error) = volumes::wipe(&root, doomed) {
-            tracing::error!("cannot delete the data of {doomed}: {error}");
-        }
-        let folders = doomed.iter().filter_map(|item| folder_of(&root, item));
+    /// Empties volumes that an operation has created or destroyed. Blocks.
+    pub fn wipe(&self, volumes: &Resources) {
+        self.settings().volumes.apply(volumes);
+        let root = self.settings().work_dir.root();
+        let folders = volumes.iter().filter_map(|item| folder_of(root, item));
         folders.for_each(|folder| self.disk_usage().forget(&folder));
     }
 

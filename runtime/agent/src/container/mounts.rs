@@ -27,8 +27,8 @@ pub(super) struct Place<'a> {
     pub(super) inside: &'a Path,
     /// The sandbox of the container around it.
     pub(super) outer: Option<&'a Path>,
-    /// The agent's work directory.
-    pub(super) work_dir: &'a Path,
+    /// The directories of the agent's persistent volumes.
+    pub(super) directories: &'a volumes::Directories,
     /// Its resources, with its persistent volumes.
     pub(super) volumes: Option<&'a Resources>,
     /// The resources of the executor around it.
@@ -138,7 +138,7 @@ impl Place<'_> {
         let Some(resources) = resources else {
             return Ok(None);
         };
-        let all = volumes::find(self.work_dir, resources, self.user)?;
+        let all = volumes::find(self.directories, resources, self.user)?;
         let mut holders = all.iter();
         let Some((found, rest)) = holders.find_map(|one| Some((one, one.rest_of(from)?))) else {
             return Ok(None);

@@ -80,7 +80,7 @@ impl Containers {
             }
         };
         if !has_image && !is_docker {
-            volumes::link(settings.work_dir.root(), &sandbox, resources, &user)?;
+            volumes::link(&settings.volumes, &sandbox, resources, &user)?;
         }
         let prepared = Prepared {
             sandbox,
@@ -161,7 +161,7 @@ impl Containers {
         }
         let sandbox = inner_path(&around, &id);
         if !has_image {
-            volumes::link(settings.work_dir.root(), &sandbox, &task.resources, &user)?;
+            volumes::link(&settings.volumes, &sandbox, &task.resources, &user)?;
         }
         let prepared = Prepared {
             sandbox,

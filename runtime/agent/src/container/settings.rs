@@ -13,6 +13,7 @@ use super::roots::Roots;
 use super::run_dir::RunDir;
 use super::sandbox::WorkDir;
 use super::token::ExecutorKey;
+use super::volumes::Directories;
 use crate::node::history::SharedHistory;
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
@@ -25,6 +26,8 @@ use tepui_isolation::network::Networks;
 pub struct Settings {
     /// Where sandboxes go.
     pub work_dir: WorkDir,
+    /// The directories of persistent volumes.
+    pub volumes: Arc<Directories>,
     /// Where the files of running containers go.
     pub run_dir: RunDir,
     /// `host:port` where the agent listens for executors.

@@ -3,6 +3,8 @@
 mod disk;
 mod docker;
 
+pub use disk::VolumeStatus;
+
 use super::launch::Containers;
 use super::nested::Name;
 use super::share::Share;

@@ -149,6 +149,7 @@ fn routes(agent: &AgentHttp, executors: &ExecutorApi) -> Router {
     router
         .route("/version", get(tepui_base::http::version::answer))
         .route("/sandboxes", get(sandboxes::find))
+        .route(volumes::LIST, get(volumes::list))
         .route(volumes::PATH, get(volumes::save).put(volumes::fill))
         .route("/metrics", get(metrics::for_prometheus))
         .route("/metrics/snapshot", get(metrics::snapshot))

@@ -33,7 +33,7 @@ pub(super) fn of_route(head: &Parts) -> Option<Need> {
         "/flags" => Need::Whole(Action::ViewFlags),
         "/metrics" | "/stats" | METRICS => Need::Endpoint(METRICS),
         STATISTICS => Need::Endpoint(STATISTICS),
-        CONTAINERS => Need::Partly(Action::ViewContainers),
+        CONTAINERS | super::volumes::LIST => Need::Partly(Action::ViewContainers),
         "/files/browse" | "/files/read" | "/files/download" | FILES | "/sandboxes" => {
             Need::Partly(Action::AccessSandboxes)
         }

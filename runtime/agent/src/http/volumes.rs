@@ -1,3 +1,5 @@
+//! `/volumes` lists the persistent volumes with their use.
+//!
 //! `/volumes/archive?role=ROLE&ids=ID,ID`: `GET` saves the persistent volumes of one instance as a
 //! tar, and `PUT` fills empty ones from such a tar.
 //!
@@ -6,6 +8,7 @@
 
 use super::AgentHttp;
 use crate::container::volumes::transfer::{self, Staged, Stored};
+use crate::container::volumes::{Directories, app_of};
 use crate::node::history::{ExecutorEntry, SharedHistory, TaskEntry};
 use axum::Extension;
 use axum::body::{Body, Bytes};
@@ -15,12 +18,13 @@ use axum::response::{IntoResponse, Response};
 use http_body_util::BodyExt;
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Read, Write};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tepui_base::access::Caller;
 use tepui_base::http::ending;
 use tepui_base::http::hangup::Hangup;
 use tepui_base::http::records::Records;
-use tepui_base::http::reply::{Answered, Parameters, text};
+use tepui_base::http::reply::{Answered, Parameters, json, text};
 use tepui_core::access::{Action, Object};
 use tepui_core::ids::ContainerId;
 use tepui_core::model::ResourceOperation;
@@ -28,6 +32,7 @@ use tepui_core::resources::{Resource, Resources};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
 use tokio::time::timeout;
 
+pub(super) const LIST: &str = "/volumes";
 pub(super) const PATH: &str = "/volumes/archive";
 
 /// Each transfer has a thread, and a few chunks in memory.
@@ -46,6 +51,12 @@ const LINGER: Duration = Duration::from_secs(5);
 
 /// How often a save checks whether a task has started.
 const WATCH: Duration = Duration::from_secs(1);
+
+impl AgentHttp {
+    fn directories(&self) -> Arc<Directories> {
+        Arc::clone(&self.executors.settings().volumes)
+    }
+}
 
 /// The volumes that a request names.
 #[derive(Clone, Debug)]
@@ -118,12 +129,21 @@ impl Named {
     }
 }
 
-/// The app for which `tepui service` has reserved a volume. Another framework could write the same
-/// label, but would only open its own volume to that app's team.
-fn app_of(item: &Resource) -> Option<String> {
-    let mut labels = item.kind.reservations.last()?.labels.iter();
-    let (_, key) = labels.find(|(name, _)| &**name == "instance")?;
-    Some(format!("/{}", key.rsplit_once('.')?.0.replace('_', "/")))
+pub(super) async fn list(State(agent): State<AgentHttp>, caller: Caller) -> Answered {
+    let all = agent.node.inspect(|node| node.total().volumes()).await;
+    let visible = all.ok_or_else(ending)?.filter(|item| match app_of(item) {
+        Some(app) => caller.may(Action::ViewContainers, &Object::app(&app)),
+        None => caller.sees_all(),
+    });
+    Ok(json(&agent.executors.volume_statuses(&visible), None))
+}
+
+/// Fails if the data of one of the volumes is missing. Blocks.
+fn check_present(directories: &Directories, stored: &[Stored]) -> io::Result<()> {
+    let checked = stored
+        .iter()
+        .try_for_each(|one| directories.check(one.folder()));
+    checked.map_err(io::Error::other)
 }
 
 /// What both methods need before they begin.
@@ -146,6 +166,11 @@ async fn admit(
     let busy = "it transfers too many volumes: try again";
     let permit = TRANSFERS.try_acquire();
     let permit = permit.map_err(|_| text(StatusCode::SERVICE_UNAVAILABLE, busy))?;
+    let (directories, volumes) = (agent.directories(), stored.clone());
+    // The thread keeps the permit, so that a disk that hangs cannot collect threads.
+    let checked = on_thread(move || check_present(&directories, &volumes).map(|()| permit));
+    let checked = checked.await.map_err(|_| ending())?;
+    let permit = checked.map_err(|error| text(StatusCode::GONE, error.to_string()))?;
     Ok((named, stored, permit))
 }
 
@@ -211,11 +236,13 @@ impl Write for Sink {
 }
 
 /// Writes an archive, or as much of it as possible and then the reason.
-fn write_archive(stored: &[Stored], mut sink: Sink) {
+fn write_archive(directories: &Directories, stored: &[Stored], mut sink: Sink) {
     let mut buffered = BufWriter::with_capacity(CHUNK_BYTES, &mut sink);
     let saved = transfer::save(stored, &mut buffered);
     // After a failure, the rest of the buffer is of no use.
     let _ = buffered.into_parts();
+    // A directory that has disappeared meanwhile was saved as an empty one.
+    let saved = saved.and_then(|()| check_present(directories, stored));
     if let Err(error) = saved.and_then(|()| sink.check()) {
         let reason = format!("\0{}", error.to_string().replace('\0', ""));
         // The client may be gone.
@@ -240,9 +267,10 @@ pub(super) async fn save(
         watch,
         checked_at: Instant::now(),
     };
+    let directories = agent.directories();
     let writer = on_thread(move || {
         let _permit = permit;
-        write_archive(&stored, sink);
+        write_archive(&directories, &stored, sink);
     });
     tokio::spawn(async move {
         while let Some(chunk) = written.recv().await {
@@ -331,7 +359,13 @@ pub(super) async fn fill(
     if agent.node.inspect(count).await != Some(stored.len()) {
         return Err(text(StatusCode::GONE, "the volume was destroyed"));
     }
-    let committed = on_thread(move || watch.check().and_then(|()| staged.commit()));
+    let directories = agent.directories();
+    let committed = on_thread(move || {
+        watch.check()?;
+        staged.commit()?;
+        // This also stores that the volumes have directories now.
+        check_present(&directories, &stored)
+    });
     committed.await.map_err(|_| ending())?.map_err(failed)?;
     Ok(StatusCode::OK.into_response())
 }

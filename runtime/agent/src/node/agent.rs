@@ -82,6 +82,7 @@ impl Ports<AgentNode> for AgentPorts {
             | Effect::WipeVolumes { .. } => self.host.perform(effect),
             Effect::Persist { sequence, write } => {
                 self.history.lock().apply(&write);
+                self.host.note(&write);
                 let starts_over = matches!(write, Write::Snapshot(_));
                 self.journal.append(sequence, &write, starts_over);
             }

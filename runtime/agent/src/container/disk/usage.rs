@@ -91,6 +91,18 @@ impl DiskUsage {
         &self,
         folders: &[(PathBuf, Holders)],
     ) -> BTreeMap<PathBuf, u64> {
+        self.request(folders.iter().map(|(path, holders)| (path, Some(holders))))
+    }
+
+    /// As [`DiskUsage::of`], for a caller that does not know which processes use the folders.
+    pub(in crate::container) fn of_paths(&self, paths: &[PathBuf]) -> BTreeMap<PathBuf, u64> {
+        self.request(paths.iter().map(|path| (path, None)))
+    }
+
+    fn request<'a>(
+        &self,
+        folders: impl Iterator<Item = (&'a PathBuf, Option<&'a Holders>)>,
+    ) -> BTreeMap<PathBuf, u64> {
         let mut measured = self.measured.lock();
         let now = Instant::now();
         let mut found = BTreeMap::new();
@@ -103,7 +115,9 @@ impl DiskUsage {
                 last: None,
             });
             folder.requested = now;
-            folder.holders.clone_from(holders);
+            if let Some(holders) = holders {
+                folder.holders.clone_from(holders);
+            }
             if let Some(size) = folder.last {
                 found.insert(path.clone(), size.bytes);
             }

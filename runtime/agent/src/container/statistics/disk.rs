@@ -7,6 +7,7 @@ use crate::container::isolation::Isolator;
 use crate::container::launch::Containers;
 use crate::container::share::Share;
 use crate::container::volumes::folder_of;
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use tepui_core::agent::ContainerLaunch;
@@ -21,7 +22,46 @@ impl Subject {
     }
 }
 
+/// The state of a persistent volume, as `GET /volumes` shows it.
+#[derive(Debug, Serialize)]
+pub struct VolumeStatus {
+    id: String,
+    role: String,
+    size_bytes: u64,
+    /// `None` before the first measurement, and for a volume that is missing or has too many files.
+    used_bytes: Option<u64>,
+    /// What is wrong with its directory, if its data is missing.
+    missing: Option<String>,
+}
+
 impl Containers {
+    /// The last known state of these volumes. Does not block: they are measured in the background.
+    #[must_use]
+    pub fn volume_statuses(&self, volumes: &Resources) -> Vec<VolumeStatus> {
+        let settings = self.settings();
+        let root = settings.work_dir.root();
+        let folders = volumes.iter().filter_map(|item| folder_of(root, item));
+        let sizes = self.disk_usage().of_paths(&Vec::from_iter(folders));
+        let statuses = volumes.iter().filter_map(|item| {
+            let folder = folder_of(root, item)?;
+            let missing = settings.volumes.problem(&folder);
+            let mut used_bytes = sizes.get(&folder).copied().filter(|used| *used < UNCOUNTED);
+            if missing.is_some() {
+                // It is measured again as soon as it is back.
+                self.disk_usage().forget(&folder);
+                used_bytes = None;
+            }
+            Some(VolumeStatus {
+                id: item.kind.volume()?.id.to_string(),
+                role: item.kind.reserved_role()?.to_string(),
+                size_bytes: bytes(item),
+                used_bytes,
+                missing,
+            })
+        });
+        statuses.collect()
+    }
+
     /// How much disk space containers need, and how much they have requested. Only those that have
     /// requested any are listed. Blocks.
     pub(in crate::container) fn disk_statistics(

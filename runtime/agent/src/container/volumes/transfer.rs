@@ -1,6 +1,8 @@
 //! Saves the volumes of an instance to an archive, and fills empty ones from an archive.
 
-use super::{DOOMED, create_doomed, create_passable, delete_later, disk_root, folder_of};
+use super::removal::{DOOMED, create_numbered, delete_later};
+use super::{disk_root, folder_of};
+use crate::container::sandbox::create_passable;
 use rustix::fs::syncfs;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -57,6 +59,12 @@ impl Stored {
         })
     }
 
+    /// Its directory.
+    #[must_use]
+    pub fn folder(&self) -> &Path {
+        &self.folder
+    }
+
     /// Whether it has no files.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -94,7 +102,7 @@ impl Staged {
     pub fn read(volumes: &[Stored], source: impl Read, is_trusted: bool) -> io::Result<Staged> {
         let mut staged = Staged::default();
         for volume in volumes {
-            let around = create_doomed(&volume.disk.join(DOOMED))?;
+            let around = create_numbered(&volume.disk.join(DOOMED))?;
             staged.0.push((around, volume.clone()));
         }
         let targets = staged.0.iter().map(|(around, volume)| Target {

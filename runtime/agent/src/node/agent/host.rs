@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tepui_base::driver::Handle;
-use tepui_core::agent::{AgentNode, Effect, Input};
+use tepui_core::agent::{AgentNode, Effect, Input, Write};
 use tepui_core::ids::ContainerId;
 
 /// Performs the effects on containers and executors.
@@ -34,6 +34,12 @@ impl Host {
             api,
             turns: Turns::default(),
         }
+    }
+
+    /// Notes a write to the journal. `Effect::WipeVolumes` does not say whether its volumes were
+    /// created or destroyed, but the write before it does.
+    pub fn note(&self, write: &Write) {
+        self.containers.settings().volumes.expect(write);
     }
 
     /// Performs an effect after all before it. Does not block.

@@ -1,0 +1,348 @@
+//! Creates, watches and deletes the directories of volumes.
+//!
+//! A directory is created once, and never again in the place of one that is missing. It is deleted
+//! only for a `DESTROY` operation, which is carried out later if its disk is not mounted.
+
+use super::ledger::{Change, Directory, Entry, Ledger, State, key};
+use super::removal::{delete, set_aside};
+use super::{folder_of, id_of};
+use crate::container::record;
+use crate::container::sandbox::{create_passable, create_private};
+use crate::container::user::User;
+use axum::http::StatusCode;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, VecDeque};
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+use tepui_base::access::{Caller, Gate, How, Known};
+use tepui_base::disk::replaced;
+use tepui_core::agent::Write;
+use tepui_core::resources::Resources;
+
+/// The [`Ledger`], in the work directory.
+const LEDGER: &str = "meta/volumes";
+
+/// How often all directories are checked.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The most destroyed volumes that wait for their disks. The data of further ones stays.
+const DESTROYED_MAX: usize = 10_000;
+
+/// The directories of an agent's volumes.
+#[derive(Debug)]
+pub struct Directories {
+    /// The agent's work directory.
+    root: PathBuf,
+    /// Writes the audit log.
+    gate: Option<Gate>,
+    /// Its lock also orders all changes of directories, so it is held while a disk works.
+    ledger: Mutex<Ledgers>,
+    /// What is wrong with the directories that are missing, by their paths.
+    problems: Mutex<BTreeMap<PathBuf, String>>,
+    /// The operations that wait for the journal, the oldest first. The agent bounds their number.
+    changes: Mutex<VecDeque<Change>>,
+}
+
+#[derive(Debug, Default)]
+struct Ledgers {
+    current: Ledger,
+    /// What the file has.
+    stored: Ledger,
+    has_failed: bool,
+}
+
+impl Directories {
+    /// `root` is the agent's work directory. Call [`Directories::recover`] before all else.
+    #[must_use]
+    pub fn new(root: &Path, gate: Option<Gate>) -> Directories {
+        Directories {
+            root: root.to_owned(),
+            gate,
+            ledger: Mutex::default(),
+            problems: Mutex::default(),
+            changes: Mutex::default(),
+        }
+    }
+
+    pub(super) fn root(&self) -> &Path {
+        &self.root
+    }
+
+    /// Reads what the previous agent has stored. `writes` are the agent's journal.
+    pub fn recover(&self, writes: &[Write]) {
+        let read = record::read(&self.root.join(LEDGER)).unwrap_or_else(|error| {
+            tracing::error!("{error}: it is made again from the volumes that are there now");
+            None
+        });
+        let mut ledger = self.ledger.lock();
+        ledger.stored = read.unwrap_or_default();
+        ledger.current = ledger.stored.clone();
+        ledger.current.reconcile(&self.root, writes);
+        self.store(&mut ledger);
+    }
+
+    /// Starts the thread that notices when a directory disappears or returns.
+    ///
+    /// # Errors
+    /// When the host has no more threads.
+    pub fn watch(self: Arc<Self>) -> io::Result<()> {
+        let watch = move || {
+            loop {
+                self.check_all();
+                thread::sleep(INTERVAL);
+            }
+        };
+        let thread = thread::Builder::new().name(String::from("volumes"));
+        thread.spawn(watch).map(drop)
+    }
+
+    pub(super) fn check_all(&self) {
+        let keys = Vec::from_iter(self.ledger.lock().current.volumes.keys().cloned());
+        for key in keys {
+            let folder = self.root.join(&key);
+            // A disk that hangs stops this thread here, where it holds no lock.
+            let _ = Directory::at(&folder);
+            let ledger = &mut self.ledger.lock().current;
+            match ledger.volumes.get(&key).map(|entry| entry.state) {
+                Some(State::Destroyed) => self.delete_if_back(ledger, &folder),
+                // A problem is logged and kept.
+                Some(State::Unused | State::Used) => drop(self.examine(ledger, &folder)),
+                None => {}
+            }
+        }
+        self.store(&mut self.ledger.lock());
+    }
+
+    /// What was wrong with a volume's directory at the last check. Does not block.
+    #[must_use]
+    pub fn problem(&self, folder: &Path) -> Option<String> {
+        self.problems.lock().get(folder).cloned()
+    }
+
+    /// Checks that a volume has its directory, or has never had one.
+    ///
+    /// # Errors
+    /// Names the directory that is missing, and what to do.
+    pub fn check(&self, folder: &Path) -> Result<(), String> {
+        let mut ledger = self.ledger.lock();
+        let examined = self.examine(&mut ledger.current, folder);
+        self.store(&mut ledger);
+        examined.map(drop)
+    }
+
+    /// As [`Directories::check`], and creates the directory of a volume at its first use.
+    pub(super) fn provide(&self, folder: &Path, user: &User) -> Result<(), String> {
+        let mut ledger = self.ledger.lock();
+        if self.examine(&mut ledger.current, folder)?.is_none() {
+            let failed = |error| format!("cannot create {}: {error}", folder.display());
+            create(folder).map_err(failed)?;
+            user.give(folder)?;
+            self.examine(&mut ledger.current, folder)?;
+        }
+        self.store(&mut ledger);
+        Ok(())
+    }
+
+    /// Compares a volume's directory with its entry, and updates that. `None` if the volume has
+    /// never had a directory.
+    fn examine(&self, ledger: &mut Ledger, folder: &Path) -> Result<Option<Directory>, String> {
+        let entry = ledger.volumes.entry(key(&self.root, folder)).or_default();
+        let (id, path) = (id_of(folder), folder.display());
+        let problem = match Directory::at(folder) {
+            Ok(None) if entry.state == State::Unused => {
+                self.problems.lock().remove(folder);
+                return Ok(None);
+            }
+            Ok(None) => format!("{path} does not exist"),
+            Ok(Some(found)) if entry.is_replaced_by(&found) => {
+                format!("{path} was replaced by an empty directory")
+            }
+            Ok(Some(found)) => {
+                if entry.state == State::Unused {
+                    entry.state = State::Used;
+                }
+                entry.directory = Some(found);
+                if self.problems.lock().remove(folder).is_some() {
+                    tracing::info!("the data of volume '{id}' is back in {path}");
+                }
+                return Ok(Some(found));
+            }
+            Err(error) => format!("{path} cannot be read: {error}"),
+        };
+        let message = format!(
+            "the data of volume '{id}' is missing: {problem}. Mount its disk. If the data is \
+             lost, use `tepui volumes restore`, or `tepui volumes wipe` to start empty"
+        );
+        let former = self
+            .problems
+            .lock()
+            .insert(folder.to_owned(), problem.clone());
+        if former != Some(problem) {
+            tracing::error!("{message}");
+        }
+        Err(message)
+    }
+
+    /// Notes an operation on volumes when the agent writes it to its journal. Does not block.
+    pub fn expect(&self, write: &Write) {
+        if let Write::OperationSettled { report, .. } = write {
+            self.changes.lock().extend(Change::of(report));
+        }
+    }
+
+    /// Carries out the operation that has created or destroyed `volumes`, which is durable now.
+    pub fn apply(&self, volumes: &Resources) {
+        let change = {
+            let mut changes = self.changes.lock();
+            let place = changes.iter().position(|one| one.volumes == *volumes);
+            place.and_then(|place| changes.remove(place))
+        };
+        let is_destroy = change.is_some_and(|change| change.is_destroy);
+        let mut ledger = self.ledger.lock();
+        for folder in volumes
+            .iter()
+            .filter_map(|item| folder_of(&self.root, item))
+        {
+            match is_destroy {
+                true => self.destroy(&mut ledger.current, &folder),
+                false => self.begin(&mut ledger.current, &folder),
+            }
+            self.problems.lock().remove(&folder);
+        }
+        self.store(&mut ledger);
+    }
+
+    /// Makes a new volume empty. An agent whose journal was lost or restored may find data at its
+    /// path, which no operation has destroyed.
+    fn begin(&self, ledger: &mut Ledger, folder: &Path) {
+        self.delete_if_back(ledger, folder);
+        let (id, path) = (id_of(folder), folder.display());
+        if Directory::at(folder).is_ok_and(|found| found.is_some_and(|found| found.has_files)) {
+            match set_aside(folder) {
+                Ok(aside) => tracing::warn!(
+                    "the new volume '{id}' starts empty: the files in {path} were moved to {}",
+                    aside.display()
+                ),
+                Err(error) => tracing::error!(
+                    "the new volume '{id}' has the files in {path}, which cannot be moved: {error}"
+                ),
+            }
+        }
+        let key = key(&self.root, folder);
+        ledger.volumes.insert(key, Entry::default());
+    }
+
+    fn destroy(&self, ledger: &mut Ledger, folder: &Path) {
+        let (id, path) = (id_of(folder), folder.display());
+        let key = key(&self.root, folder);
+        let mut entry = ledger.volumes.remove(&key).unwrap_or_default();
+        match Directory::at(folder) {
+            Ok(None) if entry.state == State::Unused => {
+                return self.audit(&format!("deleted volume {id}, which was never used"));
+            }
+            Ok(Some(found)) if !entry.is_replaced_by(&found) => {
+                if self.delete(folder) {
+                    return;
+                }
+                entry.directory = Some(found);
+            }
+            _ => {}
+        }
+        let entries = ledger.volumes.values();
+        if entries.filter(|one| one.state == State::Destroyed).count() >= DESTROYED_MAX {
+            tracing::error!("volume '{id}' is destroyed, but its data stays: delete {path}");
+            return;
+        }
+        tracing::warn!("volume '{id}' is destroyed: {path} is deleted as soon as that is possible");
+        entry.state = State::Destroyed;
+        ledger.volumes.insert(key, entry);
+    }
+
+    /// Deletes the directory of a destroyed volume, if it is there now.
+    fn delete_if_back(&self, ledger: &mut Ledger, folder: &Path) {
+        let key = key(&self.root, folder);
+        let Some(entry) = ledger.volumes.get(&key) else {
+            return;
+        };
+        let (State::Destroyed, Ok(Some(found))) = (entry.state, Directory::at(folder)) else {
+            return;
+        };
+        if entry.directory.is_none_or(|before| before.is_same(&found)) {
+            if self.delete(folder) {
+                ledger.volumes.remove(&key);
+            }
+        } else if found.has_files {
+            // The entry may come from a backup that is older than this directory.
+            let (id, path) = (id_of(folder), folder.display());
+            tracing::warn!("{path} stays: it is not the directory of the destroyed volume '{id}'");
+            ledger.volumes.remove(&key);
+        }
+    }
+
+    /// Returns whether the directory is gone.
+    fn delete(&self, folder: &Path) -> bool {
+        let (id, path) = (id_of(folder), folder.display());
+        let Err(error) = delete(folder) else {
+            self.problems.lock().remove(folder);
+            self.audit(&format!("deleted volume {id} in {path}"));
+            return true;
+        };
+        let problem = format!("cannot delete volume '{id}' in {path}: {error}");
+        let former = self
+            .problems
+            .lock()
+            .insert(folder.to_owned(), problem.clone());
+        if former.as_ref() != Some(&problem) {
+            tracing::error!("{problem}");
+        }
+        false
+    }
+
+    fn audit(&self, done: &str) {
+        tracing::info!("{done}: a DESTROY operation has ordered it");
+        let Some(gate) = &self.gate else {
+            return;
+        };
+        // Operations arrive only from the leading master. The caller has a name in an open cluster
+        // too, because only callers with names are audited.
+        let how = match tepui_http::secure::is_on() {
+            true => How::Certificate,
+            false => How::Anonymous,
+        };
+        let master = Caller::of(Known {
+            name: String::from("master"),
+            how,
+            ..Known::open()
+        });
+        master.record(done);
+        gate.audit(&master, "DESTROY", StatusCode::OK, None);
+    }
+
+    /// Writes the file if it is out of date. After a failure, the next check tries again.
+    fn store(&self, ledger: &mut Ledgers) {
+        if ledger.current == ledger.stored {
+            return;
+        }
+        let bytes = serde_json::to_vec(&ledger.current).expect("plain data");
+        let written = replaced::write(&self.root.join(LEDGER), &bytes);
+        match &written {
+            Ok(()) => ledger.stored = ledger.current.clone(),
+            Err(_) if ledger.has_failed => {}
+            Err(error) => tracing::error!("cannot store the state of the volumes: {error}"),
+        }
+        ledger.has_failed = written.is_err();
+    }
+}
+
+/// Creates a volume's directory durably. Otherwise it could count as missing after a power cut.
+fn create(folder: &Path) -> io::Result<()> {
+    folder.parent().map_or(Ok(()), create_passable)?;
+    create_private(folder)?;
+    // The directories of its role, `roles` and `volumes` may be new too.
+    let mut parents = folder.ancestors().skip(1).take(3);
+    parents.try_for_each(|parent| File::open(parent)?.sync_all())
+}

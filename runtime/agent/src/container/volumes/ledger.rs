@@ -1,0 +1,230 @@
+//! What an agent stores about the directories of its volumes, in `meta/volumes`.
+//!
+//! The journal says which volumes exist. Only this file tells a volume that was never used from one
+//! whose disk is not mounted.
+
+use super::{app_of, folder_of};
+use crate::container::record::RecordVersion;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+use tepui_core::agent::{Checkpoint, Write};
+use tepui_core::message::agent::OperationReport;
+use tepui_core::model::{OperationState, ResourceOperation, TaskState};
+use tepui_core::resources::{Resource, Resources};
+
+/// The contents of the file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Ledger {
+    version: RecordVersion,
+    /// By [`key`].
+    pub(super) volumes: BTreeMap<String, Entry>,
+}
+
+/// One volume.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Entry {
+    pub(super) state: State,
+    /// Its directory when it was last seen.
+    pub(super) directory: Option<Directory>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum State {
+    /// It gets its directory at its first use.
+    #[default]
+    Unused,
+    /// It has had a directory.
+    Used,
+    /// It was destroyed, but its directory is not deleted yet.
+    Destroyed,
+}
+
+/// What distinguishes a directory from another one at the same path. The number of its device is
+/// of no use, because it can change when the host boots.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Directory {
+    inode: u64,
+    /// Nanoseconds since the Unix epoch; 0 if the file system does not store them.
+    created_at: u64,
+    pub(super) has_files: bool,
+}
+
+impl Directory {
+    /// `None` if there is nothing at `path`.
+    pub(super) fn at(path: &Path) -> io::Result<Option<Directory>> {
+        let found = match fs::metadata(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            found => found?,
+        };
+        let has_files = match fs::read_dir(path) {
+            Ok(mut entries) => entries.next().is_some(),
+            // A task can close its volume to an agent that is not root.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => true,
+            Err(error) => return Err(error),
+        };
+        let created = found.created().unwrap_or(UNIX_EPOCH);
+        let created = created.duration_since(UNIX_EPOCH).unwrap_or_default();
+        Ok(Some(Directory {
+            inode: found.ino(),
+            created_at: created.as_nanos() as u64,
+            has_files,
+        }))
+    }
+
+    pub(super) fn is_same(&self, other: &Directory) -> bool {
+        (self.inode, self.created_at) == (other.inode, other.created_at)
+    }
+}
+
+impl Entry {
+    /// Whether `found` is an empty directory in the place of one with files, as a mount point is
+    /// without its disk. Another directory with files counts as a copy that an operator has made.
+    pub(super) fn is_replaced_by(&self, found: &Directory) -> bool {
+        let Some(before) = &self.directory else {
+            return false;
+        };
+        before.has_files && !found.has_files && !before.is_same(found)
+    }
+}
+
+/// The path of a volume's directory. It is relative if it is in the work directory `root`, which an
+/// operator may move.
+pub(super) fn key(root: &Path, folder: &Path) -> String {
+    let path = folder.strip_prefix(root).unwrap_or(folder);
+    path.to_string_lossy().into_owned()
+}
+
+/// An operation that has created or destroyed volumes.
+#[derive(Clone, Debug)]
+pub(super) struct Change {
+    pub(super) volumes: Resources,
+    pub(super) is_destroy: bool,
+}
+
+impl Change {
+    pub(super) fn of(report: &OperationReport) -> Option<Change> {
+        if report.status.state != OperationState::Finished {
+            return None;
+        }
+        let (volumes, is_destroy) = match &*report.operation {
+            ResourceOperation::Create { volumes } => (volumes.clone(), false),
+            ResourceOperation::Destroy { volumes } => (volumes.clone(), true),
+            _ => return None,
+        };
+        Some(Change {
+            volumes,
+            is_destroy,
+        })
+    }
+}
+
+impl Ledger {
+    /// Brings the entries in line with the agent's journal. They differ after a crash, after a
+    /// release without this file has run, and after a restore of the work directory.
+    pub(super) fn reconcile(&mut self, root: &Path, writes: &[Write]) {
+        let states = last_states(root, writes);
+        let mut former = std::mem::take(&mut self.volumes);
+        for item in &Checkpoint::replay(writes).kept {
+            let Some(folder) = folder_of(root, item) else {
+                continue;
+            };
+            let key = key(root, &folder);
+            // The journal has the volume, so it is not deleted, whatever its entry says.
+            let stored = former.remove(&key);
+            let stored = stored.filter(|entry| entry.state != State::Destroyed);
+            let entry = stored.unwrap_or_else(|| Entry {
+                state: presumed_state(item, states.get(&folder).copied()),
+                directory: None,
+            });
+            self.volumes.insert(key, entry);
+        }
+        for (key, mut entry) in former {
+            if states.get(&root.join(&key)) == Some(&State::Destroyed) {
+                // The agent may have ended before it deleted the directory.
+                entry.state = State::Destroyed;
+            }
+            // The directory of a volume that is merely unknown stays.
+            if entry.state == State::Destroyed {
+                self.volumes.insert(key, entry);
+            }
+        }
+    }
+}
+
+/// The state of an existing volume that has no entry. `last` is what the journal says.
+fn presumed_state(item: &Resource, last: Option<State>) -> State {
+    match last {
+        Some(State::Used) => State::Used,
+        Some(State::Unused | State::Destroyed) => State::Unused,
+        // `tepui service` creates a volume only to use it at once.
+        None if app_of(item).is_some() => State::Used,
+        None => State::Unused,
+    }
+}
+
+/// What the journal says last about each volume that it mentions, by its directory.
+fn last_states(root: &Path, writes: &[Write]) -> BTreeMap<PathBuf, State> {
+    let mut states = BTreeMap::new();
+    let mut note = |resources: &Resources, state: State| {
+        for folder in resources.iter().filter_map(|item| folder_of(root, item)) {
+            states.insert(folder, state);
+        }
+    };
+    let mut checkpoint = Checkpoint::default();
+    for write in writes {
+        checkpoint.apply(write);
+        let mut reports = Vec::new();
+        let mut tasks = Vec::new();
+        match write {
+            Write::OperationSettled { report, .. } => reports.push(report),
+            Write::UpdateReceived {
+                framework_id,
+                status,
+            } => {
+                tasks.extend(checkpoint.task(framework_id, &status.task_id));
+            }
+            Write::Snapshot(snapshot) => {
+                reports.extend(snapshot.operations.values());
+                tasks.extend(snapshot.tasks().map(|(_, _, task)| task));
+            }
+            _ => {}
+        }
+        for change in reports.into_iter().filter_map(|report| Change::of(report)) {
+            match change.is_destroy {
+                true => note(&change.volumes, State::Destroyed),
+                false => note(&change.volumes, State::Unused),
+            }
+        }
+        // A launch that has failed may not have got as far as creating a directory.
+        tasks.retain(|task| task.updates.latest() == TaskState::Running);
+        for launched in tasks.iter().filter_map(|task| task.launched.as_ref()) {
+            note(&launched.info.resources, State::Used);
+            if let Some(executor) = &launched.info.executor {
+                note(&executor.resources, State::Used);
+            }
+        }
+    }
+    states
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_schema_only_grows() {
+        let mut tracer = tepui_schema::Tracer::json("");
+        tracer.trace::<Ledger>("volumes");
+        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/container/volumes");
+        tracer.schema(None).pin(folder);
+    }
+}
