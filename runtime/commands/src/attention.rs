@@ -10,7 +10,9 @@ use std::time::Duration;
 use tepui_page::faults::Fault;
 use tepui_page::faults::notes::{TASKS_FAILED, UNCHECKED};
 use tepui_page::model::Family;
-use tepui_page::schedulers::{App, Job, Rows, TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX};
+use tepui_page::schedulers::{
+    AppsWithAlerts, Job, Rows, Scheduler, TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX,
+};
 use tepui_page::text::ended;
 use tepui_page::view::{AgentRow, Overview, TaskRow};
 
@@ -26,10 +28,13 @@ pub fn complete(
     }
     let mut unchecked = Vec::new();
     let usual = std::mem::replace(&mut session.timeout, patience);
-    for rows in lists::<App>(session, ("apps", TROUBLED_APPS), &mut unchecked) {
-        rows.report(view, session.now());
+    let (apps, jobs) = (("apps", TROUBLED_APPS), ("jobs", TROUBLED_JOBS));
+    for list in lists::<AppsWithAlerts>(session, apps, |list| &list.rows.scheduler, &mut unchecked)
+    {
+        list.rows.report_volumes(&list.volume_alerts, view);
+        list.rows.report(view, session.now());
     }
-    for rows in lists::<Job>(session, ("jobs", TROUBLED_JOBS), &mut unchecked) {
+    for rows in lists::<Rows<Job>>(session, jobs, |rows| &rows.scheduler, &mut unchecked) {
         rows.report(view);
     }
     session.timeout = usual;
@@ -45,12 +50,13 @@ pub fn complete(
 fn lists<T: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     (list, status): (&str, &str),
+    scheduler_of: fn(&T) -> &Scheduler,
     notes: &mut Vec<Fault>,
-) -> Vec<Rows<T>> {
+) -> Vec<T> {
     let mut read = |framework: &str| {
         let query = format!("status={status}&limit={TROUBLED_MAX}");
         let path = format!("{list}?{query}&framework={}", encoded(framework));
-        let read = session.view::<Rows<T>>(&path);
+        let read = session.view::<T>(&path);
         if let Some(failure) = read.as_ref().err().filter(|why| why.code != code::MISSING) {
             let text = format!("The {list} are left out: {}", failure.message);
             notes.push(Fault::warning(UNCHECKED, &text, &[list]));
@@ -60,7 +66,7 @@ fn lists<T: DeserializeOwned>(
     let Some(first) = read("") else {
         return Vec::new();
     };
-    let others = first.scheduler.others.iter();
+    let others = scheduler_of(&first).others.iter();
     let mut all: Vec<_> = others.filter_map(|(id, _)| read(id)).collect();
     all.insert(0, first);
     all

@@ -266,6 +266,11 @@ impl<'a> Connection<'a> {
         self.replies = self.replies.get(1..).unwrap_or_default();
     }
 
+    /// The reply to the next call, if it has arrived.
+    pub fn peek(&self) -> Option<&'a Reply> {
+        self.replies.first()?.as_ref().ok()
+    }
+
     pub fn has_address(&self) -> bool {
         address(&self.framework.webui_url).is_some()
     }

@@ -36,7 +36,7 @@ pub use pods::Container;
 pub use rollout::{Autoscale, Rollout, Setback};
 pub use settings::Setting;
 pub use survey::{TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX};
-pub use volumes::{Volume, VolumePath};
+pub use volumes::{AppsWithAlerts, VOLUME_FULL, VOLUME_MISSING, Volume, VolumeAlert, VolumePath};
 pub use yaml::read_yaml;
 
 pub(crate) use crate::text::counted;

@@ -1,10 +1,11 @@
 //! Apps and jobs on pages about the whole cluster. These pages must work without the schedulers.
 
+use super::volumes::{VOLUME_FULL, VOLUME_MISSING, VolumeAlert, apps_with_alerts};
 use super::{Api, App, Calls, Connection, Job, Rollout, Rows, Stop, Wanted};
-use super::{apps, counted, instant, jobs};
+use super::{counted, instant, jobs};
 use crate::answer::{Context, Refusal};
 use crate::faults::notes::APP_HINT;
-use crate::faults::{self, APP_FAILS, APP_SETBACK, APP_SHORT, Fault, JOB_FAILED};
+use crate::faults::{self, APP_FAILS, APP_SETBACK, APP_SHORT, Fault, JOB_FAILED, Severity};
 use crate::query::start;
 use crate::rights::{Object, Verb};
 use crate::text::shortened;
@@ -33,6 +34,7 @@ const DEPLOYING_MAX: u64 = 2 * MINUTE;
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     pub apps: Option<Rows<App>>,
+    pub volume_alerts: Vec<VolumeAlert>,
     pub jobs: Option<Rows<Job>>,
     /// Why a scheduler that is connected has given no list.
     pub problems: Vec<String>,
@@ -73,7 +75,10 @@ impl Survey {
         let mut has_asked = false;
         if let Some(mut to) = open(Api::Marathon, Verb::ViewApps) {
             has_asked = to.has_address();
-            survey.apps = survey.keep(Api::Marathon, apps(&mut to, of_apps))?;
+            if let Some(list) = survey.keep(Api::Marathon, apps_with_alerts(&mut to, of_apps))? {
+                survey.apps = Some(list.rows);
+                survey.volume_alerts = list.volume_alerts;
+            }
         }
         if let Some(mut to) = open(Api::Chronos, Verb::ViewJobs) {
             if has_asked {
@@ -105,6 +110,7 @@ impl Survey {
     /// Adds what needs an operator to an overview.
     pub fn report(&self, view: &mut Overview, now: Moment) {
         if let Some(rows) = &self.apps {
+            rows.report_volumes(&self.volume_alerts, view);
             rows.report(view, now);
         }
         if let Some(rows) = &self.jobs {
@@ -178,6 +184,29 @@ impl Rows<App> {
             0,
             (APP_HINT, "apps", "with a hint"),
         ));
+    }
+
+    /// Adds the faults for the alerts that came with this list to an overview.
+    pub fn report_volumes(&self, alerts: &[VolumeAlert], view: &mut Overview) {
+        for (id, severity, which) in [
+            (VOLUME_MISSING, Severity::Critical, "with a missing volume"),
+            (VOLUME_FULL, Severity::Warning, "with a nearly full volume"),
+        ] {
+            let alerts = alerts.iter();
+            let alerts = alerts.filter(|alert| alert.missing == (id == VOLUME_MISSING));
+            let found = alerts.map(|alert| {
+                let fault = Fault::warning(id, alert.text.trim_end_matches('.'), &["apps"]);
+                let mut fault = fault.about(Api::Marathon, &self.scheduler.name, &alert.app);
+                // With the app's own page, `faults::merge` would keep only the app's failures.
+                fault.page += "#volumes";
+                fault
+            });
+            for fault in listed(found.collect(), 0, (id, "apps", which)) {
+                view.faults.push(Fault { severity, ..fault });
+            }
+        }
+        // The worst come first.
+        view.faults.sort_by_key(|fault| fault.severity);
     }
 }
 

@@ -1,12 +1,19 @@
 //! The persistent volumes of apps, also of those that were destroyed.
 
-use super::{Call, Connection, Stop};
+use super::{App, Call, Connection, Rows, Stop, Wanted};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// The most volumes on one page.
 const LISTED_MAX: usize = 100;
+
+/// The most alerts that are read.
+const ALERTS_MAX: usize = 1_000;
+
+/// The ids of the faults that alerts become.
+pub const VOLUME_MISSING: &str = "volume_missing";
+pub const VOLUME_FULL: &str = "volume_full";
 
 /// The volumes of a scheduler.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -42,14 +49,75 @@ pub struct VolumePath {
     pub container_path: String,
     #[serde(alias = "sizeMiB")]
     pub size_mib: f64,
+    /// `None` unless its agent has measured it.
+    #[serde(alias = "usedMiB")]
+    pub used_mib: Option<f64>,
+    /// What is wrong with its directory, if its data is missing.
+    pub missing: Option<String>,
+}
+
+impl VolumePath {
+    fn text(&self) -> String {
+        let (path, size) = (&self.container_path, self.size_mib);
+        match (&self.missing, self.used_mib) {
+            (Some(_), _) => format!("{path} ({size} MiB, its data is missing)"),
+            (None, Some(used)) => format!("{path} ({used} of {size} MiB used)"),
+            (None, None) => format!("{path} ({size} MiB)"),
+        }
+    }
+}
+
+/// A volume of an app that needs an operator.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct VolumeAlert {
+    pub app: String,
+    /// Whether its data is missing. Otherwise it is nearly full.
+    pub missing: bool,
+    pub text: String,
+}
+
+/// A list of apps, with the alerts that the scheduler adds to a list by status.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AppsWithAlerts {
+    #[serde(flatten)]
+    pub rows: Rows<App>,
+    /// About any of the scheduler's apps.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volume_alerts: Vec<VolumeAlert>,
+}
+
+pub(crate) fn apps_with_alerts(
+    to: &mut Connection<'_>,
+    wanted: &Wanted<'_>,
+) -> Result<AppsWithAlerts, Stop> {
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Listed {
+        tepui: Additions,
+    }
+    #[derive(Default, Deserialize)]
+    #[serde(default, rename_all = "camelCase")]
+    struct Additions {
+        volume_alerts: Vec<VolumeAlert>,
+    }
+    let reply = to.peek();
+    let rows = super::apps(to, wanted)?;
+    let mut volume_alerts = Vec::new();
+    if let Some(reply) = reply.filter(|_| !wanted.status.is_empty()) {
+        volume_alerts = reply.read::<Listed>()?.tepui.volume_alerts;
+        volume_alerts.truncate(ALERTS_MAX);
+    }
+    Ok(AppsWithAlerts {
+        rows,
+        volume_alerts,
+    })
 }
 
 impl Volume {
-    /// As in `data (100 MiB) on host-7`.
+    /// As in `data (39 of 100 MiB used) on host-7`.
     #[must_use]
     pub fn text(&self) -> String {
-        let paths = self.paths.iter().take(10);
-        let paths = paths.map(|path| format!("{} ({} MiB)", path.container_path, path.size_mib));
+        let paths = self.paths.iter().take(10).map(VolumePath::text);
         let host = self.host.as_ref().map(|host| format!(" on {host}"));
         paths.collect::<Vec<_>>().join(", ") + &host.unwrap_or_default()
     }

@@ -72,11 +72,7 @@ async fn sample_all(instance: &Instance<Services>) -> Option<(Samples, Option<St
     let tasks = instance.read(|services, _| services.measured_tasks()).await;
     let mut agents: BTreeMap<String, Vec<TaskId>> = BTreeMap::new();
     for task in tasks.ok()? {
-        let (host, port) = (&task.agent.hostname, task.agent.port);
-        let address = match host.contains(':') {
-            true => format!("[{host}]:{port}"),
-            false => format!("{host}:{port}"),
-        };
+        let address = agent_address(&task.agent.hostname, task.agent.port);
         agents.entry(address).or_default().push(task.id.clone());
     }
     let asked = stream::iter(agents).map(|(address, tasks)| sample(address, &framework, tasks));
@@ -84,6 +80,14 @@ async fn sample_all(instance: &Instance<Services>) -> Option<(Samples, Option<St
     let answers: Vec<_> = answers.take_until(sleep(ROUND_TIMEOUT)).collect().await;
     let failure = answers.iter().find_map(|one| one.as_ref().err()).cloned();
     Some((answers.into_iter().flatten().flatten().collect(), failure))
+}
+
+/// `host:port`, with brackets around an IPv6 address.
+pub fn agent_address(host: &str, port: u16) -> String {
+    match host.contains(':') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
+    }
 }
 
 /// Only `tasks` are taken from the answer: an agent must not report for the tasks of another.

@@ -13,6 +13,7 @@
 //! | `events` | events as streams and as callbacks |
 //! | `probes` | health and readiness checks over the network |
 //! | `load` | the use of CPUs, for apps that are scaled by it |
+//! | `volumes` | how full volumes are, and whether their data is missing |
 //! | [`import`] | the command that copies definitions from Marathon and Chronos |
 
 mod error;
@@ -23,6 +24,7 @@ mod probes;
 mod read;
 mod request;
 mod routes;
+mod volumes;
 mod write;
 
 pub(crate) use read::{group_change, new_app, new_pod};

@@ -13,6 +13,7 @@ mod moves;
 mod outcomes;
 mod pages;
 mod rehearse;
+mod volume_faults;
 mod volumes;
 
 use crate::support::cluster::Cluster;

@@ -127,6 +127,11 @@ struct Mounted {
     #[serde(rename(deserialize = "sizeMiB"))]
     size_mib: u32,
     persistence_id: String,
+    /// `None` unless its agent has measured it.
+    #[serde(rename(deserialize = "usedMiB"))]
+    used_mib: Option<u64>,
+    /// What is wrong with its directory, if its data is missing.
+    missing: Option<String>,
 }
 
 impl Volume {
@@ -137,6 +142,24 @@ impl Volume {
 
     fn can_be_taken_back(&self) -> bool {
         matches!(&*self.state, "kept" | "replaced")
+    }
+
+    /// The use of all its paths, and the share of the fullest one, as in `39M (8%)`.
+    fn used(&self) -> String {
+        if self.paths.iter().any(|path| path.missing.is_some()) {
+            return String::from("missing");
+        }
+        let (mut sum, mut percent) = (0, 0);
+        for path in &self.paths {
+            let Some(used) = path.used_mib else {
+                return String::from("-");
+            };
+            // An agent's numbers are not trusted, and their sum must not overflow.
+            let used = used.min(u32::MAX.into()) as i64;
+            sum += used;
+            percent = percent.max(used * 100 / i64::from(path.size_mib.max(1)));
+        }
+        format!("{} ({percent}%)", mib(sum * 1000))
     }
 
     /// The agent, as commands accept it.
@@ -270,9 +293,9 @@ fn list(session: &mut Session<'_, '_>, mut all: Vec<Volume>, flags: &Flags) -> R
     }
     let head = |title| Head {
         title,
-        is_number: title == "SIZE",
+        is_number: matches!(title, "SIZE" | "USED"),
     };
-    let heads = ["APP", "STATE", "AGENT", "SIZE", "KEPT UNTIL", "ID"].map(head);
+    let heads = ["APP", "STATE", "AGENT", "SIZE", "USED", "KEPT UNTIL", "ID"].map(head);
     // An id that was cut to fit the terminal would be of no use.
     let mut table = Table::new(heads.to_vec(), None, session.around.has_colour);
     let now = session.now();
@@ -289,6 +312,7 @@ fn list(session: &mut Session<'_, '_>, mut all: Vec<Volume>, flags: &Flags) -> R
             one.state.clone(),
             one.place(),
             mib(size * 1000),
+            one.used(),
             until,
             id,
         ];

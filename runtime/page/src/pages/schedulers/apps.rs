@@ -5,7 +5,7 @@ use crate::answer::{Answer, Context, Refusal};
 use crate::html as h;
 use crate::pages::{Button, Frame};
 use crate::rights::{Object, Verb};
-use crate::schedulers::volumes::{Removal, Volumes, persistent};
+use crate::schedulers::volumes::{Removal, Volumes, apps_with_alerts, persistent};
 use crate::schedulers::{self, Api, App, AppDetail, Deployment, Rows, StepApp, Wanted};
 use askama::Template;
 use askama::filters::Safe;
@@ -166,7 +166,8 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
             let rows = schedulers::definitions(to, Api::Marathon, &wanted)?;
             return Ok(crate::answer::json(200, &rows).into());
         }
-        let view = schedulers::apps(to, &wanted)?;
+        let list = apps_with_alerts(to, &wanted)?;
+        let view = &list.rows;
         let removals = match context.is_json || !wanted.status.is_empty() || wanted.offset > 0 {
             true => Vec::new(),
             false => Volumes::read(to)?.removals(wanted.name),
@@ -186,10 +187,10 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
                 &[],
             ),
         ];
-        Ok(context.show(&view, || ListPage {
+        Ok(context.show(&list, || ListPage {
             frame: context.frame("apps", "Apps"),
             links,
-            view: &view,
+            view,
             wanted,
             removals,
             buttons,

@@ -6,6 +6,7 @@ use crate::marathon::error::Error;
 use crate::marathon::read::{self, Problems};
 use crate::marathon::request::{Embed, Query, Selector};
 use crate::marathon::write::adaptive::has_setback;
+use crate::marathon::write::alerts::Alerts;
 use crate::marathon::write::hints::Advice;
 use crate::marathon::write::silent::SilentAgents;
 use crate::marathon::write::status::Context;
@@ -64,10 +65,18 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
         }
         Ok((Context::read(services, now, embed, &apps), apps, root))
     });
+<<<<<<< HEAD
     let (context, mut apps, root) = read.await??;
     let silent = SilentAgents::of(&call.query);
     aside(context.size(&apps), move || {
         apps.iter_mut().for_each(|view| silent.mark(view));
+=======
+    let (mut context, mut apps, root) = read.await??;
+    let measured = call.api.volumes.latest();
+    aside(context.size(&apps), move || {
+        context.add_alerts(&measured, &apps);
+        let alerts = status.is_some().then(|| Alerts::of(&measured, &apps));
+>>>>>>> ab518e50 (Report volumes that are missing or nearly full)
         let advice = root.map(|root| Advice::of(&root, &apps, &context));
         apps.retain(|view| embed.shows(view) && filter.matches(&view.definition.app));
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
@@ -92,6 +101,9 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
                     if let Some(advice) = &advice {
                         advice.write(json);
                     }
+                    if let Some(alerts) = &alerts {
+                        alerts.write(json);
+                    }
                 });
             }
         });
@@ -112,8 +124,13 @@ pub async fn show(call: &Call, id: &str) -> Answer {
             .ok_or_else(|| Error::unknown("App", &id))?];
         Ok::<_, Error>((Context::read(services, now, embed, &apps), apps))
     });
+<<<<<<< HEAD
     let (context, mut apps) = read.await??;
     let silent = SilentAgents::of(&call.query);
+=======
+    let (mut context, apps) = read.await??;
+    context.add_alerts(&call.api.volumes.latest(), &apps);
+>>>>>>> ab518e50 (Report volumes that are missing or nearly full)
     aside(context.size(&apps), move || {
         silent.mark(&mut apps[0]);
         json(write::object(|json| {

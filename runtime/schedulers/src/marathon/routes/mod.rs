@@ -23,6 +23,7 @@ use crate::marathon::Settings;
 use crate::marathon::error::Error;
 use crate::marathon::events::Events;
 use crate::marathon::request::Route;
+use crate::marathon::volumes::Monitor;
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{Request, State};
@@ -50,10 +51,12 @@ struct Api {
     events: Arc<Events>,
     settings: Settings,
     started: Instant,
+    volumes: Monitor,
 }
 
 pub fn router(instance: Instance<Services>, events: Arc<Events>, settings: Settings) -> Router {
     let api = Arc::new(Api {
+        volumes: Monitor::start(&instance),
         instance,
         events,
         settings,

@@ -5,6 +5,7 @@ use super::call::{Answer, Call, aside, existing, json};
 use super::rights::sees;
 use crate::marathon::error::Error;
 use crate::marathon::read::Problems;
+use crate::marathon::volumes::{Measurements, Status};
 use crate::marathon::write::{self, Object, Timestamp};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
@@ -19,16 +20,19 @@ pub async fn list(call: &Call) -> Answer {
     views.retain(|view| sees(&call.caller, &view.definition.app.id));
     let config = &call.api.settings.config;
     let (keep, role) = (config.keep_volumes, config.role.clone());
+    let measured = call.api.volumes.latest();
     aside(views.len() * 500, move || {
         json(write::object(|json| {
             json.put("keepSeconds", keep.as_secs());
-            json.objects("volumes", &views, |json, view| volume(json, view, &role));
+            json.objects("volumes", &views, |json, view| {
+                volume(json, view, &role, &measured)
+            });
         }))
     })
     .await
 }
 
-fn volume(json: &mut Object<'_>, view: &VolumeView, role: &Role) {
+fn volume(json: &mut Object<'_>, view: &VolumeView, role: &Role, measured: &Measurements) {
     let (app, agent) = (&view.definition.app, view.agent.as_deref());
     let state = match view.state {
         VolumeState::Attached if view.task_id.is_some() => "used",
@@ -54,6 +58,9 @@ fn volume(json: &mut Object<'_>, view: &VolumeView, role: &Role) {
         let granted = view.sizes.get(index).map(|size| size.to_f64() as u64);
         json.put("sizeMiB", granted.unwrap_or(space.size_mib));
         json.put("persistenceId", format!("{}.{index}", view.key));
+        let status = measured.status(view, index);
+        json.put("usedMiB", status.and_then(Status::used_mib));
+        json.put("missing", status.and_then(|status| status.missing.as_ref()));
     });
 }
 

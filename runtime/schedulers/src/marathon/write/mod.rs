@@ -4,6 +4,7 @@
 //! outside of `tepui`.
 
 pub mod adaptive;
+pub mod alerts;
 pub mod app;
 mod container;
 pub mod deployment;

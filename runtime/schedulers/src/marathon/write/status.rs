@@ -2,6 +2,7 @@
 
 use super::{Number, Object, Timestamp, adaptive, app, pod, silent, task};
 use crate::marathon::request::Embed;
+use crate::marathon::volumes::Measurements;
 use std::collections::BTreeMap;
 use tepui_core::model::TaskState;
 use tepui_core::time::{Now, Wall};
@@ -66,6 +67,22 @@ impl Context {
             embed,
             now: now.wall,
             unsettled,
+        }
+    }
+
+    /// Puts the alerts of these apps' volumes first in the reasons for their states.
+    pub fn add_alerts(&mut self, measured: &Measurements, apps: &[AppView]) {
+        for id in apps.iter().map(|view| &view.definition.app.id) {
+            let Some(alert) = measured.alert(id) else {
+                continue;
+            };
+            let (why, queued) = match self.unsettled.remove(id) {
+                None => (alert.text.clone(), None),
+                // The scheduler's own reason is only the launches that have failed for this one.
+                Some(other) if alert.is_missing => (alert.text.clone(), other.queued),
+                Some(other) => (format!("{} {}", alert.text, other.why), other.queued),
+            };
+            self.unsettled.insert(id.clone(), Unsettled { why, queued });
         }
     }
 

@@ -1,0 +1,226 @@
+//! Asks the agents how full the volumes of apps are, and whether their data is missing.
+
+use super::load::agent_address;
+use crate::instance::Instance;
+use futures_util::{StreamExt, stream};
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_http::secure::Expect;
+use tepui_services::{PathId, Request, Services, VolumeState, VolumeView};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+/// The pause between two rounds.
+const INTERVAL: Duration = Duration::from_secs(3);
+/// How many agents are asked at once.
+const AGENTS_MAX: usize = 128;
+const AGENT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Enough for 10,000 volumes. An agent with a longer answer counts as not measured.
+const ANSWER_BYTES_MAX: usize = 4 << 20;
+/// The most characters of an agent's text that are kept.
+const TEXT_CHARS_MAX: usize = 500;
+/// A volume that is as full gets an alert.
+const FULL_PERCENT: u64 = 90;
+
+/// One entry of an agent's `/volumes`.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct Status {
+    /// The persistence id.
+    id: String,
+    size_bytes: u64,
+    used_bytes: Option<u64>,
+    /// What is wrong with the volume's directory.
+    pub missing: Option<String>,
+}
+
+impl Status {
+    /// Rounded up, as in the message of a task that is killed for its volume.
+    pub fn used_mib(&self) -> Option<u64> {
+        self.used_bytes.map(|bytes| bytes.div_ceil(1 << 20))
+    }
+}
+
+/// A volume of an instance that needs an operator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Alert {
+    /// Whether its data is missing. Otherwise it is nearly full.
+    pub is_missing: bool,
+    /// Says what is wrong and what to do.
+    pub text: String,
+}
+
+/// The result of a round.
+#[derive(Debug, Default)]
+pub struct Measurements {
+    /// By persistence id.
+    statuses: BTreeMap<String, Status>,
+    /// The most urgent alert of each app.
+    alerts: BTreeMap<PathId, Alert>,
+}
+
+impl Measurements {
+    /// The status of an instance's volume with this index, if its agent has reported one.
+    pub fn status(&self, view: &VolumeView, index: usize) -> Option<&Status> {
+        self.statuses.get(&persistence_id(view, index))
+    }
+
+    pub fn alert(&self, app: &PathId) -> Option<&Alert> {
+        self.alerts.get(app)
+    }
+
+    fn is_missing(&self, app: &PathId) -> bool {
+        self.alert(app).is_some_and(|alert| alert.is_missing)
+    }
+
+    /// Adds the volumes of one instance. `answer` is that of their agent. Without one their use is
+    /// unknown, and data that was missing `before` still counts as missing.
+    fn add(&mut self, view: &VolumeView, answer: Option<&Answer>, before: &Measurements) {
+        let app = &view.definition.app;
+        for (index, (path, _)) in app.persistent_volumes().into_iter().enumerate() {
+            let id = persistence_id(view, index);
+            let status = match answer {
+                Some(answer) => answer.get(&id),
+                None => before.statuses.get(&id).filter(|one| one.missing.is_some()),
+            };
+            let Some(status) = status else {
+                continue;
+            };
+            if view.state == VolumeState::Attached && !self.is_missing(&app.id) {
+                let host = view.agent.as_ref().map_or("", |agent| &agent.hostname);
+                let name = format!("'{path}' of {} on {host}", app.id);
+                let alert = alert(&name, status);
+                self.alerts.extend(alert.map(|one| (app.id.clone(), one)));
+            }
+            self.statuses.insert(id, status.clone());
+        }
+    }
+}
+
+fn persistence_id(view: &VolumeView, index: usize) -> String {
+    format!("{}.{index}", view.key)
+}
+
+fn alert(name: &str, status: &Status) -> Option<Alert> {
+    if let Some(problem) = &status.missing {
+        return Some(Alert {
+            is_missing: true,
+            text: format!(
+                "The data of volume {name} is missing: {problem}. Mount its disk, or use `tepui \
+                 volumes restore` or `tepui volumes wipe`."
+            ),
+        });
+    }
+    let percent = status.used_bytes?.saturating_mul(100);
+    let percent = percent.checked_div(status.size_bytes)?;
+    if percent < FULL_PERCENT {
+        return None;
+    }
+    let (used, size) = (status.used_mib()?, status.size_bytes >> 20);
+    Some(Alert {
+        is_missing: false,
+        text: format!(
+            "Volume {name} is {percent}% full ({used} of {size} MiB). A task that exceeds the \
+             size is killed: raise persistent.size, or delete files."
+        ),
+    })
+}
+
+/// Gives the result of the latest round.
+#[derive(Clone, Debug)]
+pub struct Monitor(watch::Receiver<Arc<Measurements>>);
+
+impl Monitor {
+    /// Measures while `instance` leads, until it ends.
+    pub fn start(instance: &Instance<Services>) -> Monitor {
+        let (publish, latest) = watch::channel(Arc::<Measurements>::default());
+        let instance = instance.clone();
+        tokio::spawn(async move {
+            while instance.statuses().has_changed().is_ok() {
+                let before = Arc::clone(&publish.borrow());
+                let now = Arc::new(measure(&instance, &before).await);
+                publish.send_replace(Arc::clone(&now));
+                for app in before.alerts.keys() {
+                    if before.is_missing(app) && !now.is_missing(app) {
+                        // Its failed launches may have delayed the next one by minutes. The
+                        // request fails if the app was destroyed, or another instance leads.
+                        let _ = instance.ask(Request::ResetDelay(app.clone())).await;
+                    }
+                }
+                sleep(INTERVAL).await;
+            }
+        });
+        Monitor(latest)
+    }
+
+    pub fn latest(&self) -> Arc<Measurements> {
+        Arc::clone(&self.0.borrow())
+    }
+}
+
+/// An agent's volumes, by their persistence ids.
+type Answer = BTreeMap<String, Status>;
+
+async fn measure(instance: &Instance<Services>, before: &Measurements) -> Measurements {
+    let mut measurements = Measurements::default();
+    if !instance.leads() {
+        return measurements;
+    }
+    let views = instance.read(|services, _| services.volumes()).await;
+    let mut agents: BTreeMap<String, Vec<VolumeView>> = BTreeMap::new();
+    for view in views.unwrap_or_default() {
+        if let Some(agent) = &view.agent {
+            let address = agent_address(&agent.hostname, agent.port);
+            agents.entry(address).or_default().push(view);
+        }
+    }
+    let asked = stream::iter(agents).map(|(address, views)| ask(address, views));
+    let mut answers = asked.buffer_unordered(AGENTS_MAX);
+    while let Some((views, answer)) = answers.next().await {
+        // Only these are taken from the answer: an agent must not report for another one.
+        for view in &views {
+            measurements.add(view, answer.as_ref(), before);
+        }
+    }
+    measurements
+}
+
+/// Returns `views` with the answer of their agent. An agent of an earlier release gives none.
+async fn ask(address: String, views: Vec<VolumeView>) -> (Vec<VolumeView>, Option<Answer>) {
+    let answer = Expect::Agent.get_start(&address, "/volumes", ANSWER_BYTES_MAX);
+    let Ok(Ok(answer)) = timeout(AGENT_TIMEOUT, answer).await else {
+        return (views, None);
+    };
+    let Ok(statuses) = serde_json::from_slice::<Vec<Status>>(&answer.body) else {
+        return (views, None);
+    };
+    let statuses = statuses.into_iter().map(|mut status| {
+        let shorten = |text: String| text.chars().take(TEXT_CHARS_MAX).collect();
+        status.missing = status.missing.map(shorten);
+        (status.id.clone(), status)
+    });
+    (views, Some(statuses.collect()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_volume_that_is_known_to_be_nearly_full_has_an_alert() {
+        let text = |used_bytes, size_bytes| {
+            let status = Status {
+                size_bytes,
+                used_bytes,
+                ..Status::default()
+            };
+            alert("'data'", &status).map(|alert| alert.text)
+        };
+        let full = text(Some(18 << 20), 20 << 20).unwrap();
+        assert!(full.starts_with("Volume 'data' is 90% full (18 of 20 MiB)"));
+        assert_eq!(text(Some((18 << 20) - 1), 20 << 20), None);
+        assert_eq!(text(None, 20 << 20), None);
+        assert_eq!(text(Some(u64::MAX), 0), None);
+    }
+}
