@@ -52,22 +52,29 @@ pub enum Change {
     DeleteToken { id: TokenId },
     /// Uses a token with [`Grant::Login`] once.
     UseLogin { id: TokenId, at: Wall },
-    /// Adds or replaces a secret.
+    /// Adds or replaces a secret, and erases its history.
     SetSecret {
         name: String,
         value: Sealed,
         at: Wall,
     },
-    /// Stores the same value under another key, unless the secret has changed since `version`.
+    /// Stores the value with this version under another key, if the secret still has it.
     Reseal {
         name: String,
         version: u64,
         value: Sealed,
     },
-    /// Deletes a secret.
+    /// Deletes a secret with its history.
     DeleteSecret { name: String },
     /// Replaces the networks that need no TLS.
     SetPlainNetworks(Vec<String>),
+    /// Like [`Change::SetSecret`], but keeps up to `keep` previous values.
+    ReplaceSecret {
+        name: String,
+        value: Sealed,
+        at: Wall,
+        keep: u8,
+    },
 }
 
 /// Why changes were rejected. The text names the cause and the cure.
@@ -199,17 +206,18 @@ impl Access {
                     matches!(grant, Grant::Login(_))
                 })?;
             }
-            Change::SetSecret { name, value, at } => self.set_secret(name, value, *at)?,
+            Change::SetSecret { name, value, at } => self.set_secret(name, value, *at, 0)?,
+            Change::ReplaceSecret {
+                name,
+                value,
+                at,
+                keep,
+            } => self.set_secret(name, value, *at, *keep)?,
             Change::Reseal {
                 name,
                 version,
                 value,
-            } => {
-                let secret = Arc::make_mut(&mut self.secrets).get_mut(name);
-                if let Some(secret) = secret.filter(|secret| secret.version == *version) {
-                    secret.value = value.clone();
-                }
-            }
+            } => self.reseal(name, *version, value),
             Change::DeleteSecret { name } => {
                 let found = Arc::make_mut(&mut self.secrets).remove(name);
                 require(found.is_some(), || format!("there is no secret {name}"))?;
@@ -352,7 +360,7 @@ impl Access {
         }
     }
 
-    fn set_secret(&mut self, name: &str, value: &Sealed, changed: Wall) -> Applied {
+    fn set_secret(&mut self, name: &str, value: &Sealed, changed: Wall, keep: u8) -> Applied {
         check_secret_name(name)?;
         require(
             value.bytes.0.len() <= SECRET_BYTES_MAX + SEAL_BYTES_MAX,
@@ -362,6 +370,7 @@ impl Access {
             String::from("the cluster key has changed: try again")
         })?;
         let (value, version) = (value.clone(), self.revision);
+        let history = self.history_after_change(name, keep);
         let secrets = Arc::make_mut(&mut self.secrets);
         secrets.insert(
             name.into(),
@@ -369,11 +378,14 @@ impl Access {
                 value,
                 version,
                 changed,
+                history,
             },
         );
         has_room(secrets.len() - 1, SECRETS_MAX, "secrets")?;
         let bytes = secrets.values().map(|one| one.value.bytes.0.len()).sum();
-        has_room(bytes, SECRETS_BYTES_MAX, "bytes of secrets")
+        has_room(bytes, SECRETS_BYTES_MAX, "bytes of secrets")?;
+        self.trim_histories(SECRETS_BYTES_MAX - bytes);
+        Ok(())
     }
 }
 

@@ -7,6 +7,7 @@
 mod action;
 mod change;
 mod rights;
+mod secret_history;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -14,8 +15,9 @@ mod tests;
 pub use action::{Action, Verb};
 pub use change::{AccessReject, Change, check_secret_name, why_revoked};
 pub use rights::{Acls, HostPath, Launch, Object, Rights, Rule, acl_covers, covers};
+pub use secret_history::SECRET_VERSION_LABEL;
 pub use state::{
     AUTHORITIES_MAX, Access, Authority, Bytes, Grant, HOSTS_MAX, Host, HostId, Mode,
-    NAME_BYTES_MAX, PATTERNS_MAX, PRINCIPALS_MAX, Principal, SECRET_BYTES_MAX, SECRETS_BYTES_MAX,
-    SECRETS_MAX, Sealed, Secret, TOKENS_MAX, Token, TokenId,
+    NAME_BYTES_MAX, PATTERNS_MAX, PRINCIPALS_MAX, Principal, SECRET_BYTES_MAX, SECRET_HISTORY_MAX,
+    SECRETS_BYTES_MAX, SECRETS_MAX, Sealed, Secret, TOKENS_MAX, Token, TokenId,
 };

@@ -24,6 +24,8 @@ pub const SECRETS_MAX: usize = 10_000;
 pub const SECRET_BYTES_MAX: usize = 500 << 10;
 /// The largest size of all sealed secrets together.
 pub const SECRETS_BYTES_MAX: usize = 64 << 20;
+/// The most previous values of one secret. They count towards [`SECRETS_BYTES_MAX`].
+pub const SECRET_HISTORY_MAX: u8 = 20;
 /// The longest name, pattern or note.
 pub const NAME_BYTES_MAX: usize = 255;
 /// The most entries in one list of a principal, a host, or of networks.
@@ -180,6 +182,17 @@ pub struct Secret {
     pub version: u64,
     /// When the value was set.
     pub changed: Wall,
+    /// Previous values by their versions.
+    #[serde(default)]
+    pub history: BTreeMap<u64, Sealed>,
+}
+
+impl Secret {
+    /// The previous values and the current one, with their versions.
+    pub fn values(&self) -> impl Iterator<Item = (u64, &Sealed)> {
+        let previous = self.history.iter().map(|(version, one)| (*version, one));
+        previous.chain([(self.version, &self.value)])
+    }
 }
 
 /// Who belongs to the cluster, and who may do what. Clones share their tables. It changes only by

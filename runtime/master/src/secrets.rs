@@ -20,7 +20,8 @@ use tepui_base::access::{Caller, Need};
 use tepui_base::http::refusal::IntoAnswer;
 use tepui_base::http::reply::{Parameters, empty, json, text};
 use tepui_core::access::{
-    Access, Action, Change, Mode, Object, SECRET_BYTES_MAX, check_secret_name,
+    Access, Action, Change, Mode, Object, SECRET_BYTES_MAX, SECRET_HISTORY_MAX,
+    SECRET_VERSION_LABEL, Sealed, Secret, check_secret_name,
 };
 use tepui_core::model::TaskInfo;
 use tepui_http::secure::Name;
@@ -37,6 +38,14 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 const WAIT_MAX: Duration = Duration::from_secs(7);
 
 type Answer = Result<Response, Response>;
+
+/// Reads `--secret_history`.
+pub(crate) fn history_length(text: &str) -> Result<u8, String> {
+    match text.parse() {
+        Ok(length) if length <= SECRET_HISTORY_MAX => Ok(length),
+        _ => Err(format!("must be from 0 to {SECRET_HISTORY_MAX}")),
+    }
+}
 
 /// The routes of [`tepui_security::secrets`].
 pub fn router(master: MasterHttp) -> Router {
@@ -94,6 +103,7 @@ fn listing(access: &Access, is_shown: impl Fn(&str) -> bool) -> List {
         name: name.clone(),
         version: secret.version,
         changed: secret.changed,
+        history: secret.history.keys().copied().collect(),
     });
     let secrets: Vec<Listed> = listed.collect();
     // Versions only grow, so two lists with the same length and the same newest one are equal.
@@ -152,14 +162,24 @@ async fn set(State(master): State<MasterHttp>, caller: Caller, head: Parts, body
     let stored = stored.and_then(|one| security.unseal(&context, &one.value).ok());
     if stored.is_none_or(|stored| stored != value.0) {
         let sealed = security.seal(&context, &value.0).await;
-        let change = Change::SetSecret {
-            name: name.to_owned(),
-            value: sealed.map_err(IntoAnswer::into_answer)?,
-            at: master.clock.now().wall,
-        };
+        let change = set_secret(&master, name, sealed.map_err(IntoAnswer::into_answer)?);
         store(&master, &head, change, &format!("Set the secret {name}.")).await?;
     }
     Ok(json(&listing(&security.access(), |one| one == name), None))
+}
+
+fn set_secret(master: &MasterHttp, name: &str, value: Sealed) -> Change {
+    let (name, at) = (name.to_owned(), master.clock.now().wall);
+    match master.security.secret_history() {
+        // Masters of the previous release can read only this change.
+        0 => Change::SetSecret { name, value, at },
+        keep => Change::ReplaceSecret {
+            name,
+            value,
+            at,
+            keep,
+        },
+    }
 }
 
 async fn delete(
@@ -191,6 +211,14 @@ fn named(task: &TaskInfo, of_executor: bool) -> BTreeSet<String> {
     found.unwrap_or_default()
 }
 
+/// The previous value that a label of `task` selects, if it is still kept.
+fn pinned<'a>(task: &TaskInfo, name: &str, secret: &'a Secret) -> Option<&'a Sealed> {
+    let mut labels = task.labels.iter();
+    let label = labels.find(|one| one.key.strip_prefix(SECRET_VERSION_LABEL) == Some(name))?;
+    let version: u64 = label.value.as_ref()?.parse().ok()?;
+    secret.history.get(&version)
+}
+
 async fn fetch(
     State(master): State<MasterHttp>,
     caller: Caller,
@@ -220,10 +248,13 @@ async fn fetch(
         let launched = |id| leading.launched_on_host(None, &asked.framework_id, id);
         let is_inherited =
             task.is_none() && of(None)?.is_some_and(|one| launched(&one.task_id).is_none());
-        Some((task.cloned(), is_inherited))
+        // Other frameworks may pass on the labels of their users, who must not revive a value.
+        let mut schedulers = node.registry().schedulers().values();
+        let may_pin = schedulers.any(|one| one.term().framework_id == asked.framework_id);
+        Some((task.cloned(), is_inherited, may_pin))
     });
     // After an election, the agent repeats its request until it has registered again.
-    let (task, is_inherited) = found
+    let (task, is_inherited, may_pin) = found
         .await
         .flatten()
         .ok_or_else(|| to_leader(None, api::FETCH))?;
@@ -232,16 +263,21 @@ async fn fetch(
     if is_inherited {
         return Err(refusal(StatusCode::GONE));
     }
-    let named = task.map(|task| named(&task, wanted.task_id.is_none()));
+    let named = task
+        .as_ref()
+        .map(|task| named(task, wanted.task_id.is_none()));
     if !named.is_some_and(|named| wanted.names.is_subset(&named)) {
         return Err(refusal(StatusCode::FORBIDDEN));
     }
     let (access, mut values) = (master.security.access(), Values::new());
     for name in wanted.names {
         if let Some(secret) = access.secrets.get(&name) {
-            let opened = master
-                .security
-                .unseal(&secret_context(&name), &secret.value);
+            let previous = match &task {
+                Some(task) if may_pin => pinned(task, &name, secret),
+                _ => None,
+            };
+            let sealed = previous.unwrap_or(&secret.value);
+            let opened = master.security.unseal(&secret_context(&name), sealed);
             values.insert(name, Value(opened.map_err(IntoAnswer::into_answer)?));
         }
     }

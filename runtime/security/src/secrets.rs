@@ -44,6 +44,9 @@ pub struct Listed {
     pub version: u64,
     /// When the value was set.
     pub changed: Wall,
+    /// The versions of the previous values that are kept, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub history: Vec<u64>,
 }
 
 /// Adds a secret, or replaces its value.

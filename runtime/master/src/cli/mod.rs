@@ -174,6 +174,11 @@ pub struct Flags {
         default_value = "30days"
     )]
     pub(crate) certificate_lifetime: Duration,
+    /// How many previous values of each secret are kept, so that an app can return to the one that
+    /// worked. Upgrade all masters first, and give them the same.
+    #[arg(long = "secret_history", env = "TEPUI_SECRET_HISTORY", default_value_t = 0,
+          value_parser = crate::secrets::history_length)]
+    pub(crate) secret_history: u8,
     #[command(flatten)]
     pub(crate) security: SecurityFlags,
     #[command(flatten)]

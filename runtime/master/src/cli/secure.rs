@@ -64,6 +64,7 @@ impl Flags {
             },
             names: self.certified_names()?,
             lifetime: self.certificate_lifetime,
+            secret_history: self.secret_history,
         }))
     }
 }

@@ -195,17 +195,23 @@ async fn store_renewals(keeper: &Keeper) -> Result<(), Refusal> {
 /// Seals the secrets with the key in use that still have a former one.
 async fn reseal(keeper: &Keeper, access: &Access) -> Result<(), Refusal> {
     let (mut changes, mut bytes) = (Vec::new(), 0);
-    let secrets = access.secrets.iter();
-    for (name, secret) in secrets.filter(|(_, secret)| Some(secret.value.key) != access.key) {
+    let values = access.secrets.iter().flat_map(|(name, secret)| {
+        let values = secret.values();
+        values.map(move |(version, sealed)| (name, version, sealed))
+    });
+    let outdated: Vec<_> = values
+        .filter(|(_, _, sealed)| Some(sealed.key) != access.key)
+        .collect();
+    for (name, version, sealed) in outdated {
         let context = secret_context(name);
         // A secret whose key is lost must not hold up the others. Its tasks report it.
-        let Ok(value) = keeper.unseal(&context, &secret.value) else {
+        let Ok(value) = keeper.unseal(&context, sealed) else {
             continue;
         };
-        bytes += name.len() + secret.value.bytes.0.len();
+        bytes += name.len() + sealed.bytes.0.len();
         changes.push(Change::Reseal {
             name: name.clone(),
-            version: secret.version,
+            version,
             value: keeper.seal(&context, &value).await?,
         });
         if bytes >= RESEAL_BYTES_MAX {

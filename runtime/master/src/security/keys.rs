@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tepui_base::format;
-use tepui_core::access::{Access, Change, HostId, Mode};
+use tepui_core::access::{Access, Change, HostId, Mode, Secret};
 use tepui_core::message::operator::Refusal;
 use tepui_core::model::MasterInfo;
 use tepui_core::wire;
@@ -36,8 +36,9 @@ pub(super) struct Keyring {
 
 /// The ids of the keys that `access` needs.
 pub(super) fn needed(access: &Access) -> BTreeSet<u64> {
-    let secrets = access.secrets.values().map(|secret| secret.value.key);
-    secrets.chain(access.key).collect()
+    let values = access.secrets.values().flat_map(Secret::values);
+    let keys = values.map(|(_, value)| value.key);
+    keys.chain(access.key).collect()
 }
 
 impl Keyring {

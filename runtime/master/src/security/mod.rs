@@ -63,6 +63,8 @@ pub struct KeeperParts {
     pub names: Vec<String>,
     /// How long the certificates are valid that this master issues.
     pub lifetime: Duration,
+    /// How many previous values of a secret are kept.
+    pub secret_history: u8,
 }
 
 /// Reads and changes [`Access`], and seals values. Only the leader can make changes.
@@ -112,6 +114,16 @@ impl Keeper {
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<Access> {
         self.parts.replica.0.subscribe()
+    }
+
+    /// How many previous values of a secret are kept.
+    #[must_use]
+    pub fn secret_history(&self) -> u8 {
+        // A master that writes as an earlier release cannot store them.
+        if tepui_base::format::get().version() < tepui_core::wire::VERSION {
+            return 0;
+        }
+        self.parts.secret_history
     }
 
     /// The gate of this master.

@@ -1,0 +1,63 @@
+//! The previous values of secrets, to which an app returns if a new value breaks it.
+
+use super::state::{Access, SECRET_HISTORY_MAX, Sealed};
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// A task's label with this prefix and the name of a secret selects a previous version of it.
+pub const SECRET_VERSION_LABEL: &str = "TEPUI_SECRET_VERSION:";
+
+impl Access {
+    /// The newest `keep` values of a secret, including the one that is about to be replaced.
+    pub(super) fn history_after_change(&self, name: &str, keep: u8) -> BTreeMap<u64, Sealed> {
+        let Some(secret) = self.secrets.get(name) else {
+            return BTreeMap::new();
+        };
+        let mut history = secret.history.clone();
+        history.insert(secret.version, secret.value.clone());
+        while history.len() > usize::from(keep.min(SECRET_HISTORY_MAX)) {
+            history.pop_first();
+        }
+        history
+    }
+
+    /// Erases the oldest previous values of all secrets until the rest fits in `room` bytes, so
+    /// that a history never causes a new value to be rejected.
+    pub(super) fn trim_histories(&mut self, room: usize) {
+        let previous = self.secrets.values().flat_map(|one| one.history.values());
+        let mut bytes: usize = previous.map(|value| value.bytes.0.len()).sum();
+        if bytes <= room {
+            return;
+        }
+        let mut oldest_first: Vec<(u64, String)> = Vec::new();
+        for (name, secret) in self.secrets.iter() {
+            let versions = secret.history.keys();
+            oldest_first.extend(versions.map(|version| (*version, name.clone())));
+        }
+        oldest_first.sort();
+        let secrets = Arc::make_mut(&mut self.secrets);
+        for (version, name) in oldest_first {
+            if bytes <= room {
+                return;
+            }
+            if let Some(secret) = secrets.get_mut(&name)
+                && let Some(value) = secret.history.remove(&version)
+            {
+                bytes -= value.bytes.0.len();
+            }
+        }
+    }
+
+    pub(super) fn reseal(&mut self, name: &str, version: u64, value: &Sealed) {
+        let Some(secret) = Arc::make_mut(&mut self.secrets).get_mut(name) else {
+            return;
+        };
+        if secret.version == version {
+            secret.value = value.clone();
+        } else if let Some(previous) = secret.history.get_mut(&version) {
+            *previous = value.clone();
+        }
+    }
+}
