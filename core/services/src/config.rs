@@ -26,8 +26,8 @@ pub struct Config {
     /// signal, so that load balancers stop sending requests to it. With registered load balancers,
     /// the time begins when they have confirmed that.
     pub drain: Duration,
-    /// A task without health checks that replaces another one serves only after it has run for this
-    /// long. Zero disables the wait.
+    /// A task that replaces another one serves only after it has run for this long. With health
+    /// checks, this holds only for apps with a [`crate::Rollout`]. Zero disables the wait.
     pub min_uptime: Duration,
     /// A task that is not running after this time is replaced (`task_launch_timeout`).
     pub launch_timeout: Duration,

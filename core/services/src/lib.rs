@@ -23,6 +23,7 @@
 //! - A task is shown as `TASK_KILLING` for [`Config::drain`] before it receives a signal.
 //! - A task is killed at its `maxConsecutiveFailures`-th failed check, not at the next one.
 //! - Health is stored, so load balancers keep their backends during a failover.
+//! - A forced change does not approve an upgrade that is paused or waits for its promotion.
 //! - Tasks that fail together count as one failure for the back-off.
 #![no_std]
 

@@ -2,9 +2,10 @@
 
 use crate::instance::{Hosted, Instance, Leader, Status};
 use axum::http::StatusCode;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_http::cluster;
-use tepui_security::secrets::{LIST, List};
+use tepui_security::secrets::{LIST, List, Listed};
 use tepui_workload::SecretVersions;
 
 /// The pause after a failure.
@@ -46,8 +47,7 @@ async fn feed<L: Hosted>(
             Ok(list) if sent.as_ref() == Some(&list.stamp) && list.stamp.is_empty() => RETRY,
             Ok(list) if sent.as_ref() == Some(&list.stamp) => Duration::ZERO,
             Ok(List { stamp, secrets, .. }) => {
-                let versions = secrets.into_iter().map(|one| (one.name, one.version));
-                let versions = SecretVersions::new(versions.collect());
+                let versions = versions(secrets);
                 sent = instance
                     .ask(request(versions))
                     .await
@@ -65,6 +65,17 @@ async fn feed<L: Hosted>(
         };
         tokio::time::sleep(pause).await;
     }
+}
+
+fn versions(secrets: Vec<Listed>) -> SecretVersions {
+    let (mut current, mut history) = (BTreeMap::new(), BTreeMap::new());
+    for secret in secrets {
+        if !secret.history.is_empty() {
+            history.insert(secret.name.clone(), secret.history);
+        }
+        current.insert(secret.name, secret.version);
+    }
+    SecretVersions::new(current).with_history(history)
 }
 
 async fn list(master: &str, after: Option<&str>) -> Result<List, String> {

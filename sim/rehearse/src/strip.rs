@@ -35,7 +35,8 @@ const APP: &str = r#"{"id":1,"instances":1,"cpus":1,"mem":1,"disk":1,"gpus":1,"r
     "ports":1,"requirePorts":1,"portDefinitions":{"port":1,"name":1,"protocol":1},
     "networks":{"mode":1,"name":1},"ipAddress":{"networkName":1},
     "labels":{"TEPUI_EVERY_AGENT":1,"MARATHON_SINGLE_INSTANCE_APP":1},
-    "rollout":{"deadlineSeconds":1,"autoRevert":1,"canaries":1,"autoPromoteSeconds":1},
+    "rollout":{"deadlineSeconds":1,"autoRevert":1,"canaries":1,"autoPromoteSeconds":1,
+        "minUptimeSeconds":1},
     "autoscale":{"minInstances":1,"maxInstances":1,"cpu":1,"requestsPerSecond":1},
     "healthChecks":{"protocol":1,"path":"/","command":{"value":"check"},"portIndex":1,"port":1,
         "gracePeriodSeconds":1,"intervalSeconds":1,"timeoutSeconds":1,"delaySeconds":1,
@@ -144,6 +145,7 @@ pub fn settle(definition: &mut Value, app: &App) {
         let mut rules = json!({
             "deadlineSeconds": rollout.deadline.map(|time| time.as_secs_f64()),
             "autoPromoteSeconds": rollout.auto_promote.map(|time| time.as_secs_f64()),
+            "minUptimeSeconds": rollout.min_uptime.map(|time| time.as_secs_f64()),
             "autoRevert": rollout.auto_revert, "canaries": rollout.canaries,
         });
         (rules.as_object_mut().into_iter()).for_each(|keys| keys.retain(|_, one| !one.is_null()));

@@ -124,6 +124,9 @@ fn upgrades_return_and_volumes_stay_under_random_faults() {
         "services.canary-launched",
         "services.task-moved",
         "services.volume-taken-back",
+        "services.checked-container-ended",
+        "services.pause-superseded",
+        "services.approved-version-launched",
     ];
     reach("services/adaptive", 40, &probes);
     let probes = ["services.scaled-down", "services.volume-gave-way"];

@@ -81,6 +81,17 @@ pub struct Setback {
     pub successor: Option<DeploymentId>,
     /// The last version that it has led to. Later ones are changes by users.
     pub settled: Version,
+    /// Whether a user has since sent the definition that the app has now.
+    #[serde(default)]
+    pub is_dismissed: bool,
+}
+
+impl Setback {
+    /// Whether it still describes an app whose latest version is `latest`.
+    #[must_use]
+    pub fn is_current(&self, latest: Version) -> bool {
+        latest <= self.settled && !self.is_dismissed
+    }
 }
 
 /// What one load balancer has measured for an app.

@@ -246,6 +246,10 @@ pub struct Changed {
     /// Sentences about what is valid in the request, but probably not meant. Each begins with the
     /// id of an app or a group, and a colon.
     pub hints: Vec<String>,
+    /// Whether the deployment begins paused, because it continues an upgrade that was paused.
+    pub is_paused: bool,
+    /// Whether the request asked for what is stored already.
+    pub is_unchanged: bool,
 }
 
 type GuardFunction = dyn Fn(&PathId, Option<TaskSpec>) -> Result<(), String> + Send + Sync;

@@ -40,8 +40,7 @@ pub struct Task {
     pub is_ready: bool,
     /// The last result of the readiness check. It is not stored.
     pub readiness: Option<ReadinessResult>,
-    /// True while a task that replaces another one, and has no health checks, has not run for
-    /// [`crate::Config::min_uptime`].
+    /// True until a task that needs a [minimum uptime](crate::Config::min_uptime) has reached it.
     pub is_on_trial: bool,
     /// Set if the task is being killed.
     pub kill: Option<KillCause>,
@@ -51,6 +50,8 @@ pub struct Task {
     pub is_inactive: bool,
     /// Whether the app's definition has changed so that the task must be replaced.
     pub is_outdated: bool,
+    /// Whether it is outdated, and its version was replaced before it was approved.
+    pub is_abandoned: bool,
     /// Whether it must move because its agent is due for maintenance.
     pub is_evacuating: bool,
     /// Whether it must move because it breaks a constraint. This happens if it returns after it was
@@ -145,8 +146,13 @@ impl Task {
     /// on trial.
     #[must_use]
     pub fn is_serving(&self) -> bool {
+        self.is_up() && self.is_ready && !self.is_on_trial
+    }
+
+    /// Whether the task runs and passes all its health checks.
+    pub(crate) fn is_up(&self) -> bool {
         let is_healthy = self.health.iter().all(|health| health.alive == Some(true));
-        self.state() == TaskState::Running && is_healthy && self.is_ready && !self.is_on_trial
+        self.state() == TaskState::Running && is_healthy
     }
 
     /// The host and the port at which the app's port with this index is reached from outside.

@@ -31,6 +31,8 @@ pub struct AppView {
     pub instances: u32,
     /// Its last deployment that did not succeed.
     pub setback: Option<Arc<Setback>>,
+    /// Set from the failure of a restart for a changed secret until that secret is corrected.
+    pub secret_warning: Option<String>,
 }
 
 /// What became of the newest versions of an app.

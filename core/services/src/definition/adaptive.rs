@@ -16,6 +16,9 @@ pub struct Rollout {
     pub canaries: u32,
     /// It is promoted when all canaries have served for this long.
     pub auto_promote: Option<Duration>,
+    /// Overrides [`crate::Config::min_uptime`].
+    #[serde(default)]
+    pub min_uptime: Option<Duration>,
 }
 
 /// How the number of instances follows the load.

@@ -152,6 +152,7 @@ impl App {
             ),
             ("secrets", !self.secrets.is_empty()),
             ("rollout", self.rollout != Rollout::default()),
+            ("minUptimeSeconds", self.rollout.min_uptime.is_some()),
             ("autoscale", self.autoscale.is_some()),
             ("tty", self.tty),
             ("linuxInfo", self.linux != LinuxInfo::default()),

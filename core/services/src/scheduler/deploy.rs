@@ -64,7 +64,8 @@ impl Services {
     pub(super) fn finish_action(&mut self, app: &PathId, turn: &mut Turn<'_>) {
         self.with(app, turn, |service, cx| {
             if service.action() == Some(ActionKind::Restart) {
-                service.set_trust(true, cx);
+                service.approve(cx);
+                service.confirm_secrets(cx);
             }
             service.end_action(cx);
         });
@@ -87,14 +88,15 @@ impl Services {
         }
     }
 
-    /// Ends a deployment where it is. Its apps launch the wanted version from now on, but keep
-    /// their outdated tasks. Those that `successor` locks wait for their step in it.
+    /// Ends a deployment where it is. Its apps keep their outdated tasks, and launch the wanted
+    /// version from now on if it was approved. Those that `successor` locks wait for their step.
     pub(super) fn cancel(
         &mut self,
         id: &DeploymentId,
         successor: Option<&Deployment>,
         turn: &mut Turn<'_>,
     ) {
+        self.record_unapproved(id, turn);
         let archive = &mut self.catalog.archive;
         let Some(running) = self.deployments.end(id, archive, turn.step) else {
             return;
@@ -113,9 +115,6 @@ impl Services {
             let waits = taken_over.binary_search_by(|other| other.id.cmp(&app.id));
             self.touch(&app.id, turn, |service, cx| {
                 service.set_setback(setback.clone(), cx);
-                if service.canaries() > 0 {
-                    service.set_trust(false, cx);
-                }
                 if waits.is_ok() {
                     return service.hand_over();
                 }

@@ -3,6 +3,7 @@
 //! Every step has the same end: the apps that were touched are steered, deployments advance, offers
 //! are used or declined, and kills are sent.
 
+mod approval;
 mod deploy;
 mod events;
 mod guard;

@@ -47,6 +47,7 @@ impl Services {
                 false => definition.app.instances,
             },
             setback: service.setback().cloned(),
+            secret_warning: service.secret_warning(definition, &self.shared.secrets),
             definition: Arc::clone(definition),
             counts: service.tasks().counts(),
             tasks: Arc::clone(service.tasks().all()),
@@ -189,14 +190,19 @@ impl Services {
         ))
     }
 
-    /// Why an app is not as it is defined, in one sentence; `None` if it is, or does not exist.
+    /// Why an app is not as it is defined; `None` if it is, or does not exist.
     #[must_use]
     pub fn why(&self, now: Now, id: &PathId) -> Option<String> {
         let service = self.services.get(id)?;
-        (service.why_on_hold(now))
+        let state = (service.why_on_hold(now))
             .or_else(|| self.why_pending(now, id))
             .or_else(|| self.why_set_back(id))
-            .or_else(|| service.why_scaled(now))
+            .or_else(|| service.why_scaled(now));
+        let latest = self.catalog.app(id);
+        let warning = latest.and_then(|one| service.secret_warning(one, &self.shared.secrets));
+        let parts = [state, warning, service.why_unapproved()];
+        let parts: Vec<String> = parts.into_iter().flatten().collect();
+        (!parts.is_empty()).then(|| parts.join(" "))
     }
 
     /// Explains a failed deployment, until the app is changed again.
@@ -204,7 +210,7 @@ impl Services {
         let (setback, current) = (self.services.get(id)?.setback()?, self.catalog.app(id)?);
         let why = &setback.why;
         match setback.outcome {
-            _ if current.version > setback.settled => None,
+            _ if !setback.is_current(current.version) => None,
             Outcome::Reverted(to) => Some(format!("It has returned to version {to}. {why}")),
             Outcome::Failed => Some(why.clone()),
             Outcome::Cancelled | Outcome::Superseded => None,

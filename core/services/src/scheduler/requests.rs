@@ -7,7 +7,7 @@ use crate::api::{
 };
 use crate::catalog::{Draft, Proposal};
 use crate::definition::{Definition, PathId};
-use crate::deployments::{self, Brakes};
+use crate::deployments;
 use crate::keys::CALLBACKS;
 use crate::service::Service;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -167,9 +167,12 @@ impl Services {
             return Err(Error::TooManyDeployments(most));
         }
         let id = DeploymentId::new(&UpdateId::draw(&mut self.shared.rng).to_string());
-        let mut plan = deployments::plan(id, &proposal, |app| self.deployments.is_restarting(app));
+        let mut plan = deployments::plan(id, &proposal, |app| self.owes_upgrade(app));
+        let brakes = self.initial_brakes(change, &plan);
+        let is_paused = brakes.is_paused;
         let (apps, created) = self.outcome(change, &plan);
-        if proposal.is_empty() {
+        let is_unchanged = proposal.is_empty();
+        if is_unchanged {
             // Clients wait until their app has the version of the answer.
             let newest = apps.iter().map(|definition| definition.version).max();
             plan.version = newest.unwrap_or_else(|| self.catalog.version());
@@ -181,13 +184,17 @@ impl Services {
             }
             self.prepare(change, &deployment, turn);
             self.deploy(&deployment, proposal, turn);
-            self.complete(change, &deployment, undone.as_deref(), turn);
+            (self.deployments).set_brakes(&deployment.id, brakes, turn.step);
+            self.dismiss_setbacks(change, turn);
+            self.complete(change, undone.as_deref(), turn);
         }
         Ok(Changed {
             deployment,
             apps,
             created,
             hints,
+            is_paused,
+            is_unchanged,
         })
     }
 
@@ -296,8 +303,11 @@ impl Services {
             Change::ScaleGroup(id, _) | Change::RevertGroup(id, _) | Change::DeleteGroup(id) => {
                 turn.emit(Event::GroupChanged(id.clone(), plan.version));
             }
-            // The volumes of a removed app are its own again.
-            Change::Rollback(_) | Change::Return(_) => return,
+            Change::Rollback(_) | Change::Return(_) => {
+                self.roll_back_secrets(plan, turn);
+                // The volumes of a removed app are its own again.
+                return;
+            }
             Change::Apps { .. }
             | Change::DeleteApp(_)
             | Change::Restart(_)
@@ -310,19 +320,8 @@ impl Services {
     }
 
     /// What a change does once its apps exist. They launch nothing before the next offer.
-    fn complete(
-        &mut self,
-        change: &Change,
-        plan: &Deployment,
-        undone: Option<&Deployment>,
-        turn: &mut Turn<'_>,
-    ) {
+    fn complete(&mut self, change: &Change, undone: Option<&Deployment>, turn: &mut Turn<'_>) {
         if let Some(undone) = undone {
-            let brakes = Brakes {
-                is_return: true,
-                ..Brakes::default()
-            };
-            self.deployments.set_brakes(&plan.id, brakes, turn.step);
             for key in self.kept_since(undone.version) {
                 self.attach(&key, turn);
             }

@@ -2,10 +2,10 @@
 
 use super::{Services, Turn};
 use crate::api::{
-    AppDifference, Change, Control, Deployment, DeploymentId, Error, Outcome, Setback,
+    ActionKind, AppDifference, Change, Control, Deployment, DeploymentId, Error, Outcome, Setback,
 };
-use crate::definition::{Definition, PathId, Rollout};
-use crate::service::{Rolling, Service, Verdict};
+use crate::definition::{Definition, PathId};
+use crate::service::{RolloutPlan, Service, Verdict};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -15,29 +15,42 @@ use tepui_core::time::Now;
 impl Services {
     /// Tells an app what its deployment asks of it, unless it was told already.
     pub(super) fn guide(&mut self, id: &PathId, now: Now) {
-        let service = self.services.get(id).filter(|one| one.needs_guidance());
-        let Some((running, service)) = self.deployments.locking(id).zip(service) else {
-            return;
-        };
-        let (brakes, active) = (&running.brakes, service.active());
-        let active = active.filter(|_| !brakes.is_return);
-        let mut rules = active.map_or_else(Rollout::default, |one| one.app.rollout);
-        if brakes.promoted.contains(id) {
-            rules.canaries = 0;
-        }
-        let can_hold = brakes.is_paused || rules.canaries > 0;
-        let difference = running.difference(id).filter(|_| can_hold);
-        let served = difference.and_then(|app| self.last_served(app, now));
-        let before = difference.and_then(|app| app.before.as_ref());
-        let instances = before.map_or(0, |before| before.app.instances);
-        let rolling = Rolling::new(rules, brakes.is_paused, brakes.is_return);
-        if let Some(service) = self.services.get_mut(id) {
-            service.guide(rolling, served, instances);
+        if self.services.get(id).is_some_and(Service::needs_guidance)
+            && let Some(plan) = self.rollout_plan(id, now)
+            && let Some(service) = self.services.get_mut(id)
+        {
+            service.guide(plan);
         }
     }
 
+    fn rollout_plan(&self, id: &PathId, now: Now) -> Option<RolloutPlan> {
+        let running = self.deployments.locking(id)?;
+        let (app, brakes) = (running.difference(id)?, &running.brakes);
+        let mut plan = RolloutPlan {
+            is_paused: brakes.is_paused,
+            is_return: brakes.is_return,
+            instances_before: app.before.as_ref().map_or(0, |one| one.app.instances),
+            ..RolloutPlan::default()
+        };
+        let Some(after) = &app.after else {
+            return Some(plan);
+        };
+        if !brakes.is_return {
+            plan.rules = after.app.rollout;
+        }
+        let is_upgrade = self.services.get(id)?.action() == Some(ActionKind::Restart);
+        if is_upgrade && (brakes.is_paused || plan.rules.canaries > 0) {
+            plan.fallback = self.last_served(app, now).filter(|one| !after.adopts(one));
+        }
+        let served = plan.fallback.as_ref();
+        if !served.is_some_and(|served| self.needs_promotion(app, served, brakes)) {
+            plan.rules.canaries = 0;
+        }
+        Some(plan)
+    }
+
     /// The newest version before a change whose configuration has served.
-    fn last_served(&self, app: &AppDifference, now: Now) -> Option<Arc<Definition>> {
+    pub(super) fn last_served(&self, app: &AppDifference, now: Now) -> Option<Arc<Definition>> {
         let (before, service) = (app.before.as_ref()?, self.services.get(&app.id)?);
         let unserved = service.unserved(now, &self.shared.config);
         let has_served = |one: &Arc<Definition>| {
@@ -47,24 +60,25 @@ impl Services {
         let versions = self.catalog.app_versions(&app.id)?.iter().rev();
         let older = versions.filter(|version| **version < before.version);
         let older = older.filter_map(|version| self.catalog.archive.get(&app.id, *version));
-        core::iter::once(Arc::clone(before))
-            .chain(older)
-            .find(has_served)
+        let mut listed = core::iter::once(Arc::clone(before)).chain(older);
+        // Many forced changes can push the approved version off the list.
+        let approved = || service.unapproved().map(|one| Arc::clone(&one.approved));
+        listed.find(has_served).or_else(approved)
     }
 
     /// What [`Change::Rollback`] undoes. It has no canaries, so it skips a version that has failed
     /// or was never promoted.
     pub(super) fn rollbacks(&self, plan: &Deployment, now: Now) -> Vec<AppDifference> {
         let back = |app: &AppDifference| {
-            let both = app.before.as_ref().zip(self.services.get(&app.id));
-            let skipped = both.filter(|(before, service)| {
-                service.distrusted().contains(&before.last_config_change_at)
-            });
-            let served = skipped.and_then(|_| self.last_served(app, now));
-            AppDifference {
-                before: served.or_else(|| app.before.clone()),
-                ..app.clone()
+            let mut target = app.clone();
+            if let Some(before) = &app.before
+                && let Some(service) = self.services.get(&app.id)
+                && service.distrusted().contains(&before.last_config_change_at)
+                && let Some(served) = self.last_served(app, now)
+            {
+                target.before = Some(served);
             }
+            target
         };
         plan.apps.iter().map(back).collect()
     }
@@ -95,12 +109,15 @@ impl Services {
         let mut brakes = running.brakes.clone();
         let mut apps: Vec<PathId> = running.open().cloned().collect();
         match control {
-            Control::Pause | Control::Resume => brakes.is_paused = control == Control::Pause,
+            Control::Pause => brakes.is_paused = true,
+            Control::Resume => brakes.is_paused = false,
             Control::Promote { force } => {
-                apps.iter().for_each(|app| self.guide(app, turn.now));
+                for app in &apps {
+                    self.guide(app, turn.now);
+                }
                 apps.retain(|app| self.services.get(app).is_some_and(|one| one.canaries() > 0));
                 let is_unproven = |app: &&PathId| !self.services[*app].canaries_serve();
-                if let Some(app) = apps.iter().find(is_unproven).filter(|_| !force) {
+                if !force && let Some(app) = apps.iter().find(is_unproven) {
                     let message = format!(
                         "Not all canaries of {app} serve. Wait for them, or promote with force."
                     );
@@ -139,42 +156,91 @@ impl Services {
     }
 
     fn fail(&mut self, app: &PathId, plan: &Deployment, cause: &str, turn: &mut Turn<'_>) {
-        let mut why = format!("The deployment failed in {app}: {cause}.");
+        let why = self.why_failed(app, cause, turn.now);
         let service = &self.services[app];
-        let ended = service.why_ended(turn.now);
-        if let Some(details) = ended.or_else(|| self.why_pending(turn.now, app)) {
-            why = format!("{why} {details}");
-        }
-        let before = plan.apps.iter().find(|one| one.id == *app);
-        let before = before.and_then(|one| one.before.as_ref());
-        // A return would only suspend an app that is slow to start again.
-        let is_resumed = service.action() == Some(crate::ActionKind::Scale)
-            && before.is_some_and(|before| before.app.instances == 0);
-        let reverts = service.active().is_some_and(|a| a.app.rollout.auto_revert) && !is_resumed;
+        let is_upgrade = service.action() == Some(ActionKind::Restart);
+        let is_secret_restart = is_upgrade && service.is_secret_restart();
+        let mut reverts = self.reverts(app);
         // A version that only failed to get more instances is still good.
-        if service.action() == Some(crate::ActionKind::Restart) {
-            self.with(app, turn, |service, cx| service.set_trust(false, cx));
+        if is_upgrade && let Some(config) = service.config() {
+            self.with(app, turn, |service, cx| service.distrust(config, cx));
         }
         let targets = self.returns(plan, turn.now);
+        reverts &= !targets.is_empty();
+        if is_secret_restart {
+            self.with(app, turn, |service, cx| service.blame_secrets(reverts, cx));
+        }
         self.failure = Some(why.clone());
-        let change = Change::Return(plan.id.clone());
-        let successor = match reverts && !targets.is_empty() {
-            true => self.change(&change, true, false, turn).ok(),
-            false => None,
-        };
-        // The return has ended the deployment, unless it was refused.
+        let mut successor = None;
+        if reverts
+            && let Ok(changed) = self.change(&Change::Return(plan.id.clone()), true, false, turn)
+        {
+            successor = Some(changed.deployment);
+        }
+        // The rollback has ended the deployment, unless it was refused.
         self.cancel(&plan.id, None, turn);
         self.failure = None;
-        let successor = successor.as_ref().map(|changed| &*changed.deployment);
         for id in plan.apps.iter().map(|app| &app.id) {
-            let found = targets.binary_search_by(|target| target.id.cmp(id)).ok();
-            let target = found.and_then(|index| targets[index].before.as_ref());
-            let outcome = match target.filter(|_| successor.is_some()) {
-                Some(target) => Outcome::Reverted(target.version),
-                None => Outcome::Failed,
-            };
-            let setback = setback(plan, successor, outcome, why.clone(), turn.now);
+            let mut outcome = Outcome::Failed;
+            // If the cause is still in place, the app has not recovered.
+            let keeps_cause = is_secret_restart && id == app && !self.has_reverted_secrets(id);
+            if successor.is_some()
+                && !keeps_cause
+                && let Ok(index) = targets.binary_search_by(|target| target.id.cmp(id))
+                && let Some(target) = &targets[index].before
+            {
+                outcome = Outcome::Reverted(target.version);
+            }
+            let setback = setback(plan, successor.as_deref(), outcome, why.clone(), turn.now);
             self.with(id, turn, |service, cx| service.set_setback(setback, cx));
+        }
+    }
+
+    /// Whether the deployment is rolled back if it fails in this app.
+    fn reverts(&self, id: &PathId) -> bool {
+        let service = &self.services[id];
+        let running = self.deployments.locking(id);
+        let before = running.and_then(|one| one.difference(id)?.before.as_ref());
+        // A rollback would only suspend an app that is slow to start again.
+        let is_resumed = service.action() == Some(ActionKind::Scale)
+            && before.is_some_and(|before| before.app.instances == 0);
+        !is_resumed && service.active().is_some_and(|a| a.app.rollout.auto_revert)
+    }
+
+    fn why_failed(&self, id: &PathId, cause: &str, now: Now) -> String {
+        let service = &self.services[id];
+        let mut sentences = alloc::vec![format!("The deployment failed in {id}: {cause}.")];
+        sentences.extend(service.why_ended(now).or_else(|| self.why_pending(now, id)));
+        for name in service.changed_secrets() {
+            sentences.push(if service.is_secret_restart() {
+                format!("It began because the secret {name} changed.")
+            } else {
+                format!("The secret {name} has changed too, and a rollback does not undo that.")
+            });
+        }
+        sentences.join(" ")
+    }
+
+    /// Ends the warning about a failed deployment for each app that `change` defines as it is.
+    pub(super) fn dismiss_setbacks(&mut self, change: &Change, turn: &mut Turn<'_>) {
+        let (mut ids, mut groups) = (Vec::new(), Vec::new());
+        match change {
+            Change::Apps { apps, .. } => ids.extend(apps.iter().map(|(id, _)| id)),
+            Change::Group { group, .. } => groups.push(group),
+            _ => {}
+        }
+        while let Some(group) = groups.pop() {
+            let members = group.apps.iter().chain(&group.pods).flatten();
+            ids.extend(members.map(|app| &app.id));
+            groups.extend(group.groups.iter().flatten());
+        }
+        for id in ids {
+            if let Some(latest) = self.catalog.app(id)
+                && let Some(setback) = self.services.get(id).and_then(Service::setback)
+                && setback.is_current(latest.version)
+            {
+                self.with(id, turn, Service::dismiss_setback);
+            }
         }
     }
 }
@@ -186,7 +252,10 @@ pub(super) fn setback(
     why: String,
     now: Now,
 ) -> Setback {
-    let own = successor.filter(|_| outcome != Outcome::Superseded);
+    let settled = match successor {
+        Some(rollback) if outcome != Outcome::Superseded => rollback.version.max(plan.version),
+        _ => plan.version,
+    };
     Setback {
         deployment: plan.id.clone(),
         version: plan.version,
@@ -194,6 +263,7 @@ pub(super) fn setback(
         why,
         at: now.wall,
         successor: successor.map(|next| next.id.clone()),
-        settled: own.unwrap_or(plan).version.max(plan.version),
+        settled,
+        is_dismissed: false,
     }
 }

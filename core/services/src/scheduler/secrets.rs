@@ -1,7 +1,7 @@
 //! Starts the apps that wait for a secret, and restarts those whose secret has changed.
 
 use super::{Services, Turn};
-use crate::api::Change;
+use crate::api::{Change, Deployment};
 use crate::catalog::Proposal;
 use crate::definition::PathId;
 use crate::service::Service;
@@ -35,7 +35,7 @@ impl Services {
     pub(super) fn restart_for_secrets(&mut self, turn: &mut Turn<'_>) {
         let room = (self.shared.config.deployments_max).saturating_sub(self.deployments.len());
         let due = self.shared.with_old_secrets.iter();
-        let due = due.filter(|id| self.deployments.locking(id).is_none());
+        let due = due.filter(|id| self.deployments.locking(id).is_none() && !self.was_paused(id));
         let due: Vec<PathId> = (due.take(room.min(RESTARTS_PER_STEP_MAX)).cloned()).collect();
         for id in &due {
             self.shared.with_old_secrets.remove(id);
@@ -43,12 +43,34 @@ impl Services {
             if self.has_old_secret(id)
                 && (self.change(&Change::Restart(id.clone()), false, false, turn)).is_ok()
             {
-                self.with(id, turn, |service, cx| service.note_secrets(true, cx));
+                self.with(id, turn, Service::begin_secret_restart);
             }
         }
         if !due.is_empty() {
             self.steer(turn);
         }
+    }
+
+    /// Whether a restart would deploy an upgrade that a user has paused and then cancelled.
+    fn was_paused(&self, id: &PathId) -> bool {
+        let unapproved = self.services.get(id).and_then(Service::unapproved);
+        unapproved.is_some_and(|one| one.is_paused)
+    }
+
+    /// Call this before a rollback is deployed.
+    pub(super) fn roll_back_secrets(&mut self, plan: &Deployment, turn: &mut Turn<'_>) {
+        for app in &plan.apps {
+            self.with(&app.id, turn, |service, cx| {
+                service.roll_back_secrets(plan.version, cx)
+            });
+        }
+    }
+
+    pub(super) fn has_reverted_secrets(&self, id: &PathId) -> bool {
+        let (Some(service), Some(latest)) = (self.services.get(id), self.catalog.app(id)) else {
+            return false;
+        };
+        service.has_reverted_secrets(latest, &self.shared.secrets)
     }
 
     pub(super) fn missing_secrets(&self, proposal: &Proposal) -> impl Iterator<Item = String> {

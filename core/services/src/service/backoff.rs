@@ -47,6 +47,11 @@ impl Service {
         left.unwrap_or_default()
     }
 
+    /// Whether launches were delayed at `time` or later.
+    pub(super) fn was_delayed_since(&self, time: Time) -> bool {
+        self.delay.is_some_and(|delay| delay.end >= time)
+    }
+
     pub(super) fn restore_delay(&mut self, delay: Option<Delay>, now: Now, shared: &mut Shared) {
         let Some(mut delay) = delay else { return };
         let left = delay.length.saturating_sub(elapsed(delay.failed_at, now));

@@ -270,7 +270,7 @@ impl Service {
         }
     }
 
-    fn record_health(
+    pub(super) fn record_health(
         &mut self,
         before: &Task,
         index: usize,
@@ -297,6 +297,10 @@ impl Service {
         // Storing every result would fill the masters' log.
         if task.health[index].alive != before.health[index].alive {
             record::store_task(&task, cx.step);
+            if task.is_on_trial && task.state() == TaskState::Running {
+                // The minimum uptime counts only while all checks pass.
+                self.set_deadline(&task, cx.now, cx.shared);
+            }
         }
         if failure.is_some() {
             let task = Arc::clone(&task);

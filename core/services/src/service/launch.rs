@@ -1,10 +1,9 @@
 //! Places the missing tasks of an app on offers.
 
-use super::tasks::{Class, empty_census};
+use super::tasks::empty_census;
 use super::{Context, Service, Shared, pod, record, spec};
-use crate::Config;
-use crate::api::{ActionKind, Event, Health, Task};
-use crate::definition::{App, Definition, Version};
+use crate::api::{Event, Health, Task};
+use crate::definition::{Definition, Version};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
@@ -205,15 +204,6 @@ impl Service {
         TaskId::new(&text).expect("an app's id is short, and has only letters that ids may have")
     }
 
-    /// Every process runs for a moment, so without health checks only its uptime shows that a task
-    /// works. Tasks that replace none do not wait, because no kill depends on them.
-    fn needs_trial(&self, app: &App, config: &Config) -> bool {
-        let is_replaceable = |c: Class| c.is_instance() && (c.is_outdated || c.must_move);
-        app.health_checks.is_empty()
-            && !config.min_uptime.is_zero()
-            && (self.action() == Some(ActionKind::Restart) || self.tasks.count(is_replaceable) > 0)
-    }
-
     /// The task is stored in the same step, so it is never launched without an owner.
     fn launch(
         &mut self,
@@ -242,6 +232,7 @@ impl Service {
             unreachable_since: None,
             is_inactive: false,
             is_outdated: self.outdates(definition),
+            is_abandoned: false,
             is_evacuating: false,
             is_misplaced: false,
             reservation,
@@ -255,11 +246,16 @@ impl Service {
         }
         self.remove_vacancy(&task.agent.id, cx);
         self.add_task(Arc::clone(&task), cx.now, cx.shared);
-        if let Some(group) = pod::group(&task, &cx.shared.config) {
+        let pins = self.secret_pins(definition, &cx.shared.secrets);
+        if let Some(mut group) = pod::group(&task, &cx.shared.config) {
+            for member in &mut group.members {
+                member.spec.labels.extend_from_slice(&pins);
+            }
             (cx.shared.pool).launch_group(placement, group.into_tasks(placement));
         } else {
-            let info = spec::task(&task, &cx.shared.config).into_task(task_id, placement);
-            cx.shared.pool.launch(placement, info);
+            let mut spec = spec::task(&task, &cx.shared.config);
+            spec.labels.extend(pins);
+            (cx.shared.pool).launch(placement, spec.into_task(task_id, placement));
         }
         cx.shared.launched += 1;
         *cx.budget = cx.budget.saturating_sub(1);

@@ -2,6 +2,7 @@
 
 use super::backoff::elapsed;
 use super::checks::why_killed;
+use super::uptime::min_uptime;
 use super::{Context, Service, Shared, Timer, record};
 use crate::api::{Event, KillCause, Task};
 use crate::definition::UnreachableStrategy;
@@ -155,6 +156,9 @@ impl Service {
         // While an upgrade is held, outdated tasks are launched again too.
         let is_relaunched = !task.is_outdated || self.is_held();
         let backs_off = is_unexpected && counts && is_relaunched && !task.is_inactive;
+        if backs_off || is_unhealthy {
+            self.note_crash(&task);
+        }
         if backs_off {
             self.back_off(&task, cx);
         }
@@ -233,7 +237,9 @@ impl Service {
         let after = match task.state() {
             TaskState::Staging | TaskState::Starting => Some(shared.config.launch_timeout),
             // A new leader begins the trial again, because its wall clock may be ahead.
-            TaskState::Running if task.is_on_trial => Some(shared.config.min_uptime),
+            TaskState::Running if task.is_on_trial && task.is_up() => {
+                Some(min_uptime(&task.definition.app, &shared.config))
+            }
             _ => self.next_stage(task, now).map(|(_, after)| after),
         };
         let timer = Timer::Task(task.id.clone());

@@ -2,12 +2,14 @@
 //!
 //! Events only record facts. [`Service::steer`] then compares the tasks with the definition.
 
+mod approval;
 mod autoscale;
 mod backoff;
 mod checks;
 mod context;
 mod drain;
 mod every_agent;
+mod held;
 mod launch;
 mod lifecycle;
 mod moves;
@@ -15,20 +17,23 @@ mod pod;
 mod record;
 mod resize;
 mod rollout;
+mod secret_rollback;
 mod secrets;
 mod served;
 mod spec;
 mod steer;
 mod tasks;
+mod uptime;
 mod volumes;
 mod why;
 
+pub use approval::Unapproved;
 pub use context::{Context, Shared, Timer};
 pub use pod::outlines;
 pub use record::restore;
 #[cfg(test)]
 pub use record::trace;
-pub use rollout::{Rolling, Verdict};
+pub use rollout::{RolloutPlan, Verdict};
 pub use spec::spare_needs;
 pub use volumes::Past;
 
@@ -75,8 +80,12 @@ pub struct Service {
     vacancies: BTreeMap<AgentId, Time>,
     /// For each secret, the oldest version that counts as received by a task.
     secrets: BTreeMap<String, u64>,
+    secret_state: secret_rollback::SecretState,
     /// Set during an action, once the app was steered.
-    rolling: Option<Box<Rolling>>,
+    rolling: Option<Box<rollout::RolloutState>>,
+    unapproved: Option<Unapproved>,
+    /// Whether the missing tasks are launched from the approved version.
+    is_refilling: bool,
     setback: Option<Arc<Setback>>,
     distrusted: Vec<Version>,
     /// The instances that autoscaling has chosen.
@@ -104,7 +113,10 @@ impl Service {
             reservations: Reservations::default(),
             vacancies: BTreeMap::new(),
             secrets: BTreeMap::new(),
+            secret_state: secret_rollback::SecretState::default(),
             rolling: None,
+            unapproved: None,
+            is_refilling: false,
             setback: None,
             distrusted: Vec::new(),
             scaled: None,
@@ -138,7 +150,9 @@ impl Service {
     /// The references of this service to definitions in the archive.
     pub fn references(&self) -> impl Iterator<Item = Version> {
         let tasks = self.tasks.all().values().map(|task| &task.definition);
-        tasks.chain(&self.active).map(|one| one.version)
+        let approved = self.unapproved.iter().map(|one| &one.approved);
+        let all = tasks.chain(&self.active).chain(approved);
+        all.map(|one| one.version)
     }
 
     /// Continues an action that an earlier leader has begun.
@@ -184,6 +198,7 @@ impl Service {
         if before.as_ref().map(config) != self.active.as_ref().map(config) {
             self.on_new_config(before, cx);
         }
+        self.review_approval(cx);
         // The unreachable strategy and the readiness check may have changed.
         let tasks: Vec<Arc<Task>> = self.tasks.all().values().cloned().collect();
         for task in tasks {
@@ -223,8 +238,10 @@ impl Service {
     }
 
     fn outdates(&self, definition: &Definition) -> bool {
-        let active = self.active.as_ref();
-        !active.is_some_and(|active| active.adopts(definition))
+        let Some(active) = &self.active else {
+            return true;
+        };
+        !active.adopts(definition) || self.secret_state.rejects(definition, active)
     }
 
     /// Marks the tasks that break a constraint. Placement never causes this, but tasks that were

@@ -191,6 +191,7 @@ impl Service {
             cx.shared.kills.remove(id);
         }
         self.on_status(&whole, cx);
+        self.replace_if_checked_container_finished(id, cx);
         if status.state.is_over() && !state.is_over() {
             self.on_early_end(id, status.state, (before.state(), whole.message), cx);
         }
@@ -219,6 +220,7 @@ impl Service {
         }
         if own.state.is_over() {
             own.message = shortened(&status.message);
+            own.check = None;
         } else if pod.containers[index].check.is_some() {
             own.check = check_result(status).unwrap_or(own.check);
         }
@@ -226,16 +228,54 @@ impl Service {
             true => Arc::clone(before),
             false => self.update(&before.id, cx, |task| task.containers[index] = own)?,
         };
-        let passed = match status.state {
-            TaskState::Running => status.healthy,
-            // Its check would never pass, and the instance would never serve.
-            TaskState::Finished => Some(true),
-            _ => None,
+        let Some(check) = pod.health_check_of(index) else {
+            return Some(task);
         };
-        if let Some((check, passed)) = pod.health_check_of(index).zip(passed) {
+        if status.state.is_over() && task.health[check].alive == Some(true) {
+            // A failure stays, because it explains the end.
+            return self.update(&task.id, cx, |task| task.health[check].alive = None);
+        }
+        if status.state == TaskState::Running
+            && let Some(passed) = status.healthy
+        {
             self.on_agent_result(&task, check, (status, passed), cx);
         }
         Some(task)
+    }
+
+    /// The agent lets the other containers continue after an exit with 0. But a health check cannot
+    /// pass without its container, so the instance would never serve again.
+    fn replace_if_checked_container_finished(&mut self, id: &TaskId, cx: &mut Context<'_>) {
+        let Some(task) = self.tasks.get(id).cloned() else {
+            return;
+        };
+        let Some(pod) = task.definition.app.pod.as_deref() else {
+            return;
+        };
+        if task.kill.is_some() || task.state() == TaskState::Killing {
+            return;
+        }
+        for (index, own) in task.containers.iter().enumerate() {
+            if own.state == TaskState::Finished
+                && let Some(check) = pod.health_check_of(index)
+            {
+                let reason = format!("the container {} has exited", pod.containers[index].name);
+                if let Some(task) = self.record_health(&task, check, Some(&reason), cx) {
+                    cx.emit(Event::UnhealthyKill { task, reason });
+                }
+                self.kill(id, KillCause::Unhealthy, cx);
+                self.delay_replacement(&task, cx);
+                return;
+            }
+        }
+    }
+
+    /// The replacement does not wait for the other containers, so the delay cannot either.
+    fn delay_replacement(&mut self, task: &Task, cx: &mut Context<'_>) {
+        if !task.is_outdated || self.is_held() {
+            self.back_off(task, cx);
+            self.store(cx);
+        }
     }
 
     /// A container has ended in `state` while others are left. `shown` was the instance's state.
@@ -252,11 +292,7 @@ impl Service {
         match state {
             // No agent has reported this end, so none would kill the others.
             TaskState::Unknown => drop(self.kill(id, KillCause::Replaced, cx)),
-            // The replacement does not wait for the other containers, so the delay cannot either.
-            TaskState::Failed if task.kill.is_none() && !task.is_outdated => {
-                self.back_off(&task, cx);
-                self.store(cx);
-            }
+            TaskState::Failed if task.kill.is_none() => self.delay_replacement(&task, cx),
             TaskState::Finished if task.state() == shown => {
                 cx.emit(Event::Status { task, message });
             }

@@ -1,6 +1,8 @@
 //! What is stored about apps and tasks, and how a new leader reads it.
 
+use super::approval::UnapprovedRecord;
 use super::backoff::Delay;
+use super::secret_rollback::SecretState;
 use super::{Context, Service, Shared};
 use crate::api::{ContainerStatus, Failure, Health, KillCause, Setback, Task};
 use crate::catalog::Archive;
@@ -37,6 +39,10 @@ struct ServiceRecord {
     scaled: Option<u32>,
     #[serde(default)]
     reporters: BTreeSet<Arc<str>>,
+    #[serde(default)]
+    unapproved: Option<UnapprovedRecord>,
+    #[serde(default)]
+    secret_state: SecretState,
 }
 
 /// See [`Task`].
@@ -124,6 +130,7 @@ impl TaskRecord<'_> {
             unreachable_since: self.unreachable_since,
             is_inactive: self.is_inactive,
             is_outdated,
+            is_abandoned: false,
             is_evacuating: false,
             is_misplaced: self.is_misplaced,
             reservation: self.reservation,
@@ -145,6 +152,8 @@ impl Service {
             distrusted: self.distrusted.clone(),
             scaled: self.scaled,
             reporters: self.reporters.clone(),
+            unapproved: self.unapproved.as_ref().map(UnapprovedRecord::of),
+            secret_state: self.secret_state.clone(),
         };
         cx.step.put(key(SERVICE, &self.id), wire::encode(&record));
     }
@@ -173,6 +182,8 @@ pub fn restore(
         service.distrusted = record.distrusted;
         service.scaled = record.scaled;
         service.reporters = record.reporters;
+        service.unapproved = record.unapproved.and_then(|one| one.load(&id, archive));
+        service.secret_state = record.secret_state;
         service.restore_delay(record.delay, now, shared);
         services.insert(id, service);
     }
@@ -189,7 +200,8 @@ pub fn restore(
             _ => {}
         }
         let is_outdated = service.outdates(&definition);
-        let task = record.into_task(task_id, definition, is_outdated);
+        let mut task = record.into_task(task_id, definition, is_outdated);
+        task.is_abandoned = service.abandons(&task);
         service.restore_task(Arc::new(task), now, shared);
     }
     for (name, bytes) in keys::with_prefix(entries, RESERVATION) {

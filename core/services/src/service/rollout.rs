@@ -1,40 +1,62 @@
-//! Holds an upgrade for its canaries or for a pause, and judges its progress.
+//! Judges the progress of a deployment: its deadline, its crashes and its canaries.
 //!
-//! Nothing here is stored. A new leader begins the deadline and the canaries' time again.
+//! Nothing here is stored. A new leader restarts the deadline and the canaries' time.
 
-use super::tasks::{Class, Condition};
+use super::held::is_new;
+use super::tasks::Condition;
 use super::{Context, Service, Timer};
-use crate::api::{ActionKind, Phase, RolloutView, Setback};
-use crate::definition::{App, Definition, Rollout, Version};
+use crate::api::{ActionKind, Outcome, Phase, RolloutView, Setback, Task};
+use crate::definition::{Definition, Rollout};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
+use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::time::{Now, Time};
 
-/// Canaries that serve and fail in turns would never miss the deadline.
-const LAPSES_MAX: u32 = 3;
+/// Tasks that serve and fail in turns would never miss the deadline.
+const LAPSES_MAX: usize = 3;
+/// A large app may have one crash for this many instances, if that is more than [`LAPSES_MAX`].
+const INSTANCES_PER_CRASH: usize = 10;
 
-/// What the deployment asks of an app, and how far the app is.
+/// What the deployment asks of an app.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Rolling {
-    /// Without canaries after the promotion, and the default in a return.
-    rules: Rollout,
-    is_paused: bool,
-    is_return: bool,
-    /// The last version that served. Lost tasks are launched from it while the upgrade is held.
-    fallback: Option<Arc<Definition>>,
-    is_refilling: bool,
+pub struct RolloutPlan {
+    /// Without canaries unless they need a promotion, and the default in a rollback.
+    pub rules: Rollout,
+    pub is_paused: bool,
+    pub is_return: bool,
+    /// The last version that served, if the upgrade is held and replaces its tasks.
+    pub fallback: Option<Arc<Definition>>,
     /// The app's instances before the deployment.
-    instances_before: u32,
+    pub instances_before: u32,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct RolloutState {
+    pub plan: RolloutPlan,
     /// The most wanted tasks that have served at once.
-    best: usize,
+    most_serving: usize,
     /// From when the deadline counts; `None` while the app waits for nothing that can fail.
     stalled_since: Option<Time>,
+    /// See [`Service::deadline_extension`].
+    extension: Duration,
     /// Since when all canaries serve.
     proven_since: Option<Time>,
-    lapses: u32,
+    /// How often the canaries have stopped serving.
+    lapses: usize,
+    /// How many new tasks have ended by themselves after they had served.
+    crashes: usize,
+}
+
+/// How far an app is at the moment.
+#[derive(Clone, Copy)]
+struct Progress {
+    /// The tasks that serve and are not to be replaced.
+    serving: usize,
+    canaries_serve: bool,
+    all_serve: bool,
 }
 
 /// What the deployment must do for an app.
@@ -44,31 +66,48 @@ pub enum Verdict {
     Fail(String),
 }
 
-impl Rolling {
-    pub fn new(rules: Rollout, is_paused: bool, is_return: bool) -> Rolling {
-        Rolling {
-            rules,
-            is_paused,
-            is_return,
-            ..Rolling::default()
-        }
-    }
-
+impl RolloutState {
     fn fails_at(&self) -> Option<Time> {
-        Some(self.stalled_since? + self.rules.deadline?)
+        Some(self.stalled_since? + self.plan.rules.deadline? + self.extension)
     }
 
     fn promotes_at(&self) -> Option<Time> {
-        Some(self.proven_since? + self.rules.auto_promote?)
+        Some(self.proven_since? + self.plan.rules.auto_promote?)
     }
-}
 
-fn is_new(class: Class) -> bool {
-    class.is_instance() && !class.is_outdated && !class.must_move
-}
+    fn record(&mut self, progress: Progress, now: Time) {
+        if progress.canaries_serve {
+            self.proven_since.get_or_insert(now);
+        } else if self.proven_since.take().is_some() {
+            self.lapses += 1;
+        }
+        if progress.canaries_serve || progress.all_serve {
+            // Waiting for a promotion, or for old tasks to stop, is not the new version's fault.
+            self.stalled_since = None;
+        } else if progress.serving > self.most_serving || self.stalled_since.is_none() {
+            // Progress restarts the deadline.
+            self.stalled_since = Some(now);
+        }
+        self.most_serving = self.most_serving.max(progress.serving);
+    }
 
-fn is_former(class: Class) -> bool {
-    class.is_instance() && class.is_outdated && !class.must_move
+    fn is_overdue(&self, now: Time) -> bool {
+        self.fails_at().is_some_and(|at| at <= now)
+    }
+
+    /// Why the deployment has failed. Only one with a deadline can.
+    fn failure(&self, wanted: usize, now: Time) -> Option<String> {
+        let seconds = self.plan.rules.deadline?.as_secs_f64();
+        if self.lapses >= LAPSES_MAX {
+            Some(format!("its canaries stopped serving {LAPSES_MAX} times"))
+        } else if self.crashes >= LAPSES_MAX.max(wanted / INSTANCES_PER_CRASH) {
+            Some(format!("{} new tasks crashed", self.crashes))
+        } else if self.is_overdue(now) {
+            Some(format!("no further task began to serve within {seconds} s"))
+        } else {
+            None
+        }
+    }
 }
 
 impl Service {
@@ -82,43 +121,37 @@ impl Service {
         self.rolling = None;
     }
 
-    /// `served` is the last version that served. `instances` are those before the deployment.
-    pub fn guide(&mut self, mut rolling: Rolling, served: Option<Arc<Definition>>, instances: u32) {
-        let is_restart = self.action() == Some(ActionKind::Restart);
-        rolling.fallback = served.filter(|one| is_restart && self.outdates(one));
-        let both = self.active.as_ref().zip(rolling.fallback.as_ref());
-        // Canaries protect a version that works from one that differs.
-        if instances == 0 || both.is_none_or(|(active, served)| active.app.same_tasks(&served.app))
-        {
-            rolling.rules.canaries = 0;
-        }
-        rolling.instances_before = instances;
-        self.rolling = Some(Box::new(rolling));
+    pub fn guide(&mut self, plan: RolloutPlan) {
+        self.rolling = Some(Box::new(RolloutState {
+            plan,
+            ..RolloutState::default()
+        }));
     }
 
     /// The number of instances beyond which a paused deployment launches none.
     pub(super) fn paused_at(&self) -> Option<usize> {
-        let rolling = self.rolling.as_ref().filter(|one| one.is_paused)?;
+        let plan = &self.rolling.as_ref()?.plan;
         // What the load asks for is no part of the deployment.
-        (self.scaled.is_none()).then_some(rolling.instances_before as usize)
+        if plan.is_paused && self.scaled.is_none() {
+            Some(plan.instances_before as usize)
+        } else {
+            None
+        }
     }
 
     pub fn is_paused(&self) -> bool {
-        self.rolling.as_ref().is_some_and(|one| one.is_paused)
+        self.rolling.as_ref().is_some_and(|one| one.plan.is_paused)
     }
 
     /// How many canaries must serve before the promotion.
     pub fn canaries(&self) -> usize {
-        let canaries = self.rolling.as_ref().map_or(0, |one| one.rules.canaries);
-        (canaries as usize).min(self.wanted())
+        match &self.rolling {
+            Some(rollout) => self.wanted().min(rollout.plan.rules.canaries as usize),
+            None => 0,
+        }
     }
 
-    /// Whether outdated tasks stay for now, although the action is to replace them.
-    pub fn is_held(&self) -> bool {
-        self.action() == Some(ActionKind::Restart) && (self.is_paused() || self.canaries() > 0)
-    }
-
-    fn new_serving(&self) -> usize {
+    pub(super) fn new_serving(&self) -> usize {
         (self.tasks).count(|class| is_new(class) && class.condition == Condition::Serving)
     }
 
@@ -126,111 +159,83 @@ impl Service {
         self.new_serving() >= self.canaries()
     }
 
-    /// The former version, while missing tasks are launched from it.
-    pub fn refill(&self) -> Option<&Arc<Definition>> {
-        let rolling = self.rolling.as_ref().filter(|one| one.is_refilling)?;
-        rolling.fallback.as_ref()
+    /// Call this when a task has ended by itself, or because it was unhealthy.
+    pub(super) fn note_crash(&mut self, task: &Task) {
+        let was_healthy = task.health.iter().all(|one| one.first_success.is_some());
+        let has_served =
+            task.started_at.is_some() && was_healthy && task.is_ready && !task.is_on_trial;
+        // Tasks that never served are no progress, so the deadline covers them.
+        if self.action() == Some(ActionKind::Restart)
+            && has_served
+            && !task.is_outdated
+            && task.unreachable_since.is_none()
+            && let Some(rollout) = &mut self.rolling
+        {
+            rollout.crashes += 1;
+        }
     }
 
-    /// Steers an upgrade that is held. Old tasks are killed only to make room for canaries.
-    pub(super) fn steer_held(&mut self, app: &App, min_healthy: usize, cx: &mut Context<'_>) {
-        let (wanted, order) = (self.wanted(), app.kill_selection);
-        let capacity = app.upgrade.capacity(wanted);
-        let new = self.tasks.count(is_new);
-        let canaries = if self.is_paused() { 0 } else { self.canaries() };
-        // The new version may have changed the data, so its volumes do not return to the old one.
-        let goal = canaries.max(new + self.upgraded_idle()).min(wanted);
-        let former_max = capacity - goal;
-        if cx.shared.is_informed {
-            let floor = self.floor_of_moves(min_healthy, capacity);
-            self.kill_replaced(|c| c.must_move, usize::MAX, (floor, order), cx);
-            let excess = self.tasks.count(is_former).saturating_sub(former_max);
-            let excess = if self.is_paused() { 0 } else { excess };
-            self.kill_replaced(is_former, excess, (min_healthy, order), cx);
-        }
-        let has_fallback = (self.rolling.as_ref()).is_some_and(|one| one.fallback.is_some());
-        let covered = if has_fallback {
-            self.new_serving()
-        } else {
-            new
-        };
-        let lost = wanted.saturating_sub(covered).min(former_max);
-        let lost = lost.saturating_sub(self.tasks.count(is_former));
-        let present = self.tasks.count(|c| c.condition != Condition::Inactive);
-        // As in an upgrade that is not held, equal limits allow one more task. Old tasks are not
-        // waited for, because they may never serve.
-        let is_pending = |c: Class| match c.condition {
-            Condition::Ending => true,
-            condition => is_new(c) && condition != Condition::Serving,
-        };
-        let is_stuck = min_healthy == capacity && self.tasks.count(is_pending) == 0;
-        self.missing = if lost > 0 {
-            lost
-        } else {
-            goal.saturating_sub(new)
-        };
-        // A lost task waits for a volume whose task is still ending, and leaves the others alone.
-        let taken = present + if lost > 0 { self.upgraded_idle() } else { 0 };
-        self.missing = (self.missing).min((capacity + usize::from(is_stuck)).saturating_sub(taken));
-        if let Some(rolling) = &mut self.rolling {
-            rolling.is_refilling = lost > 0;
+    fn progress(&self) -> Progress {
+        let is_old = self.old();
+        let serving = (self.tasks).count(|c| !is_old(c) && c.condition == Condition::Serving);
+        let is_everywhere = self.active.as_ref().is_some_and(|one| one.app.every_agent);
+        Progress {
+            serving,
+            canaries_serve: self.canaries() > 0 && self.canaries_serve(),
+            all_serve: !is_everywhere && serving >= self.wanted(),
         }
     }
 
     /// Call this after the app was steered, if its action is not finished.
     pub fn judge(&mut self, cx: &mut Context<'_>) -> Option<Verdict> {
-        let (canaries, is_old) = (self.canaries(), self.old());
-        let is_proven = canaries > 0 && self.canaries_serve() && cx.shared.is_informed;
-        let serving = (self.tasks).count(|c| !is_old(c) && c.condition == Condition::Serving);
-        let is_everywhere = self.active.as_ref()?.app.every_agent;
-        // Then it only waits for old tasks to end, which is no fault of the new version.
-        let is_complete = !is_everywhere && serving >= self.wanted();
-        let (rolling, now) = (self.rolling.as_mut()?, cx.now.mono);
-        if rolling.is_paused || !cx.shared.is_informed {
-            (rolling.stalled_since, rolling.proven_since) = (None, None);
+        let (progress, wanted, now) = (self.progress(), self.wanted(), cx.now.mono);
+        let rollout = self.rolling.as_mut()?;
+        if rollout.plan.is_paused || !cx.shared.is_informed {
+            rollout.stalled_since = None;
+            rollout.proven_since = None;
             return None;
         }
-        rolling.lapses += u32::from(rolling.proven_since.is_some() && !is_proven);
-        rolling.proven_since = rolling.proven_since.or(Some(now)).filter(|_| is_proven);
-        let since = rolling.stalled_since.filter(|_| serving <= rolling.best);
-        rolling.stalled_since = since.or(Some(now)).filter(|_| !is_proven && !is_complete);
-        rolling.best = rolling.best.max(serving);
-        if let Some(deadline) = rolling.rules.deadline {
-            if rolling.lapses >= LAPSES_MAX {
-                let cause = format!("its canaries stopped serving {LAPSES_MAX} times");
-                return Some(Verdict::Fail(cause));
-            }
-            if rolling.fails_at().is_some_and(|at| at <= now) {
-                let seconds = deadline.as_secs_f64();
-                let cause = format!("no further task began to serve within {seconds} s");
-                return Some(Verdict::Fail(cause));
-            }
+        rollout.record(progress, now);
+        rollout.extension = Duration::ZERO;
+        // This visits tasks, so it is only computed when it matters.
+        if rollout.is_overdue(now) {
+            let extension = self.deadline_extension(&cx.shared.config);
+            self.rolling.as_mut()?.extension = extension;
         }
-        if rolling.promotes_at().is_some_and(|at| at <= now) {
+        let rollout = self.rolling.as_ref()?;
+        if let Some(cause) = rollout.failure(wanted, now) {
+            return Some(Verdict::Fail(cause));
+        }
+        if rollout.promotes_at().is_some_and(|at| at <= now) {
             return Some(Verdict::Promote);
         }
-        if let Some(at) = rolling.fails_at().or(rolling.promotes_at()) {
+        if let Some(at) = rollout.fails_at().or(rollout.promotes_at()) {
             cx.shared.timers.set(Timer::Rollout(self.id.clone()), at);
         }
         None
     }
 
     pub fn rollout(&self, now: Now) -> Option<RolloutView> {
-        let (rolling, canaries) = (self.rolling.as_ref()?, self.canaries());
-        let phase = match canaries {
-            _ if rolling.is_paused => Phase::Paused,
-            _ if rolling.is_return => Phase::Returning,
-            0 if self.active.as_ref()?.app.rollout == Rollout::default() => return None,
-            0 => Phase::Rolling,
-            _ if self.canaries_serve() => Phase::AwaitingPromotion,
-            _ => Phase::Canaries,
+        let (rollout, canaries) = (self.rolling.as_ref()?, self.canaries());
+        let phase = if rollout.plan.is_paused {
+            Phase::Paused
+        } else if rollout.plan.is_return {
+            Phase::Returning
+        } else if canaries > 0 && self.canaries_serve() {
+            Phase::AwaitingPromotion
+        } else if canaries > 0 {
+            Phase::Canaries
+        } else if self.active.as_ref()?.app.rollout != Rollout::default() {
+            Phase::Rolling
+        } else {
+            return None;
         };
         Some(RolloutView {
             phase,
             canaries,
             canaries_serving: self.new_serving().min(canaries),
-            time_left: rolling.fails_at().map(|at| at.since(now.mono)),
-            promotes_in: rolling.promotes_at().map(|at| at.since(now.mono)),
+            time_left: rollout.fails_at().map(|at| at.since(now.mono)),
+            promotes_in: rollout.promotes_at().map(|at| at.since(now.mono)),
         })
     }
 
@@ -259,25 +264,24 @@ impl Service {
         self.store(cx);
     }
 
-    /// The configurations that have failed, or were left before their promotion. Some of their
-    /// tasks may have served, but no app returns to them.
-    pub fn distrusted(&self) -> &[Version] {
-        &self.distrusted
-    }
-
-    /// Adds the active configuration to [`Self::distrusted`], or removes it.
-    pub fn set_trust(&mut self, is_trusted: bool, cx: &mut Context<'_>) {
-        let Some(config) = self.active.as_ref().map(|one| one.last_config_change_at) else {
+    /// Call this when a user has sent the definition that the app has already.
+    pub fn dismiss_setback(&mut self, cx: &mut Context<'_>) {
+        let Some(setback) = &self.setback else {
             return;
         };
-        if self.distrusted.contains(&config) != is_trusted {
-            return;
+        let is_over = match setback.outcome {
+            Outcome::Reverted(_) => true,
+            // This is the definition that failed, so it must have recovered.
+            Outcome::Failed => {
+                let outdated = self.tasks.count(|c| c.is_instance() && c.is_outdated);
+                outdated == 0 && self.new_serving() >= self.wanted()
+            }
+            Outcome::Cancelled | Outcome::Superseded => false,
+        };
+        if is_over && !setback.is_dismissed {
+            let mut dismissed = Setback::clone(setback);
+            dismissed.is_dismissed = true;
+            self.set_setback(dismissed, cx);
         }
-        self.distrusted.retain(|other| *other != config);
-        self.distrusted.extend((!is_trusted).then_some(config));
-        let most = cx.shared.config.versions_max.max(1);
-        let excess = self.distrusted.len().saturating_sub(most);
-        self.distrusted.drain(..excess);
-        self.store(cx);
     }
 }

@@ -15,6 +15,11 @@ impl Service {
         (self.active.as_ref()).is_some_and(|active| !active.app.secrets.sources.is_empty())
     }
 
+    pub(super) fn restarts_for_secrets(&self) -> bool {
+        let label = (self.active.as_ref()).and_then(|one| one.app.labels.get(SECRET_RESTART_LABEL));
+        label.is_some_and(|value| value == "true")
+    }
+
     pub(super) fn has_its_secrets(&self, known: &SecretVersions) -> bool {
         !self.uses_secrets() || known.has_all(self.secret_names())
     }
@@ -33,10 +38,7 @@ impl Service {
         if !self.uses_secrets() && self.secrets.is_empty() {
             return;
         }
-        let label = (self.active.as_ref()).and_then(|one| one.app.labels.get(SECRET_RESTART_LABEL));
-        let keeps = label.is_some_and(|value| value == "true")
-            && !are_replaced
-            && !self.tasks.all().is_empty();
+        let keeps = self.restarts_for_secrets() && !are_replaced && !self.tasks.all().is_empty();
         let version = |name: &str| {
             let (before, now) = (self.secrets.get(name).copied(), cx.shared.secrets.get(name));
             let version = if keeps {
@@ -53,6 +55,7 @@ impl Service {
             .collect();
         if noted != self.secrets {
             self.secrets = noted;
+            self.forget_earlier_secret_restart();
             self.store(cx);
         }
     }

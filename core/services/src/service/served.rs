@@ -5,6 +5,7 @@
 //! when it is read. So a task that keeps running costs no timer and no write.
 
 use super::backoff::elapsed;
+use super::uptime::min_uptime;
 use super::{Context, Service};
 use crate::Config;
 use crate::api::Task;
@@ -68,6 +69,7 @@ impl Service {
             return task.health.iter().all(|one| one.first_success.is_some());
         }
         // The tasks of a first deployment have no trial. A young one counts unless tasks crash.
-        elapsed(started_at, now) >= config.min_uptime || (!has_crashed && self.delay.is_none())
+        elapsed(started_at, now) >= min_uptime(&task.definition.app, config)
+            || (!has_crashed && self.delay.is_none())
     }
 }

@@ -7,6 +7,7 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use tepui_core::access::SECRET_VERSION_LABEL;
 use tepui_core::ids::ExecutorId;
 use tepui_core::model::{CommandInfo, Label};
 use tepui_core::resources::Scalar;
@@ -88,6 +89,8 @@ pub(super) fn bare(app: &App) -> TaskSpec {
         key: key.clone(),
         value: Some(value.clone()),
     };
+    // Only the scheduler may select a previous value of a secret.
+    let labels = (app.labels.iter()).filter(|(key, _)| !key.starts_with(SECRET_VERSION_LABEL));
     TaskSpec {
         name: app.id.reversed(),
         command: CommandInfo {
@@ -107,7 +110,7 @@ pub(super) fn bare(app: &App) -> TaskSpec {
         discovery: Some(Discovery {
             name: app.id.reversed(),
         }),
-        labels: app.labels.iter().map(label).collect(),
+        labels: labels.map(label).collect(),
         kill_grace: app.kill_grace,
         ..TaskSpec::default()
     }

@@ -3,7 +3,7 @@
 //! Tasks are *old* if they are to be replaced, and *kept* otherwise. With `n` instances:
 //!
 //! - An old task that serves is killed only while more than `min_healthy(n)` tasks serve.
-//!   A new task without health checks serves only after its trial.
+//!   A new task may serve only after its [minimum uptime](super::uptime).
 //! - A task is launched only while fewer than `capacity(n)` tasks exist. A task exists until it has
 //!   ended, not until its kill is sent.
 //! - If both limits are equal, nothing could move. Then one more task may exist. An app with
@@ -32,9 +32,11 @@ impl Service {
             return self.action.is_some() && self.tasks.all().is_empty();
         };
         self.note_secrets(false, cx);
+        self.review_secrets(cx);
         if self.has_old_secret(&cx.shared.secrets) {
             cx.shared.with_old_secrets.insert(self.id.clone());
         }
+        self.is_refilling = false;
         let app = &*active.app;
         let is_finished = if app.every_agent && app.instances > 0 {
             self.steer_every_agent(app, cx)

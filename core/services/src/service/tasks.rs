@@ -32,6 +32,7 @@ pub struct Class {
     pub condition: Condition,
     pub is_outdated: bool,
     pub must_move: bool,
+    pub is_abandoned: bool,
 }
 
 impl Class {
@@ -50,6 +51,7 @@ impl Class {
             condition,
             is_outdated: task.is_outdated,
             must_move: task.is_evacuating || task.is_misplaced,
+            is_abandoned: task.is_abandoned,
         }
     }
 
@@ -191,14 +193,23 @@ impl TaskSet {
         classes.map(|(_, members)| members.len()).sum()
     }
 
+    /// The tasks in some classes.
+    pub fn members(&self, wanted: impl Fn(Class) -> bool) -> impl Iterator<Item = &Arc<Task>> {
+        let classes = self.classes.iter();
+        let classes = classes.filter(move |(class, _)| wanted(**class));
+        let members = classes.flat_map(|(_, members)| members);
+        members.filter_map(|(_, task_id)| self.get(task_id))
+    }
+
     /// The tasks of the least useful of some classes, oldest first.
     pub fn least_useful(
         &self,
         wanted: impl Fn(Class) -> bool,
     ) -> Option<&BTreeSet<(Wall, TaskId)>> {
-        // Of equal conditions, outdated tasks come first.
+        // Of equal conditions, abandoned tasks come first, and then outdated ones.
         let classes = self.classes.iter().filter(|(class, _)| wanted(**class));
-        let first = classes.min_by_key(|(class, _)| (class.condition, !class.is_outdated));
+        let first = classes
+            .min_by_key(|(class, _)| (class.condition, !class.is_abandoned, !class.is_outdated));
         first.map(|(_, members)| members)
     }
 

@@ -1,5 +1,6 @@
 //! Tests of the whole scheduler, with a master that is only as clever as they need.
 
+mod approval;
 mod autoscale;
 mod bench;
 mod changes;
@@ -7,10 +8,13 @@ mod data;
 mod drain;
 mod groups;
 mod health;
+mod pod_checks;
 mod pods;
 mod ports;
 mod roles;
 mod rollout;
+mod secret_history;
+mod secret_rollback;
 mod secrets;
 mod served;
 mod stored;
@@ -18,6 +22,7 @@ mod tasks;
 mod timeouts;
 mod trials;
 mod upgrades;
+mod uptime;
 mod validation;
 mod volumes;
 

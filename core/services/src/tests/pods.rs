@@ -8,7 +8,7 @@ use tepui_core::scheduler::replicated::Replicated;
 use tepui_workload::Port;
 
 /// The containers `a` and `b`. The second one has the port.
-fn pod(id: &str, instances: u32, cmd: &str) -> App {
+pub(super) fn pod(id: &str, instances: u32, cmd: &str) -> App {
     let container = |name: &str, port_count| PodContainer {
         cmd: Some(cmd.into()),
         port_count,
@@ -28,7 +28,7 @@ fn pod(id: &str, instances: u32, cmd: &str) -> App {
     }
 }
 
-fn launch(bench: &mut Bench, app: &App) -> [TaskId; 2] {
+pub(super) fn launch(bench: &mut Bench, app: &App) -> [TaskId; 2] {
     bench.change(put(app));
     let ids: Vec<_> = bench
         .offer()
@@ -109,14 +109,12 @@ fn a_failed_container_ends_the_instance_whichever_end_is_reported_first() {
 fn a_container_may_finish_and_the_health_of_the_others_counts() {
     let mut bench = Bench::new();
     let mut app = pod("/p", 1, "one");
-    for own in &mut app.pod.as_mut().unwrap().containers {
-        own.has_health_check = true;
-        app.health_checks.push(HealthCheck {
-            protocol: HealthProtocol::Command,
-            command: Some("true".into()),
-            ..HealthCheck::default()
-        });
-    }
+    app.pod.as_mut().unwrap().containers[1].has_health_check = true;
+    app.health_checks.push(HealthCheck {
+        protocol: HealthProtocol::Command,
+        command: Some("true".into()),
+        ..HealthCheck::default()
+    });
     let [a, b] = launch(&mut bench, &app);
     bench.report(&a, TaskState::Finished);
     bench.report_health(&b, TaskState::Running, Some(false));

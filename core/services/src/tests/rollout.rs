@@ -11,7 +11,7 @@ fn guarded(canaries: u32) -> App {
             deadline: Some(MINUTE),
             auto_revert: true,
             canaries,
-            auto_promote: None,
+            ..Rollout::default()
         },
         ..app("/web", 3)
     }

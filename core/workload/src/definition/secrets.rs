@@ -101,19 +101,46 @@ impl Secrets {
 
 /// The secrets that the masters have, with their versions. A new leader begins without this list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SecretVersions(Option<Arc<BTreeMap<String, u64>>>);
+pub struct SecretVersions {
+    current: Option<Arc<BTreeMap<String, u64>>>,
+    /// The versions of the previous values that the masters keep.
+    history: Arc<BTreeMap<String, Vec<u64>>>,
+}
 
 impl SecretVersions {
     /// Each value of a secret must have a higher version than all values before it.
     #[must_use]
     pub fn new(versions: BTreeMap<String, u64>) -> SecretVersions {
-        SecretVersions(Some(Arc::new(versions)))
+        SecretVersions {
+            current: Some(Arc::new(versions)),
+            history: Arc::default(),
+        }
+    }
+
+    /// Adds the versions of the previous values that the masters keep.
+    #[must_use]
+    pub fn with_history(mut self, history: BTreeMap<String, Vec<u64>>) -> SecretVersions {
+        self.history = Arc::new(history);
+        self
+    }
+
+    /// Whether the masters keep this previous value.
+    #[must_use]
+    pub fn has_previous(&self, name: &str, version: u64) -> bool {
+        let kept = self.history.get(name);
+        kept.is_some_and(|versions| versions.contains(&version))
+    }
+
+    /// Whether the masters' list has arrived.
+    #[must_use]
+    pub fn is_known(&self) -> bool {
+        self.current.is_some()
     }
 
     /// `None` if the secret is missing, or the list has not arrived.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<u64> {
-        self.0.as_ref()?.get(name).copied()
+        self.current.as_ref()?.get(name).copied()
     }
 
     /// Whether a task with these secrets can start.
@@ -128,7 +155,7 @@ impl SecretVersions {
         let missing = names.into_iter().filter(|name| self.get(name).is_none());
         Some(match &missing.collect::<Vec<_>>()[..] {
             [] => return None,
-            _ if self.0.is_none() => "It waits for the masters' list of secrets.".into(),
+            _ if self.current.is_none() => "It waits for the masters' list of secrets.".into(),
             [name] => format!(
                 "It waits for the secret {name}, which does not exist: tepui secret set {name}"
             ),
@@ -148,7 +175,7 @@ impl SecretVersions {
     /// Like [`Self::hint`], for the names of the secrets.
     #[must_use]
     pub fn hint_for(&self, owner: &str, names: BTreeSet<&str>) -> Option<String> {
-        let why = self.0.as_ref().and(self.why_waiting(names))?;
+        let why = self.current.as_ref().and(self.why_waiting(names))?;
         Some(format!("{owner}: i{}", &why[1..]))
     }
 }

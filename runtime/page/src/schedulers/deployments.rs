@@ -78,6 +78,9 @@ pub struct StepApp {
     pub every_agent: bool,
     pub serving: u32,
     pub outdated: u32,
+    /// See [`Progress::status`].
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub status: String,
     pub why: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Rollout>,

@@ -83,6 +83,9 @@ pub struct Setback {
     /// Whether the app was not changed since.
     #[serde(alias = "isCurrent")]
     pub is_current: bool,
+    /// Set until a secret that has made a deployment fail is corrected.
+    #[serde(alias = "secretWarning", skip_serializing_if = "Option::is_none")]
+    pub secret_warning: Option<String>,
 }
 
 impl Setback {
@@ -94,7 +97,7 @@ impl Setback {
 
     #[must_use]
     pub fn needs_attention(&self) -> bool {
-        self.is_current && self.is_failure()
+        (self.is_current && self.is_failure()) || self.secret_warning.is_some()
     }
 
     /// Whether this app has made the deployment fail.
@@ -113,13 +116,16 @@ impl Setback {
             (_, Some(version)) => format!("failed, and was reverted to version {version}"),
             _ => "failed".to_string(),
         };
-        match self.reason.as_deref().filter(|_| self.is_failure()) {
-            Some(reason) => {
-                // The scheduler's sentence begins with what `what` has said already.
-                let reason = reason.trim_start_matches(FAILED_IN);
-                format!("{what}: {}", ended(reason))
+        let reason = self.reason.as_deref().filter(|_| self.is_failure());
+        match (&self.secret_warning, reason) {
+            // Lists cut long texts, so the warning comes before the details.
+            (Some(warning), Some(reason)) => format!("{what}. {warning} {}", ended(reason)),
+            (Some(warning), None) => format!("{what}. {warning}"),
+            // The scheduler's sentence begins with what `what` has said already.
+            (None, Some(reason)) => {
+                format!("{what}: {}", ended(reason.trim_start_matches(FAILED_IN)))
             }
-            None => ended(&what),
+            (None, None) => ended(&what),
         }
     }
 }

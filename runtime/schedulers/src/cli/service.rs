@@ -44,8 +44,8 @@ pub struct Flags {
     /// signal, so that load balancers stop sending requests to it.
     #[arg(long, env = "TEPUI_TASK_DRAIN_TIME", default_value_t = millis(Config::default().drain))]
     task_drain_time: u32,
-    /// For how many milliseconds a new task without health checks must run before it replaces an
-    /// old one. 0 does not wait.
+    /// For how many milliseconds a new task must run before it replaces an old one, if its app has
+    /// a rollout or no health checks. 0 does not wait.
     #[arg(long, env = "TEPUI_TASK_MIN_UPTIME",
           default_value_t = millis(Config::default().min_uptime))]
     task_min_uptime: u32,

@@ -1,5 +1,7 @@
 //! What `tepui run` reports to a pipeline, and pods in the commands.
 
+mod rollouts;
+
 use super::pages::{file, run, says};
 use crate::support::cluster::Cluster;
 use crate::support::until;

@@ -42,23 +42,27 @@ pub(super) enum Behaviour {
     Crashing,
     /// They fit on no agent.
     Huge,
+    /// They pass their checks, and exit some seconds later.
+    Fading,
 }
 
 pub(super) const WARM_UP: Duration = Duration::from_secs(2);
 
 impl Behaviour {
-    const ALL: [Behaviour; 6] = [
+    const ALL: [Behaviour; 7] = [
         Behaviour::Good,
         Behaviour::Slow,
         Behaviour::Sick,
         Behaviour::Unready,
         Behaviour::Crashing,
         Behaviour::Huge,
+        Behaviour::Fading,
     ];
 
     pub fn draw(rng: &mut Rng) -> Behaviour {
         match rng.below(3) {
-            0 => pick(rng, &Behaviour::ALL),
+            // Only apps with a rollout get the last one.
+            0 => pick(rng, &Behaviour::ALL[..6]),
             _ => pick(rng, &Behaviour::ALL[..2]),
         }
     }
@@ -206,6 +210,7 @@ pub(super) fn rebuild(app: &mut App, build: u64, behaviour: Behaviour, rng: &mut
     (app.env).insert("BEHAVIOUR".into(), (behaviour as usize).to_string());
     app.cmd = Some(match behaviour {
         Behaviour::Crashing => "sleep 0.3; exit 1".into(),
+        Behaviour::Fading => "sleep 2.5; exit 1".into(),
         _ => "sleep infinity".into(),
     });
     super::pods::arrange(app);

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_services::{
-    ActionKind, AppView, DeploymentView, KillCause, PathId, Services, Task, Tasks,
+    ActionKind, AppView, DeploymentView, KillCause, PathId, Rollout, Services, Task, Tasks,
 };
 
 #[derive(Debug, Default)]
@@ -76,8 +76,10 @@ impl Decisions {
         for task in &launched {
             let alone = deployment.filter(|one| one.deployment.apps.len() == 1);
             let mut life = life(task, alone.is_some(), cx.now());
-            if life.app.health_checks.is_empty() && is_replacement(task, view, alone) {
-                life.trial = truth.min_uptime;
+            let rollout = life.app.rollout;
+            let has_trial = life.app.health_checks.is_empty() || rollout != Rollout::default();
+            if has_trial && is_replacement(task, view, alone) {
+                life.trial = rollout.min_uptime.unwrap_or(truth.min_uptime);
             }
             truth.lives.insert(task.id.clone(), life);
             truth.volumes.on_placed(task);
@@ -177,6 +179,7 @@ fn life(task: &Task, is_deployed: bool, now: Duration) -> Life {
         failed_in_a_row: 0,
         hiccups: 0,
         is_stuck: false,
+        has_lost_check: false,
         announced_at: None,
     }
 }

@@ -1,9 +1,15 @@
 //! Makes a pod of an app. Its container `main` does what the app's task would do.
 
-use super::Context;
+use super::{Context, Verdict};
+use std::time::Duration;
+use tepui_core::executor::{HealthPolicy, Watch};
+use tepui_core::model::TaskState;
 use tepui_core::resources::{Resources, Scalar};
-use tepui_services::{App, Pod, PodContainer, PodMount, PodVolume, PodVolumeSource, Task};
-use tepui_sim::replicated::Process;
+use tepui_services::{
+    App, AppView, ContainerStatus, HealthCheck, HealthProtocol, Pod, PodContainer, PodMount,
+    PodVolume, PodVolumeSource, Task,
+};
+use tepui_sim::replicated::{Process, Program};
 
 /// The end of the id of the container without a port.
 pub(super) const SIDE: &str = "_side";
@@ -31,6 +37,64 @@ pub(super) fn convert(app: &mut App) {
     app.pod = Some(Box::new(pod));
 }
 
+/// Gives the container `side` a health check, which its executor makes.
+pub(super) fn check_side(app: &mut App) {
+    if let Some(pod) = &mut app.pod {
+        pod.containers[1].has_health_check = true;
+        app.health_checks = vec![HealthCheck {
+            protocol: HealthProtocol::Command,
+            command: Some("true".into()),
+            delay: Duration::ZERO,
+            ..HealthCheck::default()
+        }];
+    }
+}
+
+/// Whether the process is that of a container with a health check. `app` is its definition.
+pub(super) fn is_checked_side(process: &Process, app: &App) -> bool {
+    let is_side = process.task.task_id.as_str().ends_with(SIDE);
+    is_side && app.pod.is_some() && !app.health_checks.is_empty()
+}
+
+/// A program that passes its health check for as long as it runs.
+pub(super) fn healthy_program() -> Program {
+    let health = HealthPolicy {
+        delay: Duration::ZERO,
+        interval: Duration::from_secs(10),
+        grace: Duration::ZERO,
+        failures_max: 3,
+    };
+    Program {
+        exit: None,
+        healthy: Duration::ZERO..Duration::MAX,
+        stops_after: Duration::ZERO,
+        watch: Watch {
+            health: Some(health),
+            ..Watch::default()
+        },
+        check_timeout: Duration::from_secs(1),
+    }
+}
+
+/// No instance is healthy once the leader shows that its checked container has ended.
+pub(super) fn checks_end_with_containers(cx: &mut Context<'_>, view: &AppView) -> Verdict {
+    for task in view.tasks.values() {
+        let has_ended = task
+            .containers
+            .get(1)
+            .is_some_and(|side| side.state.is_over());
+        if !has_ended || task.health.is_empty() {
+            continue;
+        }
+        cx.probe("services.checked-container-ended");
+        if task.is_healthy() == Some(true) {
+            let found = format!("{} is healthy without its checked container", task.id);
+            return Err(("services.checks-end-with-containers", found));
+        }
+    }
+    Ok(())
+}
+
 /// Moves the command and the CPUs of a new build into the pod, if the app is one.
 pub(super) fn arrange(app: &mut App) {
     if let Some(pod) = &mut app.pod {
@@ -47,9 +111,14 @@ pub(super) fn set_memory(app: &mut App, mem: Scalar) {
     }
 }
 
-/// The task's process, or those of all containers. `None` if one of them does not run.
+/// The task's process, or those of all containers. `None` if one of them does not run, unless it
+/// is a `side` that may finish.
 pub(super) fn processes<'a>(cx: &Context<'a>, task: &Task) -> Option<Vec<&'a Process>> {
     let mut ids: Vec<_> = task.members().map(|(_, id)| id).collect();
+    let has_finished = |side: &ContainerStatus| side.state == TaskState::Finished;
+    if task.containers.get(1).is_some_and(has_finished) && task.health.is_empty() {
+        ids.truncate(1);
+    }
     ids.extend(ids.is_empty().then(|| task.id.clone()));
     ids.iter().map(|id| cx.processes().get(id)).collect()
 }

@@ -5,7 +5,7 @@ use super::apps::{self, Behaviour, IDS, instances_max, path, pick};
 use std::sync::Arc;
 use tepui_core::rng::Rng;
 use tepui_services::{
-    Action, ActionKind, App, AppChange, Change, GroupUpdate, Mode, PathId, Ratio, Request,
+    Action, ActionKind, App, AppChange, AppView, Change, GroupUpdate, Mode, PathId, Ratio, Request,
     Selection, Services,
 };
 
@@ -76,7 +76,10 @@ impl Requests {
     }
 
     fn edited(&mut self, id: &str, leader: &Services) -> App {
-        let behaviour = Behaviour::draw(&mut self.rng);
+        let mut behaviour = Behaviour::draw(&mut self.rng);
+        if self.is_adaptive && self.rng.chance(1, 10) {
+            behaviour = Behaviour::Fading;
+        }
         let Some(view) = leader.app(&path(id)) else {
             let mut app = apps::first(id, &mut self.rng);
             if self.is_unchecked {
@@ -97,6 +100,22 @@ impl Requests {
             true => self.rebuilt(app, behaviour),
             false => app,
         }
+    }
+
+    /// Often deploys another build by force while an upgrade has a canary that has started.
+    pub fn supersede(&mut self, leader: &Services) -> Option<Request> {
+        let has_canary = |view: &AppView| {
+            let tasks = || view.tasks.values();
+            view.definition.app.rollout.canaries > 0
+                && tasks().any(|task| task.is_outdated)
+                && tasks().any(|task| !task.is_outdated && task.started_at.is_some())
+        };
+        let view = leader.apps(&PathId::root()).into_iter().find(has_canary)?;
+        if !self.rng.chance(1, 4) {
+            return None;
+        }
+        let app = self.rebuilt(as_written(&view.definition.app), Behaviour::Good);
+        Some(forced(put(vec![app])))
     }
 
     /// A request that suits the leader's state; `None` if the one that was drawn does not.

@@ -42,6 +42,11 @@ impl Scene<'_> {
         let is_restarted = self.truth.restarted.contains(&self.wanted.id)
             && task.definition.version < self.view.definition.restarted_at;
         let app = &task.definition.app;
+        // Such a task may have received the value of a secret that the app has left.
+        let config = (app.id.clone(), task.definition.last_config_change_at);
+        if task.is_outdated && self.truth.undone.contains(&config) {
+            return false;
+        }
         // An app that is restored may receive another service port.
         build_of(app) == build_of(self.wanted) && app.ports == self.wanted.ports && !is_restarted
     }
@@ -85,8 +90,15 @@ impl Scene<'_> {
     pub fn launch(&self, task: &Task) -> Verdict {
         let is_latest = task.definition.version == self.view.definition.version;
         // While an upgrade is held, lost tasks are launched from a version that has served.
-        let may_hold =
-            self.wanted.rollout.canaries > 0 || self.deployment.is_some_and(|d| d.is_paused);
+        let config = (
+            self.wanted.id.clone(),
+            self.view.definition.last_config_change_at,
+        );
+        let may_hold = self.wanted.rollout.canaries > 0
+            || match self.deployment {
+                Some(deployment) => deployment.is_paused,
+                None => self.truth.held.contains(&config),
+            };
         if may_hold && !is_latest && self.truth.have_served(&task.definition.app) > 0 {
             return Ok(());
         }

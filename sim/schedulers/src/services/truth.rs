@@ -25,7 +25,7 @@ pub(super) struct Life {
     pub app: Arc<App>,
     pub version: Version,
     pub needs_readiness: bool,
-    /// For how long it must run before it counts, because it replaces a task and has no checks.
+    /// For how long it must run before it counts, because it replaces a task.
     pub trial: Duration,
     pub launched_at: Duration,
     pub started_at: Option<Duration>,
@@ -38,6 +38,8 @@ pub(super) struct Life {
     pub hiccups: u32,
     /// Whether this one task has stopped answering.
     pub is_stuck: bool,
+    /// Whether a container with a health check has exited.
+    pub has_lost_check: bool,
     /// When a leader first showed it as being killed.
     pub announced_at: Option<Duration>,
 }
@@ -55,6 +57,9 @@ impl Life {
 
     /// Whether its health check allows a kill. With faults, results may be lost on their way.
     pub fn has_failed_checks(&self, is_calm: bool, now: Duration) -> bool {
+        if self.has_lost_check {
+            return true;
+        }
         let mut checks = self.app.health_checks.iter();
         let is_in_grace = !self.was_healthy && checks.any(|one| self.age(now) < one.grace_period);
         match is_calm {
@@ -76,6 +81,10 @@ pub(super) struct Truth {
     pub doomed: BTreeSet<TaskId>,
     /// The apps that users have asked to restart, or have removed.
     pub restarted: BTreeSet<PathId>,
+    /// The configurations whose deployments were paused or had canaries.
+    pub held: BTreeSet<(PathId, Version)>,
+    /// The configurations of apps with secrets that were rolled back.
+    pub undone: BTreeSet<(PathId, Version)>,
     pub volumes: Volumes,
 }
 

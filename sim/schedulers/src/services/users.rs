@@ -7,7 +7,7 @@ use super::apps::{path, pick};
 use super::decisions::Decisions;
 use super::requests::{Requests, forced};
 use super::truth::Truth;
-use super::{Context, enforce, goal, placement, words};
+use super::{Context, enforce, goal, placement, pods, words};
 use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -100,23 +100,33 @@ impl Deployers {
             return;
         }
         let task_id = pick(&mut self.rng, &tasks);
+        // The checks of resizes need all processes of a pod with a volume.
+        let is_web = PathId::of_task(task_id) == Some(path("/web"));
         match self.truth.lives.get_mut(task_id) {
             Some(life) if self.rng.chance(1, 2) => life.hiccups = 2,
             Some(life) if self.rng.chance(1, 2) => life.is_stuck = true,
-            // A pod would go on without a container that has ended with success.
+            _ if is_web && task_id.as_str().ends_with(pods::SIDE) => cx.end_process(task_id, 0),
+            // A pod would go on without its main container if that ended with success.
             _ if Task::instance_of(task_id) != *task_id => cx.end_process(task_id, 1),
             _ => cx.end_process(task_id, self.rng.below(2) as i32),
         }
     }
 
+    fn random_request(&mut self, cx: &mut Context<'_>, leader: &Services) -> Option<Request> {
+        if self.rng.chance(1, 3) {
+            self.harm(cx);
+        }
+        if let Some(request) = self.requests.supersede(leader) {
+            return Some(request);
+        }
+        let adaptive = self.decisions.adaptive.as_mut();
+        let request = adaptive.and_then(|adaptive| adaptive.draw(cx, leader));
+        request.or_else(|| self.requests.draw(leader))
+    }
+
     fn next_request(&mut self, cx: &mut Context<'_>, leader: &Services) -> Option<Request> {
         let Some(healed_at) = self.healed_at else {
-            if self.rng.chance(1, 3) {
-                self.harm(cx);
-            }
-            let adaptive = self.decisions.adaptive.as_mut();
-            let request = adaptive.and_then(|adaptive| adaptive.draw(cx, leader));
-            return request.or_else(|| self.requests.draw(leader));
+            return self.random_request(cx, leader);
         };
         if let Some(adaptive) = &self.decisions.adaptive
             && let ControlFlow::Break(request) = adaptive.settle(cx, leader, self.has_converged)
@@ -201,6 +211,8 @@ impl Deployers {
         enforce(cx, verdict);
         if let Some(adaptive) = &self.decisions.adaptive {
             enforce(cx, adaptive.data.on_operation(operation));
+            let verdict = adaptive.secrets.on_operation(cx, operation);
+            enforce(cx, verdict);
         }
     }
 
@@ -311,6 +323,9 @@ impl Users for Deployers {
                 .between(Duration::from_millis(20), 2 * self.settings.every),
             0,
         );
+        if let Some(adaptive) = &mut self.decisions.adaptive {
+            adaptive.secrets.on_wake(cx);
+        }
         let Some(leader) = cx.leader().filter(|_| self.open.is_none()) else {
             return;
         };
@@ -381,6 +396,7 @@ impl Users for Deployers {
         self.decisions.on_leader(leader);
         if let Some(adaptive) = &mut self.decisions.adaptive {
             enforce(cx, adaptive.on_leader(leader));
+            adaptive.secrets.announce(cx);
         }
         if !leader.deployments().is_empty() {
             cx.probe("services.failover-in-deployment");
@@ -403,6 +419,13 @@ impl Users for Deployers {
         let task = &process.task;
         if let Some(life) = self.truth.lives.get_mut(&Task::instance_of(&task.task_id)) {
             life.started_at = Some(cx.now());
+            if pods::is_checked_side(process, &life.app) {
+                life.was_healthy = true;
+                cx.run_program(process, pods::healthy_program());
+            }
+            if let Some(adaptive) = &self.decisions.adaptive {
+                adaptive.secrets.on_process_start(cx, process, &life.app);
+            }
         }
         let verdict = self.truth.volumes.on_process_start(cx, process);
         enforce(cx, verdict.and(placement::owns_its_port(task)));
@@ -430,6 +453,7 @@ impl Users for Deployers {
             .get_mut(&Task::instance_of(&process.task.task_id))
         {
             life.ended_at.get_or_insert(cx.now());
+            life.has_lost_check |= pods::is_checked_side(process, &life.app);
         }
     }
 

@@ -17,7 +17,8 @@ impl Rules<'_> {
             let (first, why) = match delays.map(|check| check.delay).max() {
                 Some(delay) => (delay, "with the delaySeconds of its health check"),
                 None if app.health_checks.is_empty() => {
-                    (self.config.min_uptime, "without health checks")
+                    let uptime = rollout.min_uptime.unwrap_or(self.config.min_uptime);
+                    (uptime, "without health checks")
                 }
                 None => (Duration::ZERO, ""),
             };

@@ -6,6 +6,7 @@ use crate::session::{Session, encoded};
 use crate::text::command;
 use crate::things::schedulers::Scheduler;
 use serde::de::DeserializeOwned;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tepui_page::schedulers::{AppDetail, Deployment, Done, JobDetail, Rollout, Rows, Run, Setback};
 use tepui_page::time::{Moment, SECOND};
@@ -32,6 +33,8 @@ struct Watch {
     why: String,
     /// When a reason may be shown next.
     why_at: Moment,
+    /// The apps whose launches were delayed because their tasks kept ending.
+    crashed: BTreeSet<String>,
 }
 
 impl Watch {
@@ -43,6 +46,7 @@ impl Watch {
             progress: String::new(),
             why: String::new(),
             why_at: Moment(now.0 + QUIET),
+            crashed: BTreeSet::new(),
         }
     }
 
@@ -143,6 +147,13 @@ pub fn deployment(
         let problem = match () {
             () if is_replaced => "a later change has replaced this one",
             () if is_short => "the deployment has ended, but instances are missing",
+            () if watch.crashed.contains(name) => {
+                let see = session.shown(&of.command("why", name));
+                session.hint(format_args!(
+                    "Deployed, but tasks failed meanwhile. {state}. See `{see}`."
+                ));
+                continue;
+            }
             () => {
                 session.hint(format_args!("Done. {state}."));
                 continue;
@@ -196,6 +207,12 @@ fn until_ended(
         };
         let why = one.current.apps.iter().find_map(|app| app.why.as_deref());
         watch.show(session, progress, why);
+        let delayed = one
+            .current
+            .apps
+            .iter()
+            .filter(|app| app.status == "delayed");
+        watch.crashed.extend(delayed.map(|app| app.id.clone()));
         let mut apps = one.current.apps.iter();
         let held = apps.find(|app| app.rollout.iter().any(Rollout::needs_promotion));
         // Other apps of the step can still fail it.

@@ -9,6 +9,7 @@ use crate::schedulers::deployments::{Action, Actions, DEPLOYMENTS};
 use crate::schedulers::pods::{as_app, instances_at, is_pod};
 use crate::schedulers::volumes::persistent;
 use crate::schedulers::{Call, Connection, Deployment, Reply, Stop, counted, with_query};
+use crate::text::command;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -17,7 +18,12 @@ use std::collections::BTreeSet;
 const INNER_WITHOUT_DEFAULT: [(&str, &[&str]); 3] = [
     (
         "rollout",
-        &["deadlineSeconds", "canaries", "autoPromoteSeconds"],
+        &[
+            "deadlineSeconds",
+            "canaries",
+            "autoPromoteSeconds",
+            "minUptimeSeconds",
+        ],
     ),
     ("autoscale", &["cpu", "requestsPerSecond"]),
     ("resourceLimits", &["cpus", "mem"]),
@@ -81,7 +87,10 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
     let call = with(if is_locked { "true" } else { "false" }, "");
     let change = &comparable(change, current.as_ref());
     let mut plan = describe(change, &id, current.as_ref(), call);
-    plan.warn(&forced.parse::<Value>()?["tepui"]["hints"]);
+    let additions = forced.parse::<Value>()?["tepui"].take();
+    plan.warn(&additions["hints"]);
+    plan.is_paused = additions["paused"] == true;
+    say_outcome(&mut plan, change, additions["unchanged"] == true);
     if is_locked {
         plan.say("A deployment is under way. It ends where it is, and this one takes over.");
     }
@@ -90,6 +99,30 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
     plan.planned.only_adds &= !is_locked && plan.planned.preview.ends == 0;
     plan.expect(&(current["version"].as_str(), is_locked));
     Ok(plan)
+}
+
+/// Corrects the sentence that reports the change, if it changes nothing or stays paused.
+fn say_outcome(plan: &mut Plan, change: &Change, is_unchanged: bool) {
+    let id = absolute(change.name());
+    if plan.is_paused {
+        let resume = command(["resume", &id]);
+        let paused = format!("The upgrade stays paused until `{resume}`.");
+        if let Some(done) = &mut plan.call.done {
+            *done = format!("{done} {paused}");
+        }
+        plan.say(format!(
+            "{paused} Missing instances start in the last version that served."
+        ));
+    }
+    let kind = match change {
+        Change::PutApp { .. } => "App",
+        Change::PutPod { .. } => "Pod",
+        Change::PutGroup { .. } => "Group",
+        _ => return,
+    };
+    if is_unchanged {
+        plan.call.done = Some(format!("{kind} {id} is unchanged."));
+    }
 }
 
 /// `current` is the app that the change names, or null.
@@ -289,6 +322,12 @@ fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, current: &Value) -
             ("RestartApplication", ..) if matches!(change, Change::Rollback { .. }) => (
                 1,
                 format!("Replaces the instances of {app} that have the new definition."),
+            ),
+            ("RestartApplication", ..) if plan.is_paused => (
+                before
+                    .unwrap_or(0)
+                    .saturating_sub(after.unwrap_or(u64::MAX)),
+                format!("Replaces the old instances of {app} when you resume it."),
             ),
             ("RestartApplication", ..) => {
                 let limits = after.and_then(|count| limits([current, wanted], count));

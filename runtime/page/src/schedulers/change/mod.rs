@@ -182,6 +182,8 @@ pub(crate) struct Plan {
     apps: Vec<String>,
     /// The deployment that goes on, if the change starts none.
     continued: Done,
+    /// Whether the deployment begins paused.
+    is_paused: bool,
 }
 
 impl Change {
@@ -326,6 +328,7 @@ impl Plan {
             further: Vec::new(),
             apps: Vec::new(),
             continued: Done::default(),
+            is_paused: false,
         }
     }
 
@@ -402,9 +405,14 @@ impl Plan {
         };
         let deployment = text("deploymentId");
         let first = body["deployments"][0]["id"].as_str().map(str::to_string);
+        // Clients wait for the deployment, and a paused one needs another command first.
+        let deployment = match self.is_paused {
+            true => None,
+            false => self.continued.deployment.or(deployment).or(first),
+        };
         Ok(Done {
             done,
-            deployment: self.continued.deployment.or(deployment).or(first),
+            deployment,
             version: self.continued.version.or(text("version")),
             apps: self.apps,
             run: body.get("due").map_or(Value::Null, |_| body["id"].clone()),

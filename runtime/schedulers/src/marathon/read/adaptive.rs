@@ -8,7 +8,8 @@ pub const ROLLOUT_LABEL: &str = "TEPUI_ROLLOUT";
 /// The same for `autoscale`.
 pub const AUTOSCALE_LABEL: &str = "TEPUI_AUTOSCALE";
 
-const ROLLOUT_KEYS: &str = "deadlineSeconds, autoRevert, canaries, autoPromoteSeconds";
+const ROLLOUT_KEYS: &str = "deadlineSeconds, autoRevert, canaries, autoPromoteSeconds, \
+                            minUptimeSeconds";
 const AUTOSCALE_KEYS: &str = "minInstances, maxInstances, cpu, requestsPerSecond, \
                               scaleDownAfterSeconds, sleepAfterSeconds";
 
@@ -85,6 +86,7 @@ fn rollout(json: &Field<'_>) -> Rollout {
         auto_revert: json.at("autoRevert").flag().unwrap_or(deadline.is_some()),
         canaries: json.at("canaries").count().unwrap_or(0),
         auto_promote: json.at("autoPromoteSeconds").seconds(),
+        min_uptime: json.at("minUptimeSeconds").seconds(),
     }
 }
 

@@ -240,6 +240,12 @@ impl Call {
             if self.embeds("tepui") {
                 json.object("tepui", |json| {
                     json.put("hints", self.hints.list());
+                    if changed.is_paused {
+                        json.put("paused", true);
+                    }
+                    if changed.is_unchanged {
+                        json.put("unchanged", true);
+                    }
                     // The answer for a pod has no other place for its deployment.
                     if !is_dry_run && changed.apps.iter().any(|one| one.app.pod.is_some()) {
                         deployment::started(json, plan);

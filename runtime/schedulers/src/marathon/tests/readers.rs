@@ -51,6 +51,7 @@ fn add_task_and_failure(view: &mut AppView) {
         is_ready: true,
         readiness: None,
         is_on_trial: false,
+        is_abandoned: false,
         kill: None,
         unreachable_since: None,
         is_inactive: false,

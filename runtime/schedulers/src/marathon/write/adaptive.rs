@@ -47,6 +47,7 @@ fn rollout(json: &mut Object<'_>, rules: &Rollout) {
         "autoPromoteSeconds",
         rules.auto_promote.map(Number::seconds),
     );
+    json.put_some("minUptimeSeconds", rules.min_uptime.map(Number::seconds));
 }
 
 fn autoscale(json: &mut Object<'_>, rules: &Autoscale) {
@@ -121,16 +122,16 @@ fn setback(json: &mut Object<'_>, view: &AppView, last: &Setback) {
         "successorId",
         last.successor.as_ref().map(DeploymentId::as_str),
     );
-    json.put("isCurrent", is_current(view, last));
+    json.put("isCurrent", last.is_current(view.definition.version));
+    json.put_some("secretWarning", view.secret_warning.as_ref());
 }
 
-fn is_current(view: &AppView, last: &Setback) -> bool {
-    view.definition.version <= last.settled
-}
-
-/// Whether the app's last deployment has failed, and the app was not changed since.
+/// Whether the app's last deployment has failed and the app was not changed since, or a secret
+/// that has made one fail was not corrected.
 pub fn has_setback(view: &AppView) -> bool {
-    view.setback.iter().any(|last| {
-        is_current(view, last) && matches!(last.outcome, Outcome::Failed | Outcome::Reverted(_))
-    })
+    let is_open = view.setback.iter().any(|last| {
+        let has_failed = matches!(last.outcome, Outcome::Failed | Outcome::Reverted(_));
+        has_failed && last.is_current(view.definition.version)
+    });
+    is_open || view.secret_warning.is_some()
 }

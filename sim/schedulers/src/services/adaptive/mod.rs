@@ -4,6 +4,9 @@
 //! | promise | checked |
 //! |---|---|
 //! | `canaries-wait` | at each launch before a promotion, and at each kill in a pause |
+//! | `forced-changes-approve-nothing` | after a held deployment: pause, canaries, launches |
+//! | `checks-end-with-containers` | after each step: an ended container is not healthy |
+//! | `failed-secrets-return` | at each launch: a previous value exactly after a reverted secret |
 //! | `failed-upgrades-return` | at each failure: the app stays, with a build that served |
 //! | `moves-start-first` | at each kill of a task that a user has asked to move |
 //! | `scaling-follows-the-load` | at each change of the instances: bounds, and fresh, low reports |
@@ -13,10 +16,12 @@
 //! After the healing, an upgrade with a deadline must end by itself, the instances must suit the
 //! load, and agents must have no reservation without a purpose.
 
+mod approval;
 mod data;
 mod load;
 mod requests;
 mod rollouts;
+mod secrets;
 
 pub(super) use data::KEEP_VOLUMES;
 pub(super) use requests::{CASTS, describe, equip};
@@ -25,7 +30,7 @@ pub(super) use rollouts::has_deadline;
 use super::acknowledged::Acknowledged;
 use super::scene::Scene;
 use super::truth::Truth;
-use super::{Context, Verdict};
+use super::{Context, Verdict, pods};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tepui_core::rng::Rng;
@@ -37,6 +42,8 @@ pub(super) struct Adaptive {
     pub data: data::Data,
     pub load: load::Load,
     pub rollouts: rollouts::Rollouts,
+    approvals: approval::Approvals,
+    pub secrets: secrets::Secrets,
     /// As the leader showed them after its last step.
     seen: BTreeMap<PathId, AppView>,
 }
@@ -53,12 +60,15 @@ impl Adaptive {
             data: data::Data::default(),
             load: load::Load::new(rng.fork("load")),
             rollouts: rollouts::Rollouts::default(),
+            approvals: approval::Approvals::default(),
+            secrets: secrets::Secrets::new(rng.fork("secrets")),
             seen: BTreeMap::new(),
         }
     }
 
     pub fn on_request(&mut self, cx: &Context<'_>, request: &Request) {
         self.rollouts.on_request(request, cx.now());
+        self.secrets.on_request(request);
         self.data.on_request(request);
     }
 
@@ -67,13 +77,17 @@ impl Adaptive {
         match request {
             Some(request) if is_ok => self.rollouts.on_accepted(request),
             Some(_) => {}
-            None => self.load.on_answer(id, is_ok, cx.now()),
+            None => {
+                self.secrets.on_answer(id, is_ok);
+                self.load.on_answer(id, is_ok, cx.now());
+            }
         }
     }
 
     pub fn on_leader(&mut self, leader: &Services) -> Verdict {
         self.seen = views(leader);
         self.rollouts.on_leader();
+        self.approvals = approval::Approvals::default();
         self.data.on_leader(leader)
     }
 
@@ -95,6 +109,11 @@ impl Adaptive {
                 has_returned |= matches!(new.outcome, Outcome::Reverted(_));
                 (self.rollouts).on_setback(cx, view, before, truth)?;
             }
+            if let Some(before) = before {
+                acknowledged.is_uncertain |= self.secrets.on_step(cx, view, before, truth);
+                (self.approvals).on_step(cx, leader, [before, view], &self.rollouts, truth)?;
+            }
+            pods::checks_end_with_containers(cx, view)?;
             self.load.judge(cx, view, before)?;
         }
         acknowledged.is_uncertain |= has_returned;
@@ -115,6 +134,7 @@ impl Adaptive {
     ) -> Verdict {
         for task in launched {
             self.rollouts.launch(cx, scene, task)?;
+            self.approvals.launch(cx, scene, task)?;
             self.data.launch(cx, scene, task)?;
         }
         for task in killed {

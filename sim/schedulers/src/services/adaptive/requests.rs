@@ -1,19 +1,19 @@
 //! What these users add to definitions, and what they request.
 
 use super::super::Context;
-use super::super::apps::{Behaviour, STORE, path, pick};
+use super::super::apps::{Behaviour, STORE, path, pick, scale};
 use super::super::pods;
 use super::super::requests::forced;
-use super::Adaptive;
 use super::load::{DOWN_AFTER, REQUESTS_EACH, SLEEP_AFTER};
+use super::{Adaptive, secrets};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::time::Duration;
 use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
 use tepui_services::{
-    App, Autoscale, Change, Control, PathId, Phase, Ratio, Request, Rollout, Services, Version,
-    VolumeState, VolumeView,
+    App, AppChange, AppView, Autoscale, Change, Control, Mode, PathId, Phase, Ratio, Request,
+    Rollout, Services, Version, VolumeState, VolumeView,
 };
 use tepui_workload::VolumeSource;
 
@@ -40,6 +40,7 @@ fn rollout(app: &App, rng: &mut Rng) -> Rollout {
         auto_revert: deadline.is_some() && rng.chance(5, 6),
         canaries,
         auto_promote: (canaries > 0 && rng.chance(1, 2)).then_some(Duration::from_secs(3)),
+        min_uptime: pick(rng, &[None, None, Some(0), Some(3)]).map(Duration::from_secs),
     }
 }
 
@@ -62,12 +63,18 @@ pub fn equip(app: &mut App, leader: &Services, rng: &mut Rng) {
     if stored.is_none() && matches!(app.id.as_str(), "/web" | STORE) && rng.chance(1, 4) {
         pods::convert(app);
         pods::arrange(app);
+        if !app.is_resident() && rng.chance(2, 3) {
+            pods::check_side(app);
+        }
     }
     if stored.is_none() || rng.chance(1, 4) {
         app.rollout = rollout(app, rng);
         if matches!(app.id.as_str(), "/web" | "/shop/api") {
             app.autoscale = rng.chance(2, 3).then(|| autoscale(rng));
         }
+    }
+    if stored.is_none() && matches!(app.id.as_str(), "/web" | "/shop/api") && rng.chance(2, 5) {
+        secrets::equip(app);
     }
     if let Some(rules) = app.autoscale.filter(|_| app.instances > 0) {
         app.instances = rules.bounded(app.instances);
@@ -125,6 +132,7 @@ impl Adaptive {
                 true => Request::Spare(path(STORE), agent_id?),
                 false => forced(Change::DeleteApp(path(STORE))),
             }),
+            9 | 10 => about_held_upgrade(cx, leader, rng),
             6 | 7 => about_volumes(leader.volumes(), rng),
             _ => None,
         }
@@ -165,6 +173,31 @@ impl Adaptive {
         }
         ControlFlow::Continue(())
     }
+}
+
+/// Ends a deployment that is paused or has canaries by force.
+fn about_held_upgrade(cx: &Context<'_>, leader: &Services, rng: &mut Rng) -> Option<Request> {
+    let now = cx.leader_now()?;
+    let is_held = |view: &AppView| {
+        let rollout = leader.rollout(now, &view.definition.app.id);
+        rollout.is_some_and(|one| one.phase == Phase::Paused || one.canaries > 0)
+    };
+    let view = any(
+        rng,
+        leader.apps(&PathId::root()).into_iter().filter(is_held),
+    )?;
+    let mut app = App::clone(&view.definition.app);
+    Some(match rng.below(4) {
+        0 => Request::Cancel(view.deployment?),
+        1 => forced(Change::Restart(app.id)),
+        _ => {
+            scale(&mut app, rng);
+            forced(Change::Apps {
+                apps: vec![(app.id, AppChange::Scale(app.instances))],
+                mode: Mode::Update,
+            })
+        }
+    })
 }
 
 fn about_volumes(all: Vec<VolumeView>, rng: &mut Rng) -> Option<Request> {

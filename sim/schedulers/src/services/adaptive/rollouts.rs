@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_services::{
-    AppView, Change, Control, Definition, Deployment, DeploymentId, KillCause, Outcome, PathId,
-    Request, Services, Task, Version,
+    ActionKind, AppView, Change, Control, Definition, Deployment, DeploymentId, KillCause, Outcome,
+    PathId, Request, Services, Task, Version,
 };
 
 const CANARIES: &str = "services.canaries-wait";
@@ -64,6 +64,18 @@ impl Rollouts {
         }
     }
 
+    /// Whether a user has paused the deployment, and has not asked to resume or undo it.
+    pub fn stays_paused(&self, id: &DeploymentId) -> bool {
+        self.paused.contains(id) && !self.is_undoing
+    }
+
+    /// Whether a deployment of the last step was to replace the app's tasks.
+    pub fn replaced_tasks(&self, id: &DeploymentId, app: &PathId) -> bool {
+        let found = self.open.iter().filter(|one| one.id == *id);
+        let mut actions = found.flat_map(|one| one.steps.iter().flatten());
+        actions.any(|action| action.app == *app && action.kind == ActionKind::Restart)
+    }
+
     pub fn on_leader(&mut self) {
         self.moves.clear();
         self.sent_at = None;
@@ -111,7 +123,11 @@ impl Rollouts {
             view.setback.as_ref().expect("it is new"),
         );
         if !matches!(setback.outcome, Outcome::Reverted(_) | Outcome::Failed) {
-            (self.free).extend(setback.successor.clone().filter(|_| self.is_undoing));
+            // A change that deploys no other build keeps a promotion.
+            let is_same = before.is_some_and(|old| build_of(&old.definition.app) == build_of(app));
+            if self.is_undoing || (is_same && self.free.contains(&setback.deployment)) {
+                self.free.extend(setback.successor.clone());
+            }
             return Ok(());
         }
         self.free.extend(setback.successor.clone());

@@ -1,0 +1,234 @@
+//! Returns an app to the values of its secrets that worked, if a restart for new values fails.
+//!
+//! The app's tasks are then *pinned* to previous versions by a label, which the masters read when
+//! an agent fetches the values. Every later upgrade or restart tries the current values again, and
+//! ends the pins if it succeeds.
+
+use super::tasks::Condition;
+use super::{Context, Service};
+use crate::definition::{Definition, Version};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+use tepui_core::access::SECRET_VERSION_LABEL;
+use tepui_core::model::Label;
+use tepui_workload::SecretVersions;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SecretState {
+    /// The version of each secret with which all instances last served.
+    worked: BTreeMap<String, u64>,
+    /// The last restart for changed secrets, until tasks are known to work with their values.
+    restart: Option<SecretRestart>,
+    failed: BTreeMap<String, FailedSecret>,
+    /// The version of the last rollback. Later configurations get the current values.
+    pinned_until: Version,
+    /// The configuration that this rollback left, if its tasks have other values than the pins.
+    rejected: Option<Version>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct SecretRestart {
+    config: Version,
+    changed: BTreeSet<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct FailedSecret {
+    version: u64,
+    /// The version that the app has returned to.
+    pinned: Option<u64>,
+}
+
+impl SecretState {
+    /// Whether tasks of `definition` must be replaced because of their secrets. A rollback would
+    /// otherwise keep the tasks of a restart, whose definition is the same.
+    pub fn rejects(&self, definition: &Definition, active: &Definition) -> bool {
+        let config = definition.last_config_change_at;
+        self.rejected == Some(config) && config != active.last_config_change_at
+    }
+
+    /// The previous version of a secret that tasks of `definition` receive.
+    fn pin(&self, name: &str, definition: &Definition, known: &SecretVersions) -> Option<u64> {
+        let version = self.failed.get(name)?.pinned?;
+        let applies = definition.last_config_change_at <= self.pinned_until;
+        (applies && known.has_previous(name, version)).then_some(version)
+    }
+}
+
+impl Service {
+    /// The labels that select previous values for a task of `definition`.
+    pub(super) fn secret_pins(
+        &self,
+        definition: &Definition,
+        known: &SecretVersions,
+    ) -> Vec<Label> {
+        let mut labels = Vec::new();
+        for name in self.secret_state.failed.keys() {
+            if let Some(version) = self.secret_state.pin(name, definition, known) {
+                labels.push(Label {
+                    key: format!("{SECRET_VERSION_LABEL}{name}"),
+                    value: Some(version.to_string()),
+                });
+            }
+        }
+        labels
+    }
+
+    /// Call this when a restart for changed secrets was activated.
+    pub fn begin_secret_restart(&mut self, cx: &mut Context<'_>) {
+        let mut changed = BTreeSet::new();
+        for (name, version) in &self.secrets {
+            if cx.shared.secrets.get(name) > Some(*version) {
+                changed.insert(name.clone());
+            }
+        }
+        self.secret_state.restart = self
+            .config()
+            .map(|config| SecretRestart { config, changed });
+        self.note_secrets(true, cx);
+    }
+
+    /// Whether the active configuration began with a restart for changed secrets.
+    pub fn is_secret_restart(&self) -> bool {
+        let restart = self.secret_state.restart.as_ref();
+        restart.is_some_and(|restart| Some(restart.config) == self.config())
+    }
+
+    /// Call this when the versions that tasks receive have changed.
+    pub(super) fn forget_earlier_secret_restart(&mut self) {
+        if !self.is_secret_restart() {
+            self.secret_state.restart = None;
+        }
+    }
+
+    /// Forgets the failures of secrets that were corrected or deleted, and records what works.
+    pub(super) fn review_secrets(&mut self, cx: &mut Context<'_>) {
+        if self.secrets.is_empty() && self.secret_state == SecretState::default() {
+            return;
+        }
+        let (before, known) = (self.secret_state.clone(), &cx.shared.secrets);
+        // The tasks that a restart has not replaced yet may need their pins.
+        let is_retrying = self.action.is_some() && self.is_secret_restart();
+        self.secret_state.failed.retain(|name, failed| {
+            let is_deleted = known.is_known() && known.get(name).is_none();
+            match self.secrets.get(name) {
+                Some(received) if !is_deleted => *received <= failed.version || is_retrying,
+                _ => false,
+            }
+        });
+        if self.serves_with_noted_secrets(known) {
+            if self.restarts_for_secrets() {
+                self.secret_state.worked.clone_from(&self.secrets);
+            } else {
+                // Its tasks keep their values after a change, until an upgrade replaces them.
+                for (name, version) in &self.secrets {
+                    let worked = self.secret_state.worked.entry(name.clone());
+                    worked.or_insert(*version);
+                }
+            }
+        }
+        if self.secret_state != before {
+            self.store(cx);
+        }
+    }
+
+    fn serves_with_noted_secrets(&self, known: &SecretVersions) -> bool {
+        let state = &self.secret_state;
+        let serving = (self.tasks).count(|c| c.condition == Condition::Serving && !c.is_outdated);
+        state.restart.is_none()
+            && state.failed.is_empty()
+            && !self.has_old_secret(known)
+            && serving >= self.wanted().max(1)
+    }
+
+    /// Call this when all outdated tasks were replaced.
+    pub fn confirm_secrets(&mut self, cx: &mut Context<'_>) {
+        let is_rollback = self.config() <= Some(self.secret_state.pinned_until);
+        let confirmed = SecretState {
+            worked: self.secrets.clone(),
+            ..SecretState::default()
+        };
+        if !is_rollback && self.secret_state != confirmed {
+            self.secret_state = confirmed;
+            self.store(cx);
+        }
+    }
+
+    /// The secrets that may have caused the failure of the active configuration.
+    pub fn changed_secrets(&self) -> BTreeSet<String> {
+        let state = &self.secret_state;
+        let mut names = BTreeSet::new();
+        for (name, version) in &self.secrets {
+            if state.worked.get(name).is_some_and(|old| old < version) {
+                names.insert(name.clone());
+            }
+        }
+        if let Some(restart) = &state.restart
+            && self.is_secret_restart()
+        {
+            names.extend(restart.changed.iter().cloned());
+        }
+        names
+    }
+
+    /// Call this when a restart for changed secrets has failed, before its rollback.
+    pub fn blame_secrets(&mut self, reverts: bool, cx: &mut Context<'_>) {
+        for name in self.changed_secrets() {
+            let Some(version) = self.secrets.get(&name).copied() else {
+                continue;
+            };
+            let pinned = match self.secret_state.worked.get(&name) {
+                Some(old) if reverts && cx.shared.secrets.has_previous(&name, *old) => Some(*old),
+                _ => None,
+            };
+            let failed = FailedSecret { version, pinned };
+            self.secret_state.failed.insert(name, failed);
+        }
+        self.store(cx);
+    }
+
+    /// Call this before a rollback with this version is activated. It keeps the pins that exist.
+    pub fn roll_back_secrets(&mut self, version: Version, cx: &mut Context<'_>) {
+        if self.secrets.is_empty() {
+            return;
+        }
+        let (config, state) = (self.config(), &mut self.secret_state);
+        let has_pins = state.failed.values().any(|one| one.pinned.is_some());
+        if has_pins && config > Some(state.pinned_until) {
+            state.rejected = config;
+        }
+        state.pinned_until = version;
+        self.store(cx);
+    }
+
+    /// Whether tasks of `definition` receive the previous value of every secret that has failed.
+    pub fn has_reverted_secrets(&self, definition: &Definition, known: &SecretVersions) -> bool {
+        let state = &self.secret_state;
+        let mut names = state.failed.keys();
+        names.all(|name| state.pin(name, definition, known).is_some())
+    }
+
+    /// See [`crate::AppView::secret_warning`]. `latest` is the app's latest version.
+    pub fn secret_warning(&self, latest: &Definition, known: &SecretVersions) -> Option<String> {
+        let state = &self.secret_state;
+        let is_retrying = self.action.is_some() && self.is_secret_restart();
+        if state.failed.is_empty() || is_retrying {
+            return None;
+        }
+        let sentence = |name: &String| {
+            let effect = match state.pin(name, latest, known) {
+                Some(_) => "its tasks get the previous value",
+                None if !known.is_known() => "no task starts without the masters' list of secrets",
+                None => "the secret was not reverted, so new tasks may fail",
+            };
+            format!(
+                "The app did not start with the new value of the secret {name}: {effect}. \
+                 Correct it with `tepui secret set {name}`."
+            )
+        };
+        Some(Vec::from_iter(state.failed.keys().map(sentence)).join(" "))
+    }
+}

@@ -1,0 +1,47 @@
+//! The minimum uptime: a task on trial serves only after it has run, and has passed its health
+//! checks, for a while. So a version that crashes soon replaces no task that works.
+
+use super::Service;
+use super::tasks::{Class, Condition};
+use crate::Config;
+use crate::api::ActionKind;
+use crate::definition::{App, Rollout};
+use core::time::Duration;
+
+pub(super) fn min_uptime(app: &App, config: &Config) -> Duration {
+    app.rollout.min_uptime.unwrap_or(config.min_uptime)
+}
+
+impl Service {
+    /// Whether a task that is launched from `app` now must reach the minimum uptime.
+    pub(super) fn needs_trial(&self, app: &App, config: &Config) -> bool {
+        if min_uptime(app, config).is_zero() {
+            return false;
+        }
+        // A deployment must not succeed in the moment between two crashes.
+        if let Some((_, began)) = self.action
+            && self.was_delayed_since(began)
+        {
+            return true;
+        }
+        // Without `rollout`, a passed health check is enough, as in Marathon.
+        if !app.health_checks.is_empty() && app.rollout == Rollout::default() {
+            return false;
+        }
+        // Tasks that replace none do not wait, because no kill depends on them.
+        let is_replaceable = |c: Class| c.is_instance() && (c.is_outdated || c.must_move);
+        self.action() == Some(ActionKind::Restart) || self.tasks.count(is_replaceable) > 0
+    }
+
+    /// How long the deadline of a deployment is extended, because a new task has passed its health
+    /// checks and only lacks uptime. Otherwise the deadline would have to cover both.
+    pub(super) fn deadline_extension(&self, config: &Config) -> Duration {
+        let is_waiting = |c: Class| c.condition == Condition::Running && !c.is_outdated;
+        for task in self.tasks.members(is_waiting) {
+            if task.is_on_trial && !task.health.is_empty() && task.is_up() {
+                return min_uptime(&task.definition.app, config);
+            }
+        }
+        Duration::ZERO
+    }
+}

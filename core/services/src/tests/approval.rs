@@ -1,0 +1,181 @@
+//! No forced change spreads a version that was not approved.
+
+use super::*;
+
+fn web(canaries: u32, cmd: &str) -> App {
+    let mut web = with_cmd(&app("/shop/web", 3), cmd);
+    web.rollout.canaries = canaries;
+    web
+}
+
+/// The commands of the tasks, in order.
+fn versions(bench: &Bench) -> String {
+    let tasks = bench.view("/shop/web").tasks;
+    let commands = tasks.values().filter_map(|t| t.definition.app.cmd.clone());
+    let mut commands: Vec<String> = commands.collect();
+    commands.sort();
+    commands.concat()
+}
+
+fn force(bench: &mut Bench, change: Change) -> Changed {
+    let changed = bench.try_change(change, true).expect("forced");
+    bench.fail_over();
+    bench.settle();
+    changed
+}
+
+fn scale(instances: u32) -> Change {
+    Change::Apps {
+        apps: vec![(path("/shop/web"), AppChange::Scale(instances))],
+        mode: Mode::Update,
+    }
+}
+
+fn deployment(bench: &Bench) -> DeploymentId {
+    bench.view("/shop/web").deployment.expect("it runs")
+}
+
+fn control(bench: &mut Bench, control: Control) {
+    let request = Request::Control(deployment(bench), control);
+    bench.request(request).expect("accepted");
+    bench.settle();
+}
+
+/// Three tasks of version 1, and one of version 2: a canary, or the first one of a paused upgrade.
+fn held(is_paused: bool) -> Bench {
+    let mut bench = Bench::with(Config {
+        min_uptime: Duration::ZERO,
+        versions_max: 3,
+        ..Config::default()
+    });
+    let mut app = web(u32::from(!is_paused), "1");
+    app.upgrade.maximum_over_capacity = Ratio::percent(34);
+    bench.deploy(&app);
+    bench.change(put(&with_cmd(&app, "2")));
+    let first = bench.offer().remove(0);
+    if is_paused {
+        control(&mut bench, Control::Pause);
+    }
+    bench.report(&first.task_id, TaskState::Running);
+    bench.settle();
+    assert_eq!(versions(&bench), "1112");
+    bench
+}
+
+#[test]
+fn replaced_canaries_end_however_many_versions_follow() {
+    for order in [KillSelection::YoungestFirst, KillSelection::OldestFirst] {
+        let mut bench = held(false);
+        for cmd in ["3", "4", "5", "6", "7"] {
+            let mut next = web(1, cmd);
+            next.kill_selection = order;
+            force(&mut bench, put(&next));
+            assert_eq!(versions(&bench), format!("111{cmd}"));
+        }
+        let rollback = Change::Rollback(deployment(&bench));
+        force(&mut bench, rollback);
+        assert_eq!(versions(&bench), "111");
+    }
+}
+
+#[test]
+fn a_replaced_canary_does_not_count_as_an_old_task() {
+    let mut bench = held(false);
+    let tasks = bench.view("/shop/web").tasks;
+    let old = tasks
+        .values()
+        .find(|task| task.is_outdated)
+        .expect("it runs");
+    bench.report(&old.id, TaskState::Killed);
+    force(&mut bench, put(&web(1, "3")));
+    assert_eq!(versions(&bench), "1113");
+}
+
+#[test]
+fn scaling_keeps_a_pause_or_the_canaries_and_follows_with_the_old_version() {
+    for is_paused in [true, false] {
+        let mut bench = held(is_paused);
+        assert_eq!(force(&mut bench, scale(6)).is_paused, is_paused);
+        assert_eq!(versions(&bench), "111112");
+        let half = Change::ScaleGroup(path("/shop"), Ratio::percent(50));
+        force(&mut bench, half);
+        assert_eq!(versions(&bench), "1112");
+        force(&mut bench, scale(0));
+        force(&mut bench, scale(2));
+        assert_eq!(versions(&bench), if is_paused { "11" } else { "12" });
+        let promote = Control::Promote { force: false };
+        control(
+            &mut bench,
+            if is_paused { Control::Resume } else { promote },
+        );
+        assert_eq!(versions(&bench), "22");
+        assert_eq!(bench.services.deployments(), []);
+    }
+}
+
+#[test]
+fn a_forced_restart_or_kill_approves_nothing() {
+    for is_paused in [true, false] {
+        let mut bench = held(is_paused);
+        let changed = force(&mut bench, Change::Restart(path("/shop/web")));
+        assert_eq!(changed.is_paused, is_paused);
+        assert_eq!(versions(&bench), if is_paused { "111" } else { "1112" });
+        let tasks = bench.view("/shop/web").tasks;
+        let is_old = |task: &&Arc<Task>| task.definition.app.cmd.as_deref() == Some("1");
+        let old = tasks.values().find(is_old).expect("it runs").id.clone();
+        force(
+            &mut bench,
+            Change::KillAndScale(Selection::Tasks(vec![old])),
+        );
+        assert_eq!(versions(&bench), if is_paused { "11" } else { "12" });
+    }
+}
+
+#[test]
+fn a_cancelled_upgrade_stays_unapproved_until_a_restart() {
+    for is_paused in [true, false] {
+        let mut bench = held(is_paused);
+        let cancel = Request::Cancel(deployment(&bench));
+        bench.request(cancel).expect("accepted");
+        bench.fail_over();
+        bench.settle();
+        assert_eq!(versions(&bench), "111");
+        for task_id in bench.task_ids("/shop/web") {
+            bench.report(&task_id, TaskState::Killed);
+        }
+        bench.settle();
+        assert_eq!(versions(&bench), "111");
+        assert!(bench.why("/shop/web").contains("was not approved"));
+        force(&mut bench, Change::Restart(path("/shop/web")));
+        assert_eq!(versions(&bench), if is_paused { "222" } else { "1112" });
+    }
+}
+
+#[test]
+fn a_forced_change_of_another_app_approves_nothing() {
+    let (mut bench, db) = (Bench::new(), app("/shop/db", 1));
+    let both = |db: &App, cmd: &str| {
+        let mut web = web(1, cmd);
+        web.dependencies = vec![db.id.clone()];
+        let replace = |app: App| (app.id.clone(), AppChange::Replace(Arc::new(app)));
+        Change::Apps {
+            apps: vec![replace(db.clone()), replace(web)],
+            mode: Mode::Put,
+        }
+    };
+    force(&mut bench, both(&db, "1"));
+    bench.change(both(&with_cmd(&db, "two"), "2"));
+    force(&mut bench, put(&with_cmd(&db, "three")));
+    force(&mut bench, scale(4));
+    assert_eq!(versions(&bench), "11112");
+}
+
+#[test]
+fn scaling_keeps_a_promotion() {
+    let mut bench = held(false);
+    control(&mut bench, Control::Pause);
+    control(&mut bench, Control::Promote { force: false });
+    force(&mut bench, scale(4));
+    control(&mut bench, Control::Resume);
+    assert_eq!(versions(&bench), "2222");
+}

@@ -1,0 +1,145 @@
+//! Checks that ending a held deployment by force does not approve its version.
+
+use super::super::scene::{Scene, is_alive};
+use super::super::truth::Truth;
+use super::super::{Context, Verdict};
+use super::rollouts::Rollouts;
+use std::collections::{BTreeMap, BTreeSet};
+use tepui_core::ids::TaskId;
+use tepui_services::{AppView, Outcome, PathId, RolloutView, Services, Task, Version};
+
+const PROMISE: &str = "services.forced-changes-approve-nothing";
+
+/// What happened during the term of this leader.
+#[derive(Debug, Default)]
+pub struct Approvals {
+    /// The apps that had canaries after the last step.
+    with_canaries: BTreeSet<PathId>,
+    unapproved: BTreeMap<PathId, Unapproved>,
+}
+
+/// An upgrade whose deployment ended before its promotion.
+#[derive(Debug, Default)]
+struct Unapproved {
+    config: Version,
+    canaries: BTreeSet<TaskId>,
+}
+
+impl Approvals {
+    pub fn on_step(
+        &mut self,
+        cx: &mut Context<'_>,
+        leader: &Services,
+        [before, view]: [&AppView; 2],
+        rollouts: &Rollouts,
+        truth: &mut Truth,
+    ) -> Verdict {
+        let id = &view.definition.app.id;
+        let had_canaries = self.with_canaries.remove(id);
+        if view.setback != before.setback {
+            keeps_pause(cx, leader, [before, view], rollouts)?;
+            if had_canaries {
+                let config = before.definition.last_config_change_at;
+                let tasks = before.tasks.values();
+                let canaries = tasks.filter(|one| one.definition.last_config_change_at == config);
+                let unapproved = self.unapproved.entry(id.clone()).or_default();
+                unapproved.config = config;
+                (unapproved.canaries).extend(canaries.map(|task| task.id.clone()));
+            }
+        }
+        let rollout = cx.leader_now().and_then(|now| leader.rollout(now, id));
+        let has_canaries = rollout.is_some_and(|one| one.canaries > 0);
+        if has_canaries {
+            self.with_canaries.insert(id.clone());
+        } else if view.deployment.is_some() || view.definition != before.definition {
+            // The user has promoted it, or has asked for something without canaries.
+            self.unapproved.remove(id);
+        }
+        if has_canaries || is_paused(leader, view) {
+            let config = view.definition.last_config_change_at;
+            truth.held.insert((id.clone(), config));
+        }
+        match rollout {
+            Some(rollout) => self.replaced_canaries_end(view, &rollout),
+            None => Ok(()),
+        }
+    }
+
+    fn replaced_canaries_end(&self, view: &AppView, rollout: &RolloutView) -> Verdict {
+        let app = &view.definition.app;
+        let Some(unapproved) = self.unapproved.get(&app.id) else {
+            return Ok(());
+        };
+        // These times run only while the leader has recent states of its tasks, and may kill.
+        let is_informed = rollout.time_left.is_some() || rollout.promotes_in.is_some();
+        let serving = view.tasks.values().filter(|task| task.is_serving()).count();
+        // A new leader kills nothing before it has the list of secrets.
+        let may_kill = is_informed && app.secrets.is_empty() && !app.is_resident();
+        if !may_kill || serving <= view.instances as usize {
+            return Ok(());
+        }
+        for task in view.tasks.values() {
+            let is_moving = task.is_evacuating || task.is_misplaced;
+            if unapproved.canaries.contains(&task.id)
+                && task.is_outdated
+                && is_alive(task)
+                && !is_moving
+            {
+                return Err((PROMISE, format!("the replaced canary {} stays", task.id)));
+            }
+        }
+        Ok(())
+    }
+
+    pub fn launch(&self, cx: &mut Context<'_>, scene: &Scene<'_>, task: &Task) -> Verdict {
+        let Some(unapproved) = self.unapproved.get(&scene.wanted.id) else {
+            return Ok(());
+        };
+        // A volume on which the new version has run stays with it.
+        if scene.deployment.is_some() || scene.wanted.is_resident() {
+            return Ok(());
+        }
+        if task.definition.last_config_change_at == unapproved.config {
+            let found = format!("{} has a version that was never promoted", task.id);
+            return Err((PROMISE, found));
+        }
+        cx.probe("services.approved-version-launched");
+        Ok(())
+    }
+}
+
+fn is_paused(leader: &Services, view: &AppView) -> bool {
+    let mut all = leader.deployments().into_iter();
+    all.any(|one| one.is_paused && view.deployment.as_ref() == Some(&one.deployment.id))
+}
+
+/// A change that brings no other version continues a paused upgrade as a paused one.
+fn keeps_pause(
+    cx: &mut Context<'_>,
+    leader: &Services,
+    [before, view]: [&AppView; 2],
+    rollouts: &Rollouts,
+) -> Verdict {
+    let Some(setback) = &view.setback else {
+        return Ok(());
+    };
+    let (old, new) = (&before.definition, &view.definition);
+    let is_superseded = setback.outcome == Outcome::Superseded && view.deployment.is_some();
+    let is_upgrading = before
+        .tasks
+        .values()
+        .any(|task| task.is_outdated && is_alive(task));
+    let continues = new.app.instances > 0 && old.app.instances > 0 && new.app.same_tasks(&old.app);
+    if !is_superseded || !is_upgrading || !continues || !rollouts.stays_paused(&setback.deployment)
+    {
+        return Ok(());
+    }
+    cx.probe("services.pause-superseded");
+    if is_paused(leader, view) || !rollouts.replaced_tasks(&setback.deployment, &new.app.id) {
+        return Ok(());
+    }
+    Err((
+        PROMISE,
+        format!("a change of {} has ended its pause", new.app.id),
+    ))
+}

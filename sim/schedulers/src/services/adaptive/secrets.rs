@@ -1,0 +1,211 @@
+//! One secret, which users change, sometimes to a value with which no task starts. These users also
+//! play the masters' part: they keep its history, and choose the value that a process receives.
+
+use super::super::truth::Truth;
+use super::super::{Context, Verdict};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tepui_core::access::SECRET_VERSION_LABEL;
+use tepui_core::model::{OfferOperation, TaskInfo};
+use tepui_core::rng::Rng;
+use tepui_services::{
+    App, AppView, Change, Outcome, PathId, Request, SECRET_RESTART_LABEL, Task, Version,
+};
+use tepui_sim::replicated::Process;
+use tepui_workload::SecretVersions;
+
+const PROMISE: &str = "services.failed-secrets-return";
+const NAME: &str = "password";
+
+#[derive(Debug)]
+pub struct Secrets {
+    rng: Rng,
+    /// How many previous values the masters keep.
+    keep: u64,
+    version: u64,
+    bad: BTreeSet<u64>,
+    /// The request that announces the current version, and its term, until that is answered.
+    announcing: Option<(u64, u64)>,
+    /// The term whose leader has received the current version.
+    announced: Option<u64>,
+    /// The apps that users have restarted themselves.
+    restarted: BTreeSet<PathId>,
+    /// The configurations that began with a restart for the current version, if that is bad.
+    restarts: BTreeSet<(PathId, Version)>,
+    /// The configurations to which such a restart claims to have returned.
+    recovered: BTreeSet<(PathId, Version)>,
+    /// The apps of which any restart was reverted.
+    reverted: BTreeSet<PathId>,
+    /// An app that has just recovered, and should have to launch a task.
+    to_harm: Option<PathId>,
+}
+
+pub fn equip(app: &mut App) {
+    app.secrets.sources.insert("s".into(), NAME.into());
+    app.secrets.variables.insert("PASSWORD".into(), "s".into());
+    (app.labels).insert(SECRET_RESTART_LABEL.into(), "true".into());
+    if app.rollout.deadline.is_none() {
+        app.rollout.deadline = Some(Duration::from_secs(4));
+        app.rollout.auto_revert = true;
+    }
+}
+
+fn pin(task: &TaskInfo) -> Option<u64> {
+    let mut labels = task.labels.iter();
+    let label = labels.find(|one| one.key.starts_with(SECRET_VERSION_LABEL))?;
+    label.value.as_ref()?.parse().ok()
+}
+
+impl Secrets {
+    pub fn new(mut rng: Rng) -> Secrets {
+        Secrets {
+            keep: if rng.chance(1, 4) { 0 } else { 3 },
+            rng,
+            version: 1,
+            bad: BTreeSet::new(),
+            announcing: None,
+            announced: None,
+            restarted: BTreeSet::new(),
+            restarts: BTreeSet::new(),
+            recovered: BTreeSet::new(),
+            reverted: BTreeSet::new(),
+            to_harm: None,
+        }
+    }
+
+    fn history(&self) -> std::ops::Range<u64> {
+        self.version.saturating_sub(self.keep).max(1)..self.version
+    }
+
+    /// Whether apps use the secret, and all of them have finished with its current version.
+    fn is_settled(&self, cx: &Context<'_>) -> bool {
+        let Some(leader) = cx.leader() else {
+            return false;
+        };
+        let mut users = leader.apps(&PathId::root());
+        users.retain(|view| !view.definition.app.secrets.is_empty());
+        let are_idle = users.iter().all(|view| view.deployment.is_none());
+        self.announced == cx.term() && !users.is_empty() && are_idle
+    }
+
+    pub fn on_wake(&mut self, cx: &mut Context<'_>) {
+        let changes = if cx.is_healed() {
+            // A bad value stays for a while, so that its restart can fail.
+            self.bad.contains(&self.version) && self.rng.chance(1, 12)
+        } else {
+            self.is_settled(cx) && self.rng.chance(1, 2)
+        };
+        if let Some(id) = self.to_harm.take() {
+            let mut tasks = cx.processes().keys();
+            if let Some(task_id) = tasks.find(|one| PathId::of_task(one).as_ref() == Some(&id)) {
+                cx.end_process(task_id, 1);
+            }
+        }
+        if changes {
+            self.version += 1;
+            if !cx.is_healed() && self.rng.chance(2, 3) {
+                self.bad.insert(self.version);
+            }
+            let (version, is_bad) = (self.version, self.bad.contains(&self.version));
+            cx.note(|| format!("set the secret to version {version} (bad: {is_bad})"));
+            self.announced = None;
+            self.restarts.clear();
+            self.recovered.clear();
+        }
+        if self.announced != cx.term() {
+            self.announce(cx);
+        }
+    }
+
+    pub fn announce(&mut self, cx: &mut Context<'_>) {
+        self.announcing = None;
+        let Some(term) = cx.term() else { return };
+        let history = BTreeMap::from([(NAME.into(), self.history().collect())]);
+        let versions = SecretVersions::new([(NAME.into(), self.version)].into());
+        let request = Request::Secrets(versions.with_history(history));
+        self.announcing = Some((cx.request_in(term, request), term));
+    }
+
+    pub fn on_answer(&mut self, id: u64, is_ok: bool) {
+        if let Some((_, term)) = self.announcing.take_if(|(open, _)| *open == id)
+            && is_ok
+        {
+            self.announced = Some(term);
+        }
+    }
+
+    pub fn on_request(&mut self, request: &Request) {
+        if let Request::Change {
+            change: Change::Restart(id),
+            ..
+        } = request
+        {
+            self.restarted.insert(id.clone());
+        }
+    }
+
+    /// Returns whether the scheduler may have changed the app by itself.
+    pub fn on_step(
+        &mut self,
+        cx: &mut Context<'_>,
+        view: &AppView,
+        before: &AppView,
+        truth: &mut Truth,
+    ) -> bool {
+        let (old, new) = (&before.definition, &view.definition);
+        let id = &new.app.id;
+        if old.app.secrets.is_empty() || old.version == new.version {
+            return false;
+        }
+        let left = (id.clone(), old.last_config_change_at);
+        let config = (id.clone(), new.last_config_change_at);
+        truth.restarted.insert(id.clone());
+        if let Some(setback) = &view.setback
+            && view.setback != before.setback
+        {
+            truth.undone.insert(left.clone());
+            if matches!(setback.outcome, Outcome::Reverted(_) | Outcome::Failed) {
+                self.reverted.insert(id.clone());
+            }
+            if matches!(setback.outcome, Outcome::Reverted(_)) && self.restarts.contains(&left) {
+                cx.probe("services.secret-reverted");
+                self.recovered.insert(config.clone());
+                self.to_harm = Some(id.clone());
+            }
+        }
+        let is_bad = self.bad.contains(&self.version);
+        if new.restarted_at == new.version && !self.restarted.contains(id) && is_bad {
+            self.restarts.insert(config);
+        }
+        true
+    }
+
+    pub fn on_operation(&self, cx: &mut Context<'_>, operation: &OfferOperation) -> Verdict {
+        for info in operation.tasks() {
+            let instance = Task::instance_of(&info.task_id);
+            let Some(task) = cx.leader().and_then(|leader| leader.task(&instance)) else {
+                continue;
+            };
+            let (id, task_id) = (task.app_id(), &task.id);
+            let config = (id.clone(), task.definition.last_config_change_at);
+            match pin(info) {
+                None if self.recovered.contains(&config) => {
+                    return Err((PROMISE, format!("{task_id} gets the value that has failed")));
+                }
+                Some(version) if self.keep == 0 || !self.reverted.contains(id) => {
+                    return Err((PROMISE, format!("{task_id} revives the version {version}")));
+                }
+                Some(_) => cx.probe("services.previous-secret-launched"),
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    pub fn on_process_start(&self, cx: &mut Context<'_>, process: &Process, app: &App) {
+        let kept = pin(&process.task).filter(|version| self.history().contains(version));
+        if !app.secrets.is_empty() && self.bad.contains(&kept.unwrap_or(self.version)) {
+            cx.end_process(&process.task.task_id, 1);
+        }
+    }
+}
