@@ -49,6 +49,22 @@ pub struct Config {
     /// Whether new top-level groups enforce their roles (`new_group_enforce_role`).
     #[serde(default)]
     pub new_groups_enforce_roles: bool,
+    /// Which apps get the disk space of kept volumes before their keep time ends.
+    #[serde(default)]
+    pub reclaim: Reclaim,
+}
+
+/// For which apps kept volumes are deleted early, once the app has waited for their disk space.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reclaim {
+    /// Like `ByPermission`, but also for an app whose authors are not recorded. This is for open
+    /// clusters, in which every caller may wipe every volume.
+    #[default]
+    Always,
+    /// For an app whose authors have the permission to wipe those volumes.
+    ByPermission,
+    /// For none.
+    Never,
 }
 
 impl Default for Config {
@@ -69,6 +85,7 @@ impl Default for Config {
             keep_volumes: Duration::ZERO,
             framework: None,
             new_groups_enforce_roles: false,
+            reclaim: Reclaim::default(),
         }
     }
 }

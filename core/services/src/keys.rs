@@ -7,16 +7,24 @@ use core::fmt::Display;
 use core::ops::Bound;
 use tepui_core::scheduler::replicated::Entries;
 
+/// An agent with volumes that is not in the cluster.
+pub const ABSENT: &str = "absent:";
 /// The listed versions of an app; the last one is current.
 pub const APP: &str = "app:";
+/// The permissions of those who have made an app what it is.
+pub const AUTHORS: &str = "authors:";
 /// A registered load balancer. The value is empty.
 pub const BALANCER: &str = "balancer:";
 /// Whether a deployment is paused or a return, and its promoted apps.
 pub const BRAKES: &str = "brakes:";
 /// All callback URLs.
 pub const CALLBACKS: &str = "callbacks";
+/// The agents that have a copy of a volume, because they are clones of its host.
+pub const COPIES: &str = "copies:";
 /// One version of an app.
 pub const DEFINITION: &str = "definition:";
+/// An order to delete the volumes of one instance.
+pub const DELETION: &str = "deletion:";
 /// The plan of a deployment.
 pub const DEPLOYMENT: &str = "deployment:";
 /// A group.
@@ -29,10 +37,14 @@ pub const RESERVATION: &str = "reservation:";
 pub const REVISION: &str = "revision:";
 /// The roles of groups that the framework needs.
 pub const ROLES: &str = "roles";
+/// The search for volumes after the last rescue of the masters.
+pub const SEARCH: &str = "search";
 /// The version from which an app's tasks are launched, and its last failure.
 pub const SERVICE: &str = "service:";
 /// The current step of a deployment, unless it is the first.
 pub const STEP: &str = "step:";
+/// Volumes without a stored definition.
+pub const STRAY: &str = "stray:";
 /// A task. It is written before the task is launched.
 pub const TASK: &str = "task:";
 /// An agent on which an upgrade of an app on every agent has left no task.

@@ -9,7 +9,8 @@
 //! - `service`: the tasks of one app. After every change it compares them with the app's definition
 //!   and decides what to launch and to kill. It keeps no progress of its own, so a new leader
 //!   continues an upgrade from the stored tasks alone.
-//! - `scheduler`: [`Services`], which passes requests, events and timeouts to these parts.
+//! - `scheduler`: [`Services`], which passes requests, events and timeouts to these parts. Its
+//!   module `data` decides when a volume is deleted, and when an app must wait for its data.
 //!
 //! A pod is an [`App`] with a [`Pod`], and each of its instances is one [`Task`]. Only the launch,
 //! the statuses and the kills have its containers as tasks of their own.
@@ -41,7 +42,7 @@ mod scheduler;
 mod service;
 
 pub use api::*;
-pub use config::Config;
+pub use config::{Config, Reclaim};
 pub use definition::*;
 pub use scheduler::Services;
 

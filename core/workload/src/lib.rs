@@ -49,5 +49,7 @@ pub use definition::{
 };
 pub use kills::Kills;
 pub use messages::{check_result, ip_addresses, with_roles};
-pub use pool::{Demand, Fit, GROUP_PATIENCE, Needs, Placement, Pool};
+pub use pool::{
+    Demand, Fit, GROUP_PATIENCE, Needs, OfferedReservation, OfferedVolume, Placement, Pool,
+};
 pub use why::{Explanation, FunnelRow, Reason, UnusedOffer, Waiting};

@@ -24,4 +24,7 @@ pub use request::{
 };
 pub use task::{Health, KillCause, Task, Tasks};
 pub use views::{AppHistory, AppView, Counts, Failure, QueueEntry, Statistics};
-pub use volume::{VolumeState, VolumeView};
+pub use volume::{
+    Absence, AbsenceKind, DataWarning, Deletion, DeletionCause, Retention, StrayView, VolumeState,
+    VolumeView,
+};

@@ -1,6 +1,6 @@
 //! Events for subscribers, and work for the driver.
 
-use super::{Deployment, Probe, Task};
+use super::{Deletion, Deployment, Probe, Task};
 use crate::definition::{Definition, PathId, Version};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -89,4 +89,7 @@ pub enum Event {
         /// The payload.
         data: Arc<[u8]>,
     },
+    /// `volume_deleted_event`, which Marathon does not have. If the agent is away, it deletes the
+    /// data when it returns.
+    VolumeDeleted(Arc<Deletion>),
 }

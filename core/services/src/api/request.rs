@@ -8,6 +8,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use serde::{Deserialize, Serialize};
+use tepui_core::access::Rights;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_workload::{SecretVersions, TaskSpec};
 
@@ -62,6 +63,9 @@ pub enum Request {
         /// Is asked in the step that makes the change, so that no other change comes in between.
         #[serde(skip, default = "Guard::unrecorded")]
         guard: Guard,
+        /// The caller's permissions, for [`crate::Reclaim::ByPermission`].
+        #[serde(default)]
+        rights: Arc<Rights>,
     },
     /// For each app, how many of its next tasks go to which agent, whatever its constraints are.
     /// The simulator uses it to copy a running cluster. It is not stored, and no API has it.
@@ -87,6 +91,9 @@ pub enum Request {
     Wipe(Arc<str>),
     /// Destroys the volumes that were kept by the removal with this version.
     WipeRemoved(Version),
+    /// Lets an app continue without the volumes with this key, which are kept until they are wiped.
+    /// They must be unknown or lost, or belong to an instance that does not run.
+    SetAside(Arc<str>),
 }
 
 /// A change of the wanted state. All of it is applied, or none.

@@ -61,6 +61,28 @@ impl Services {
         }
     }
 
+    /// Call this when a deployment has begun. If it adds canaries to an upgrade that was under way,
+    /// their version is also the one before the deployment. It must not count as approved once they
+    /// serve, or a new leader would skip the promotion.
+    pub(super) fn record_added_canaries(&mut self, id: &DeploymentId, turn: &mut Turn<'_>) {
+        let Some(running) = self.deployments.get(id) else {
+            return;
+        };
+        let (plan, brakes) = (Arc::clone(&running.plan), running.brakes.clone());
+        for app in &plan.apps {
+            if let (Some(before), Some(after)) = (&app.before, &app.after)
+                && before.last_config_change_at == after.last_config_change_at
+                && self.is_upgrade_pending(&app.id)
+                && self.services[&app.id].unapproved().is_none()
+                && let Some(unapproved) = self.unapproved(app, &brakes, turn.now)
+            {
+                self.with(&app.id, turn, |one, cx| {
+                    one.set_unapproved(Some(unapproved), cx);
+                });
+            }
+        }
+    }
+
     fn unapproved(&self, app: &AppDifference, brakes: &Brakes, now: Now) -> Option<Unapproved> {
         let after = app.after.as_ref()?;
         let approved = self.last_served(app, now)?;

@@ -3,7 +3,7 @@
 use super::{Services, Turn};
 use crate::api::{self, Task};
 use crate::definition::PathId;
-use crate::service::{Service, Timer};
+use crate::service::{Hosts, Service, Timer};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -37,6 +37,7 @@ impl Services {
                 let end = turn.now.mono + RECONCILIATION_PATIENCE;
                 self.shared.timers.set(Timer::Informed, end);
                 self.roles.announce();
+                self.forget_sent_deletions();
                 if !self.shared.config.role.is_any() || self.roles.have_volumes() {
                     self.shared.sweep(turn.now);
                 }
@@ -78,13 +79,13 @@ impl Services {
                 executor_id: executor_id.clone(),
                 data: Arc::clone(data),
             }),
+            Event::Operation { status } => self.on_operation_status(status, turn),
             // Offers are in the pool, and are answered within their step. The tasks of a lost agent
-            // have statuses of their own. Operations have no ids, and so no statuses.
+            // have statuses of their own.
             Event::Offers(_)
             | Event::Rescind { .. }
             | Event::RescindInverseOffer { .. }
-            | Event::Failure { .. }
-            | Event::Operation { .. } => {}
+            | Event::Failure { .. } => {}
         }
     }
 
@@ -98,12 +99,21 @@ impl Services {
     fn on_status(&mut self, status: &TaskStatus, turn: &mut Turn<'_>) {
         let task_id = &status.task_id;
         let instance = Task::instance_of(task_id);
-        if let Some(id) = self.task(&instance).map(|task| task.app_id().clone()) {
-            self.touch(&id, turn, |service, cx| match instance == *task_id {
-                true => service.on_status(status, cx),
-                false => service.on_container_status(&instance, status, cx),
+        if let Some(task) = self.task(&instance).cloned() {
+            self.touch(task.app_id(), turn, |service, cx| {
+                match instance == *task_id {
+                    true => service.on_status(status, cx),
+                    false => service.on_container_status(&instance, status, cx),
+                }
             });
-        } else if status.state.is_terminal() {
+            self.note_status_on_volume(&task, status, turn);
+            return;
+        }
+        if Hosts::is_probe(task_id) {
+            return self.on_host_answer(status, turn);
+        }
+        self.extend_search(turn.now);
+        if status.state.is_terminal() {
             turn.emit(api::Event::UnknownTaskEnded(task_id.clone(), status.state));
         } else if !matches!(status.state, TaskState::Unreachable | TaskState::Unknown) {
             // Tasks are stored before they are launched, so this one was given up.
@@ -179,14 +189,18 @@ impl Services {
             Timer::Moves(id) => {
                 self.touch(&id, turn, Service::expire_moves);
             }
-            Timer::Kept(key) => {
-                self.remove_kept(&key, turn);
-            }
+            Timer::Kept(key) => self.expire(&key, turn),
+            Timer::Hosts => self.probe_hosts(turn),
+            Timer::Forget(key) => self.forget_volume(&key, turn),
+            Timer::Search => self.on_search_timer(turn),
             Timer::Vacancies(id) => {
                 self.touch(&id, turn, Service::expire_vacancies);
             }
             Timer::Reservation(id, key) => {
-                self.touch(&id, turn, |one, cx| one.on_reservation_timer(&key, cx));
+                if self.touch(&id, turn, |one, cx| one.on_reservation_timer(&key, cx)) == Some(true)
+                {
+                    self.abandon(&id, &key, turn);
+                }
             }
             Timer::Stay(agent_id) => {
                 self.evacuate(&agent_id, false, turn);
@@ -195,6 +209,7 @@ impl Services {
             Timer::Informed => self.on_informed(),
             Timer::Sweep if self.shared.is_sweeping => {
                 self.shared.is_sweeping = false;
+                self.forget_unused_hosts(turn);
                 let next = turn.now.mono + SWEEP_INTERVAL;
                 self.shared.timers.set(Timer::Sweep, next);
             }

@@ -46,6 +46,12 @@ pub(super) const INVARIANTS: &[Invariant<Services>] = &[
         cost: Cost::Linear,
         holds: counts_are_exact,
     },
+    Invariant {
+        id: "services.volumes-have-one-owner",
+        why: "A volume belongs to an app, is kept, or is to be deleted, and never two of these.",
+        cost: Cost::Linear,
+        holds: Services::volumes_have_one_owner,
+    },
 ];
 
 fn one_deployment_per_app(state: &Services) -> Result<(), String> {

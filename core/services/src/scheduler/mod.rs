@@ -4,11 +4,11 @@
 //! are used or declined, and kills are sent.
 
 mod approval;
+mod data;
 mod deploy;
 mod events;
 mod guard;
 mod invariants;
-mod kept;
 mod load;
 mod pods;
 mod read;
@@ -18,7 +18,7 @@ mod rollout;
 mod secrets;
 
 #[cfg(test)]
-pub use kept::trace;
+pub use data::{trace, trace_records};
 
 use crate::api::{ActionKind, Answer, Change, Output, Request};
 use crate::catalog::Catalog;
@@ -56,7 +56,7 @@ pub struct Services {
     services: BTreeMap<PathId, Service>,
     /// The apps that must be steered.
     touched: BTreeSet<PathId>,
-    kept: kept::KeptVolumes,
+    kept: data::KeptVolumes,
     /// Set only while a deployment is being ended because it has failed.
     failure: Option<String>,
     callbacks: BTreeSet<String>,
@@ -65,6 +65,8 @@ pub struct Services {
     shared: Shared,
     /// See [`Context::budget`].
     budget: usize,
+    #[serde(default)]
+    data: data::Records,
 }
 
 /// The time and the results of the current step.
@@ -124,8 +126,9 @@ impl Services {
         }
         self.restart_for_secrets(turn);
         self.update_framework(&mut turn.step.calls);
+        let awaits_volumes = self.awaits_volumes();
         let (shared, calls) = (&mut self.shared, &mut turn.step.calls);
-        let wants_offers = !shared.queue.is_empty() || shared.is_sweeping;
+        let wants_offers = !shared.queue.is_empty() || shared.is_sweeping || awaits_volumes;
         shared.pool.settle(turn.now, wants_offers, calls);
         let first_kill = calls.len();
         shared.kills.settle(turn.now, calls);
@@ -157,6 +160,7 @@ impl Services {
             };
             let Some(id) = id else { break };
             self.guide(&id, turn.now);
+            self.update_data_hold(&id);
             let is_finished = self.with(&id, turn, Service::steer) == Some(true);
             if self.budget == 0 {
                 self.touched.insert(id);
@@ -167,6 +171,7 @@ impl Services {
             } else {
                 self.judge(&id, turn);
             }
+            self.watch_hosts_of(&id, turn.now);
             self.remove_if_terminated(&id, turn);
         }
         self.touched.extend(waiting);
@@ -181,10 +186,12 @@ impl Services {
     fn remove_if_terminated(&mut self, id: &PathId, turn: &mut Turn<'_>) {
         let is_empty =
             |service: &Service| service.active().is_none() && service.tasks().all().is_empty();
-        if self.services.get(id).is_some_and(is_empty)
-            && self.catalog.app(id).is_none()
-            && let Some(service) = self.services.remove(id)
-        {
+        if !self.services.get(id).is_some_and(is_empty) || self.catalog.app(id).is_some() {
+            return;
+        }
+        self.delete_with_app(id, turn);
+        self.forget_authors(id, turn);
+        if let Some(service) = self.services.remove(id) {
             service.terminate(&mut Context {
                 now: turn.now,
                 shared: &mut self.shared,
@@ -197,23 +204,11 @@ impl Services {
 
     /// The app that has waited longest chooses first. One that does not fit takes nothing.
     fn use_offers(&mut self, offers: &[Arc<Offer>], turn: &mut Turn<'_>) {
-        for (key, agent_id) in self.shared.pool.reservations() {
-            if self.claim_kept(&key, &agent_id, turn) {
-                continue;
-            }
-            let app = PathId::of_volume(&key);
-            let claim =
-                |service: &mut Service, cx: &mut Context<'_>| service.claim(&key, &agent_id, cx);
-            if app.and_then(|app| self.touch(&app, turn, claim)) != Some(true) {
-                self.shared.pool.release(&key, &agent_id);
-                // The operation may be lost. The next offer shows whether it was.
-                self.shared.sweep(turn.now);
-            }
-        }
+        self.review_reservations(offers, turn);
         // A reservation may have become idle.
         self.steer(turn);
         let queue: Vec<PathId> = self.shared.queue.iter().map(|(_, id)| id.clone()).collect();
-        self.shared.has_kept_volumes = !self.kept.is_empty();
+        self.shared.has_kept_volumes = self.may_reclaim();
         self.make_spares(turn.now);
         for id in &queue {
             if self.budget == 0 {
@@ -223,7 +218,7 @@ impl Services {
                 self.touched.insert(id.clone());
             }
         }
-        self.give_way(&queue, turn);
+        self.reclaim(&queue, turn);
         if self.budget == 0 {
             self.shared.pool.wake();
         }
@@ -261,7 +256,8 @@ impl Replicated for Services {
                 }
             }
         }
-        let kept = kept::restore(now, entries, &mut catalog.archive, &mut shared)?;
+        let kept = data::restore_kept(now, entries, &mut catalog.archive, &mut shared)?;
+        let data = data::Records::restore(now, entries, &kept, &mut shared)?;
         let callbacks = entries.get(CALLBACKS).map(|bytes| wire::decode(bytes));
         Ok(Services {
             touched: services.keys().cloned().collect(),
@@ -275,11 +271,13 @@ impl Replicated for Services {
             roles: roles::Roles::restore(entries)?,
             shared,
             budget: TASKS_PER_STEP_MAX,
+            data,
         })
     }
 
     fn on_event(&mut self, now: Now, event: &Event, step: &mut Writes) {
         let turn = &mut Turn { now, step };
+        self.notice_rescue(turn);
         self.shared.pool.on_event(now, event);
         self.shared.kills.on_event(event);
         self.handle_event(event, turn);
@@ -291,6 +289,7 @@ impl Replicated for Services {
 
     fn on_request(&mut self, now: Now, request: Request, step: &mut Writes) -> Answer {
         let turn = &mut Turn { now, step };
+        self.notice_rescue(turn);
         let reply = self.handle_request(request, turn)?;
         self.end_step(&[], turn);
         Ok(reply)
@@ -310,7 +309,9 @@ impl Replicated for Services {
     }
 
     fn on_tick(&mut self, now: Now, step: &mut Writes) {
-        self.end_step(&[], &mut Turn { now, step });
+        let turn = &mut Turn { now, step };
+        self.notice_rescue(turn);
+        self.end_step(&[], turn);
     }
 
     fn deadline(&self) -> Option<Time> {

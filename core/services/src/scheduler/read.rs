@@ -194,8 +194,10 @@ impl Services {
     #[must_use]
     pub fn why(&self, now: Now, id: &PathId) -> Option<String> {
         let service = self.services.get(id)?;
-        let state = (service.why_on_hold(now))
+        let state = (service.data_wait(&self.shared).map(|wait| wait.text))
+            .or_else(|| service.why_on_hold(now))
             .or_else(|| self.why_pending(now, id))
+            .or_else(|| self.why_data_in_doubt(id))
             .or_else(|| self.why_set_back(id))
             .or_else(|| service.why_scaled(now));
         let latest = self.catalog.app(id);
@@ -234,6 +236,7 @@ impl Services {
         let service = self.services.get(id)?;
         let entry = || service.queue_entry(now, &self.shared, EXAMINED_MAX);
         (self.why_held(id))
+            .or_else(|| service.data_wait(&self.shared).map(|wait| wait.text))
             .or_else(|| entry().map(|entry| entry.explanation.sentence))
             // An upgrade that must kill first has no entry in the queue.
             .or_else(|| service.action().and(service.why_no_secret(&self.shared)))

@@ -2,11 +2,11 @@
 
 use super::{Services, Turn};
 use crate::api::{
-    Answer, AppChange, Change, Changed, Deployment, DeploymentId, Error, Event, KillCause, Mode,
-    Reply, Request, Selection, Task,
+    Answer, AppChange, Change, Changed, DeletionCause, Deployment, DeploymentId, Error, Event,
+    KillCause, Mode, Reply, Request, Selection, Task,
 };
 use crate::catalog::{Draft, Proposal};
-use crate::definition::{Definition, PathId};
+use crate::definition::{Definition, PathId, Version};
 use crate::deployments;
 use crate::keys::CALLBACKS;
 use crate::service::Service;
@@ -15,6 +15,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use tepui_core::access::Rights;
 use tepui_core::ids::UpdateId;
 use tepui_core::time::Now;
 use tepui_core::wire;
@@ -30,20 +31,25 @@ impl Services {
                 force,
                 dry_run,
             } => {
-                return self
-                    .change(&change, force, dry_run, turn)
-                    .map(Reply::Changed);
+                let changed = self.change(&change, force, dry_run, turn)?;
+                if !dry_run {
+                    self.note_author(&changed.deployment, &Rights::all(), turn);
+                }
+                return Ok(Reply::Changed(changed));
             }
             Request::Guarded {
                 change,
                 force,
                 dry_run,
                 guard,
+                rights,
             } => {
                 self.ask_guard(&guard, &change, force, turn.now)?;
-                return self
-                    .change(&change, force, dry_run, turn)
-                    .map(Reply::Changed);
+                let changed = self.change(&change, force, dry_run, turn)?;
+                if !dry_run {
+                    self.note_author(&changed.deployment, &rights, turn);
+                }
+                return Ok(Reply::Changed(changed));
             }
             Request::Kill { tasks, wipe } => return self.kill(&tasks, wipe, turn),
             Request::Cancel(id) => {
@@ -73,11 +79,8 @@ impl Services {
             Request::Move(moves) => self.start_moves(moves, turn)?,
             Request::Spare(id, on) => return self.add_spare(&id, on, turn).map(Reply::Spare),
             Request::Wipe(key) => self.wipe_volume(&key, turn)?,
-            Request::WipeRemoved(version) => {
-                for key in self.kept_since(version) {
-                    self.remove_kept(&key, turn);
-                }
-            }
+            Request::WipeRemoved(version) => self.wipe_removed(version, turn),
+            Request::SetAside(key) => self.set_aside(&key, turn)?,
             Request::Prescribe(agents) => self.shared.prescribed = agents,
             Request::Secrets(versions) => self.on_secrets(versions, turn),
             Request::Probed(result) => {
@@ -87,6 +90,12 @@ impl Services {
             }
         }
         Ok(Reply::Done)
+    }
+
+    fn wipe_removed(&mut self, version: Version, turn: &mut Turn<'_>) {
+        for key in self.kept_since(version) {
+            self.delete(&key, DeletionCause::Wiped, turn);
+        }
     }
 
     fn subscribe(&mut self, url: String, turn: &mut Turn<'_>) -> Result<(), Error> {
@@ -123,17 +132,22 @@ impl Services {
     fn kill(&mut self, selection: &Selection, wipe: bool, turn: &mut Turn<'_>) -> Answer {
         let mut killed = Vec::new();
         for task in self.select(selection)? {
+            // A task that is ending on a replaced volume does not take that volume with it.
+            if let Some(key) = &task.reservation
+                && wipe
+                && self.attached_agent(key).is_some()
+            {
+                self.delete(key, DeletionCause::Wiped, turn);
+            }
             self.touch(task.app_id(), turn, |service, cx| {
-                if let Some(key) = task.reservation.as_ref().filter(|_| wipe) {
-                    service.wipe(key, cx);
-                }
                 killed.extend(service.kill(&task.id, KillCause::Requested, cx));
             });
         }
         if let (Selection::App { id, host }, true) = (selection, wipe) {
-            self.touch(id, turn, |service, cx| {
-                service.wipe_idle(host.as_deref(), cx);
-            });
+            let idle = self.with(id, turn, |service, _| service.idle_on(host.as_deref()));
+            for key in idle.iter().flatten() {
+                self.delete(key, DeletionCause::Wiped, turn);
+            }
         }
         Ok(Reply::Killed(killed))
     }
@@ -185,6 +199,7 @@ impl Services {
             self.prepare(change, &deployment, turn);
             self.deploy(&deployment, proposal, turn);
             (self.deployments).set_brakes(&deployment.id, brakes, turn.step);
+            self.record_added_canaries(&deployment.id, turn);
             self.dismiss_setbacks(change, turn);
             self.complete(change, undone.as_deref(), turn);
         }
@@ -315,7 +330,7 @@ impl Services {
         }
         // A new app does not inherit the volumes of a removed one whose tasks are still ending.
         for app in plan.apps.iter().filter(|app| app.before.is_none()) {
-            self.with(&app.id, turn, Service::wipe_all);
+            self.delete_with_app(&app.id, turn);
         }
     }
 

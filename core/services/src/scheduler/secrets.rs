@@ -61,7 +61,7 @@ impl Services {
     pub(super) fn roll_back_secrets(&mut self, plan: &Deployment, turn: &mut Turn<'_>) {
         for app in &plan.apps {
             self.with(&app.id, turn, |service, cx| {
-                service.roll_back_secrets(plan.version, cx)
+                service.roll_back_secrets(plan.version, cx);
             });
         }
     }

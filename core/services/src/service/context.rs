@@ -1,6 +1,7 @@
 //! What all apps share, and what a step passes to them.
 
 use super::drain::Balancers;
+use super::hosts::Hosts;
 use crate::api::{CheckId, Event, Output};
 use crate::catalog::Archive;
 use crate::definition::PathId;
@@ -46,9 +47,15 @@ pub enum Timer {
     Moves(PathId),
     /// A volume that belongs to no app is destroyed.
     Kept(Arc<str>),
+    /// The master is asked about the agents whose volumes are awaited.
+    Hosts,
+    /// An order to delete volumes, or a reservation that was never seen, is forgotten.
+    Forget(Arc<str>),
+    /// The search for volumes after a rescue ends.
+    Search,
 }
 
-/// None of this is stored, apart from the names of load balancers.
+/// None of this is stored, apart from the names of load balancers and parts of `hosts`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Shared {
     pub config: Config,
@@ -75,6 +82,8 @@ pub struct Shared {
     pub with_old_secrets: BTreeSet<PathId>,
     /// What is left of the last [`crate::Request::Prescribe`].
     pub prescribed: BTreeMap<PathId, BTreeMap<AgentId, usize>>,
+    #[serde(default)]
+    pub hosts: Hosts,
 }
 
 impl Shared {
@@ -100,10 +109,11 @@ impl Shared {
             secrets: SecretVersions::default(),
             with_old_secrets: BTreeSet::new(),
             prescribed: BTreeMap::new(),
+            hosts: Hosts::default(),
         }
     }
 
-    /// Requests offers for a while, so that reservations without an owner are released.
+    /// Requests offers for a while, so that reservations without a task are seen.
     pub fn sweep(&mut self, now: Now) {
         self.is_sweeping = true;
         self.timers.set(Timer::Sweep, now.mono + SWEEP);

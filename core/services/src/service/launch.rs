@@ -31,6 +31,11 @@ pub(super) struct Queued {
 }
 
 impl Service {
+    /// Whether a new task would have its secrets and the right data.
+    pub(super) fn can_start(&self, shared: &Shared) -> bool {
+        self.has_its_secrets(&shared.secrets) && self.data_hold.is_none()
+    }
+
     /// Call this after `missing` was computed.
     pub(super) fn update_queue(&mut self, active: &Definition, cx: &mut Context<'_>) {
         let is_woken = core::mem::take(&mut self.is_woken);
@@ -48,7 +53,7 @@ impl Service {
         }
         self.census();
         let is_delayed = !self.delay_left(cx.now).is_zero();
-        let can_start = self.has_its_secrets(&cx.shared.secrets);
+        let can_start = self.can_start(cx.shared);
         let is_new = self.queued.is_none();
         let queued = self.queued.get_or_insert_with(|| {
             Box::new(Queued {
@@ -86,7 +91,7 @@ impl Service {
         }
         // The app may not have been steered since its secret was deleted.
         let active = self.refill().or(self.active.as_ref()).cloned();
-        let active = active.filter(|_| self.has_its_secrets(&cx.shared.secrets));
+        let active = active.filter(|_| self.can_start(cx.shared));
         let Some(active) = active.filter(|_| self.delay_left(cx.now).is_zero()) else {
             return false;
         };

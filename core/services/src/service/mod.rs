@@ -7,9 +7,11 @@ mod autoscale;
 mod backoff;
 mod checks;
 mod context;
+mod data_wait;
 mod drain;
 mod every_agent;
 mod held;
+mod hosts;
 mod launch;
 mod lifecycle;
 mod moves;
@@ -29,13 +31,15 @@ mod why;
 
 pub use approval::Unapproved;
 pub use context::{Context, Shared, Timer};
+pub use data_wait::DataHold;
+pub use hosts::{Hosts, is_same_host};
 pub use pod::outlines;
 pub use record::restore;
 #[cfg(test)]
 pub use record::trace;
 pub use rollout::{RolloutPlan, Verdict};
 pub use spec::spare_needs;
-pub use volumes::Past;
+pub use volumes::{Detached, Past};
 
 use crate::api::{ActionKind, Event, Failure, Setback, Task};
 use crate::definition::{Definition, PathId, Version};
@@ -95,6 +99,8 @@ pub struct Service {
     load: Option<Box<autoscale::Load>>,
     moves: BTreeMap<TaskId, moves::Move>,
     room: resize::Room,
+    #[serde(default)]
+    data_hold: Option<DataHold>,
 }
 
 impl Service {
@@ -124,6 +130,7 @@ impl Service {
             load: None,
             moves: BTreeMap::new(),
             room: resize::Room::default(),
+            data_hold: None,
         }
     }
 
@@ -308,9 +315,13 @@ impl Service {
         Some(task)
     }
 
-    /// Deletes what is stored about a removed app whose last task has ended.
+    /// Deletes what is stored about a removed app whose last task has ended, and which has no
+    /// volumes any more.
     pub fn terminate(mut self, cx: &mut Context<'_>) {
-        self.wipe_all(cx);
+        assert!(
+            self.reservations().next().is_none(),
+            "volumes need an owner"
+        );
         self.clear_vacancies(cx);
         self.dequeue(cx.shared);
         cx.shared.timers.cancel(&Timer::Delay(self.id.clone()));

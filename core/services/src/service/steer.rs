@@ -125,7 +125,7 @@ impl Service {
         cx: &mut Context<'_>,
     ) {
         // No new task could take their place.
-        if !self.has_its_secrets(&cx.shared.secrets) || !self.too_small().is_empty() {
+        if !self.can_start(cx.shared) || !self.too_small().is_empty() {
             return;
         }
         let how = (order, KillCause::Replaced);

@@ -1,8 +1,8 @@
 //! Apps with persistent volumes. Each instance has a reservation on one agent, and all its tasks
 //! run there.
 //!
-//! A reservation is stored before it is requested. One that is offered and not stored has no owner,
-//! and is destroyed. So to wipe a volume, it is enough to delete its entry.
+//! A reservation is stored before it is requested. It leaves its app only by [`Service::detach`],
+//! and the scheduler's module `data` decides what becomes of it.
 
 use super::{Context, Service, Shared, Timer};
 use crate::api::{KillCause, Task};
@@ -33,12 +33,16 @@ pub(super) struct Reservation {
     /// The sizes of its volumes at the last launch. After a return they exceed the definition's.
     #[serde(default)]
     sizes: Vec<Scalar>,
-    /// Whether a task has started on its volumes. Then they are never created again.
+    /// Whether its volumes exist, as when a task has started on them. Then they are never created
+    /// again.
     #[serde(default)]
     has_run: bool,
     /// When its last task ended. It counts only if `is_stopped`.
     #[serde(default)]
     stopped_at: Wall,
+    /// Whether this record is from a backup, and nothing has shown yet that it still holds.
+    #[serde(default)]
+    is_unverified: bool,
 }
 
 /// The order in which idle reservations are used. The last one to stop has the newest data.
@@ -51,11 +55,23 @@ impl Reservation {
 }
 
 /// What a reservation remembers while it belongs to no app.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Past {
     /// When its task was scaled away, if it was.
     pub stopped_at: Option<Wall>,
     pub sizes: Vec<Scalar>,
+    /// Whether its volumes were created. Then they are never created again.
+    #[serde(default)]
+    pub has_volumes: bool,
+}
+
+/// A reservation on its way from an app, or to one.
+#[derive(Clone, Debug)]
+pub struct Detached {
+    pub agent: Arc<Agent>,
+    /// Whether it was seen in an offer or has had a task.
+    pub is_confirmed: bool,
+    pub past: Past,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -135,6 +151,7 @@ impl Service {
             sizes: Vec::new(),
             has_run: false,
             stopped_at: Wall::default(),
+            is_unverified: false,
         };
         let entry = self.reservations.all.entry(Arc::clone(key));
         let reservation = entry.or_insert_with(new);
@@ -167,17 +184,34 @@ impl Service {
         })
     }
 
-    /// Call this when a reservation is offered. Returns whether the app owns it.
-    pub fn claim(&mut self, key: &Arc<str>, agent_id: &AgentId, cx: &mut Context<'_>) -> bool {
+    /// The agent of one of the app's reservations.
+    pub fn agent_of(&self, key: &str) -> Option<&Arc<Agent>> {
+        Some(&self.reservations.all.get(key)?.agent)
+    }
+
+    pub fn is_unverified(&self, key: &str) -> bool {
+        (self.reservations.all.get(key)).is_some_and(|one| one.is_unverified)
+    }
+
+    pub fn set_unverified(&mut self, key: &str, is_unverified: bool, cx: &mut Context<'_>) {
+        if let Some(reservation) = self.reservations.all.get_mut(key)
+            && reservation.is_unverified != is_unverified
+        {
+            reservation.is_unverified = is_unverified;
+            self.store_reservation(key, cx);
+        }
+    }
+
+    /// Call this when a reservation is offered by its agent, or by that agent's successor.
+    pub fn claim(&mut self, key: &Arc<str>, agent_id: &AgentId, cx: &mut Context<'_>) {
         let Some(reservation) = self.reservations.all.get(key) else {
-            return false;
+            return;
         };
         if reservation.agent.id != *agent_id {
             self.follow(key, agent_id, cx);
         }
         self.confirm(key, cx);
         self.trim(key, agent_id, cx);
-        true
     }
 
     /// The keys and agents of all reservations.
@@ -193,7 +227,9 @@ impl Service {
     /// Whether the active configuration has run on a reservation.
     fn is_upgraded(&self, key: &str) -> bool {
         let ran = self.reservations.all[key].ran;
-        (self.active.as_ref()).is_some_and(|active| ran >= active.last_config_change_at)
+        // A canary that was replaced has also left the approved version.
+        self.fallback().is_some_and(|one| ran > one.version)
+            || (self.active.as_ref()).is_some_and(|active| ran >= active.last_config_change_at)
     }
 
     pub(super) fn upgraded_idle(&self) -> usize {
@@ -213,33 +249,40 @@ impl Service {
             .collect()
     }
 
-    /// Gives a reservation to another owner. The flag tells whether it is confirmed.
-    pub fn detach(
-        &mut self,
-        key: &Arc<str>,
-        cx: &mut Context<'_>,
-    ) -> Option<(Arc<Agent>, bool, Past)> {
-        let reservation = self.reservations.all.get(key)?.clone();
-        self.wipe(key, cx);
+    /// Takes a reservation from the app. The caller must record its new owner in the same step.
+    pub fn detach(&mut self, name: &Arc<str>, cx: &mut Context<'_>) -> Option<Detached> {
+        let is_idle = self.reservations.occupy(name);
+        let reservation = self.reservations.all.remove(name)?;
+        if is_idle && let Some(census) = self.tasks.census_mut() {
+            census.remove(&reservation.agent);
+        }
+        self.is_woken = true;
+        cx.step.delete(key(RESERVATION, name));
+        cx.shared.sweep(cx.now);
         // A task that is still ending has not stopped its reservation yet.
         let is_stopping = self
-            .task_on(key)
+            .task_on(name)
             .is_some_and(|task| task.kill == Some(KillCause::Scaled));
         let stopped_at = reservation.rank().map(|Reverse(at)| at);
         let past = Past {
             stopped_at: stopped_at.or(is_stopping.then_some(cx.now.wall)),
             sizes: reservation.sizes,
+            has_volumes: reservation.has_run,
         };
-        Some((reservation.agent, reservation.is_confirmed, past))
+        Some(Detached {
+            agent: reservation.agent,
+            is_confirmed: reservation.is_confirmed,
+            past,
+        })
     }
 
     /// The opposite of [`Self::detach`].
-    pub fn attach(
-        &mut self,
-        key: &Arc<str>,
-        (agent, is_confirmed, past): (Arc<Agent>, bool, Past),
-        cx: &mut Context<'_>,
-    ) {
+    pub fn attach(&mut self, key: &Arc<str>, detached: Detached, cx: &mut Context<'_>) {
+        let Detached {
+            agent,
+            is_confirmed,
+            past,
+        } = detached;
         // Its last task may still be ending.
         let occupied = self.task_on(key).map(|task| Arc::clone(&task.agent));
         let reservation = Reservation {
@@ -248,8 +291,9 @@ impl Service {
             is_stopped: past.stopped_at.is_some(),
             ran: Version::default(),
             sizes: past.sizes,
-            has_run: false,
+            has_run: past.has_volumes,
             stopped_at: past.stopped_at.unwrap_or_default(),
+            is_unverified: false,
         };
         self.reservations.restore(Arc::clone(key), reservation);
         match occupied {
@@ -341,11 +385,8 @@ impl Service {
     /// Call this after a task was removed.
     pub(super) fn vacate_reservation(&mut self, task: &Task, cx: &mut Context<'_>) {
         let Some(key) = &task.reservation else { return };
-        if task.reported == TaskState::GoneByOperator {
-            self.wipe(key, cx);
-        }
         let Some(reservation) = self.reservations.all.get_mut(key) else {
-            // It was wiped, and can be destroyed now that the task has ended.
+            // It has another owner, and is offered now that the task has ended.
             cx.shared.sweep(cx.now);
             if self.is_resident()
                 && let Some(census) = self.tasks.census_mut()
@@ -361,47 +402,23 @@ impl Service {
         self.await_confirmation(key, cx.now, cx.shared);
     }
 
-    pub fn on_reservation_timer(&mut self, key: &Arc<str>, cx: &mut Context<'_>) {
-        if self
-            .reservations
-            .all
-            .get(key)
-            .is_none_or(|one| one.is_confirmed)
-        {
-            return;
+    /// Returns whether the reservation was never seen, so that its request counts as lost.
+    pub fn on_reservation_timer(&mut self, key: &Arc<str>, cx: &mut Context<'_>) -> bool {
+        if (self.reservations.all.get(key)).is_none_or(|one| one.is_confirmed) {
+            return false;
         }
-        match cx.shared.is_informed {
-            true => self.wipe(key, cx),
+        if !cx.shared.is_informed {
             // No offer could show the reservation.
-            false => self.await_confirmation(key, cx.now, cx.shared),
+            self.await_confirmation(key, cx.now, cx.shared);
         }
+        cx.shared.is_informed
     }
 
-    /// Gives a reservation up. Its volumes are destroyed when they are next offered.
-    pub fn wipe(&mut self, name: &Arc<str>, cx: &mut Context<'_>) {
-        let is_idle = self.reservations.occupy(name);
-        let Some(reservation) = self.reservations.all.remove(name) else {
-            return;
-        };
-        if is_idle && let Some(census) = self.tasks.census_mut() {
-            census.remove(&reservation.agent);
-        }
-        self.is_woken = true;
-        cx.step.delete(key(RESERVATION, name));
-        cx.shared.sweep(cx.now);
-    }
-
-    /// Wipes the reservations without a task, on one host or on all.
-    pub fn wipe_idle(&mut self, host: Option<&str>, cx: &mut Context<'_>) {
+    /// The reservations without a task, on one host or on all.
+    pub fn idle_on(&self, host: Option<&str>) -> Vec<Arc<str>> {
         let idle = self.reservations.idle();
         let chosen = idle.filter(|(_, agent)| host.is_none_or(|host| agent.hostname == host));
-        let keys: Vec<Arc<str>> = chosen.map(|(key, _)| Arc::clone(key)).collect();
-        keys.iter().for_each(|key| self.wipe(key, cx));
-    }
-
-    pub fn wipe_all(&mut self, cx: &mut Context<'_>) {
-        let keys: Vec<Arc<str>> = self.reservations.all.keys().cloned().collect();
-        keys.iter().for_each(|key| self.wipe(key, cx));
+        chosen.map(|(key, _)| Arc::clone(key)).collect()
     }
 
     /// Whether each reservation either is idle or has exactly one task, on its own agent.

@@ -41,7 +41,9 @@ impl Service {
         let demand = Demand::new(&queued.needs, count);
         let mut explanation = pool.explain(now, &demand, census, &queued.waiting, agents_max);
         let delay_left = self.delay_left(now);
-        if let Some(why) = self.why_no_secret(shared) {
+        if let Some(wait) = self.data_wait(shared) {
+            explanation.sentence = wait.text;
+        } else if let Some(why) = self.why_no_secret(shared) {
             explanation.sentence = why;
         } else if !delay_left.is_zero() {
             explanation.sentence = self.why_delayed(delay_left);
@@ -51,6 +53,12 @@ impl Service {
                 true if self.is_cramped(key) => format!(
                     "It waits for room on {host}, which has its persistent volume: move other \
                      tasks away, or lower its resources."
+                ),
+                true if shared.hosts.is_silent(&agent.id) => format!(
+                    "It waits for {host}, which has its persistent volume. The agent is registered \
+                     but does not offer the volume: `tepui agents` shows whether it is \
+                     disconnected or drained. {}",
+                    self.ways_without(key)
                 ),
                 true => format!("It waits for {host}, which has its persistent volume."),
                 false => format!(

@@ -2,7 +2,7 @@
 
 use super::*;
 use alloc::collections::{BTreeMap, BTreeSet};
-use tepui_core::ids::{AgentId, FrameworkId, MasterId, OfferId, TaskId};
+use tepui_core::ids::{AgentId, FrameworkId, MasterId, OfferId, OperationId, TaskId};
 use tepui_core::invariant::{Cost, check};
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{
@@ -36,6 +36,10 @@ pub struct Bench {
     pub message: &'static str,
     pub probes: Vec<Probe>,
     pub events: Vec<Event>,
+    /// The ids of the operations that have one.
+    pub operation_ids: Vec<OperationId>,
+    /// The tasks that were reported in a terminal state.
+    pub ended: BTreeSet<TaskId>,
     config: Config,
     term: u64,
 }
@@ -83,6 +87,8 @@ impl Bench {
             message: "the message",
             probes: Vec::new(),
             events: Vec::new(),
+            operation_ids: Vec::new(),
+            ended: BTreeSet::new(),
             config,
             term: 0,
         };
@@ -149,7 +155,10 @@ impl Bench {
             self.launched.push(Arc::clone(task));
         }
         match operation {
-            OfferOperation::Resources { operation, .. } => self.operations.push(operation),
+            OfferOperation::Resources { id, operation } => {
+                self.operation_ids.extend(id);
+                self.operations.push(operation);
+            }
             OfferOperation::LaunchGroup { executor, .. } => self.executors.push(executor),
             _ => {}
         }
@@ -250,6 +259,7 @@ impl Bench {
         let launched = self.launched.iter().find(|task| task.task_id == *task_id);
         let agent_id = launched.map(|task| task.agent_id.clone());
         if let Some(task) = launched.filter(|_| state.is_terminal()) {
+            self.ended.insert(task_id.clone());
             let reserved = self.reserved.entry(task.agent_id.clone()).or_default();
             *reserved = reserved
                 .checked_add(&task.resources.reserved())
@@ -271,6 +281,38 @@ impl Bench {
             verbatim: Arc::default(),
         });
         self.event(&MasterEvent::Update { status });
+    }
+
+    /// Answers the scheduler's questions about the states of agents. `None` is no answer.
+    pub fn answer_agent_probes(&mut self, state_of: impl Fn(&AgentId) -> Option<TaskState>) {
+        let is_question = |call: &mut Call| matches!(call, Call::Reconcile { .. });
+        let questions: Vec<Call> = self.calls.extract_if(.., is_question).collect();
+        for call in questions {
+            let Call::Reconcile { tasks } = call else {
+                continue;
+            };
+            for (task_id, agent_id) in tasks {
+                let Some(state) = state_of(agent_id.as_ref().expect("it is named")) else {
+                    continue;
+                };
+                let status = Arc::new(TaskStatus {
+                    task_id,
+                    state,
+                    source: Source::Master,
+                    reason: Some(Reason::Reconciliation),
+                    message: String::new(),
+                    agent_id,
+                    executor_id: None,
+                    timestamp: self.now.wall,
+                    update_id: None,
+                    healthy: None,
+                    data: Arc::default(),
+                    unreachable_at: None,
+                    verbatim: Arc::default(),
+                });
+                self.event(&MasterEvent::Update { status });
+            }
+        }
     }
 
     /// Launches what is missing, and reports it as running.

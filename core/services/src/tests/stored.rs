@@ -18,6 +18,7 @@ fn the_schema_only_grows() {
     tracer.trace::<deployments::Brakes>(keys::BRAKES);
     scheduler::trace(&mut tracer);
     tracer.trace::<BTreeMap<Role, bool>>(keys::ROLES);
+    scheduler::trace_records(&mut tracer);
     let schema = tracer.schema(Some(wire::VERSION));
     let text = schema.to_string();
     let constants = include_str!("../keys.rs").lines();

@@ -48,12 +48,8 @@ fn only_a_wipe_or_a_removal_destroys_volumes() {
     assert_eq!(destroyed(&bench), 1);
     bench.change(Change::DeleteApp(path("/db")));
     bench.settle();
-    assert!(
-        !bench
-            .entries
-            .keys()
-            .any(|key| key.starts_with("reservation"))
-    );
+    let mut keys = bench.entries.keys();
+    assert!(!keys.any(|key| key.starts_with("reservation")));
 }
 
 #[test]
@@ -89,9 +85,15 @@ fn a_volume_follows_the_new_id_of_its_agent() {
         let first = Arc::clone(&bench.launched[0]);
         bench.report(&first.task_id, last_state);
         let new_id = AgentId::new("agent-3").expect("valid");
-        bench.reserved = [(new_id.clone(), first.resources.reserved())].into();
-        bench.agents = 4;
-        bench.settle();
+        (bench.first_agent, bench.agents) = (3, 4);
+        for _ in 0..2 {
+            bench.reserved = [(new_id.clone(), first.resources.reserved())].into();
+            bench.settle();
+            bench.answer_agent_probes(|_| Some(TaskState::Unreachable));
+            if bench.launched.len() > 1 {
+                break;
+            }
+        }
         assert_eq!(bench.launched[1].agent_id, new_id);
         // The new id is stored with the reservation, which the invariants compare with its task.
         bench.fail_over();

@@ -1,4 +1,4 @@
-use crate::ids::{AgentId, FrameworkId, OperationUuid, TaskId};
+use crate::ids::{AgentId, FrameworkId, OperationId, OperationUuid, TaskId};
 use crate::model::{AgentMark, DrainState, OperationState, Reason, TaskState, TaskStatus};
 use crate::words::counted;
 use alloc::string::String;
@@ -190,6 +190,17 @@ pub enum Notice {
         agent_id: AgentId,
         /// Whether its host is on the whitelist now.
         listed: bool,
+    },
+    /// An agent has deleted a persistent volume with its data.
+    VolumeDeleted {
+        /// The agent.
+        agent_id: AgentId,
+        /// The framework that has ordered it; `None` for an operator.
+        framework_id: Option<FrameworkId>,
+        /// The volume's persistence id.
+        volume: String,
+        /// The id that the framework has given to the operation.
+        operation_id: Option<OperationId>,
     },
     /// A connected agent has missed a ping, or has answered again.
     AgentSilent {
@@ -391,6 +402,9 @@ impl fmt::Display for Notice {
                 agent_id,
                 state,
             } => write!(f, "operation {name} ({uuid}) on {agent_id} is {state}"),
+            Notice::VolumeDeleted {
+                agent_id, volume, ..
+            } => write!(f, "volume {volume} on {agent_id} was deleted"),
             Notice::AgentDuplicate { agent_id, why } => write!(f, "agent {agent_id}: {why}"),
             Notice::Election { name, what } => write!(f, "scheduler {name}: {what}"),
             Notice::Denied { who, why, .. } => write!(f, "denied to {who}: {why}"),

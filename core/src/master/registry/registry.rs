@@ -150,6 +150,12 @@ impl Registry {
         &self.operator
     }
 
+    /// Lets the replicated schedulers see that their entries come from a backup. Call this only on
+    /// a registry that no master runs with.
+    pub fn mark_rescued(&mut self, now: Wall) {
+        super::schedulers::mark_rescued(&mut self.schedulers, now);
+    }
+
     /// The records of replicated schedulers.
     #[must_use]
     pub const fn schedulers(&self) -> &SchedulerRecords {

@@ -16,6 +16,8 @@ use crate::message::replicated::{
     ENTRY_BYTES, KEY_BYTES_MAX, Part, STATE_BYTES_MAX, TOTAL_BYTES_MAX, TRANSACTION_BYTES_MAX,
     Transaction, VALUE_BYTES_MAX, Value, WRITES_MAX, cost,
 };
+use crate::scheduler::replicated::RESCUED;
+use crate::time::Wall;
 use crate::wire;
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -286,6 +288,21 @@ pub(super) fn apply(
             records.insert(String::from(name), record);
             Ok(())
         }
+    }
+}
+
+/// Adds the entry [`RESCUED`] to each record. A record without room for it stays as it is.
+pub(super) fn mark_rescued(records: &mut SchedulerRecords, now: Wall) {
+    let mut total: u64 = records.values().map(SchedulerRecord::charged).sum();
+    for record in records.values_mut() {
+        total -= record.charged();
+        let value = Value(wire::encode(&now).into());
+        let writes = alloc::vec![(String::from(RESCUED), Some(value))];
+        let room = TOTAL_BYTES_MAX.saturating_sub(total).min(STATE_BYTES_MAX);
+        // The parts belong to an instance that has lost its masters, and are never completed.
+        record.clear_staged();
+        let _ = record.commit(Transaction { writes }, room);
+        total += record.charged();
     }
 }
 

@@ -46,6 +46,10 @@ pub use notice::Notice;
 pub use step::{Entries, Step};
 pub use writer::Writer;
 
+/// The key of an entry that `masters rescue` adds to each scheduler. Its value is the encoded
+/// [`Wall`](crate::time::Wall) time of the rescue. The other entries may then be outdated.
+pub const RESCUED: &str = "rescued";
+
 /// The effects of an instance with the logic `L`.
 pub type EffectOf<L> = Effect<<L as Replicated>::Answer, <L as Replicated>::Output>;
 

@@ -141,6 +141,13 @@ impl<L: Replicated> ReplicatedNode<L> {
         self.session.has_older_nodes
     }
 
+    /// The oldest [wire version](crate::wire::VERSION) of the leading master and the connected
+    /// instances; `None` until a master has reported it.
+    #[must_use]
+    pub const fn oldest_version(&self) -> Option<u16> {
+        self.session.oldest_version
+    }
+
     /// The violated invariants of the instance and of its logic.
     #[must_use]
     pub fn violations(&self, cost: Cost) -> Vec<Violation> {

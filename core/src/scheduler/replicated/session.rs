@@ -33,6 +33,9 @@ pub(super) struct Session {
     leads: Option<Peer>,
     /// Whether the last answer to a ping showed a node of an earlier release.
     pub(super) has_older_nodes: bool,
+    /// The oldest wire version in the last answer to a ping.
+    #[serde(default)]
+    pub(super) oldest_version: Option<u16>,
 }
 
 impl Session {
@@ -51,6 +54,7 @@ impl Session {
             joined: None,
             leads: None,
             has_older_nodes: false,
+            oldest_version: None,
         }
     }
 
@@ -159,6 +163,7 @@ impl Session {
         {
             self.pings.on_pong(number);
             self.has_older_nodes = oldest_version < crate::wire::VERSION;
+            self.oldest_version = Some(oldest_version);
         }
         if is_current && !is_reply {
             self.pings.on_message();

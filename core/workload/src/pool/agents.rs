@@ -2,7 +2,8 @@
 
 use super::supply::Supply;
 use crate::Agent;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -26,9 +27,35 @@ pub(super) struct Agents {
     seen: BTreeMap<AgentId, Seen>,
     /// The agents that the last event has added or changed.
     new: Vec<Arc<Agent>>,
+    /// The latest agent with each host name and port.
+    #[serde(default)]
+    by_address: BTreeMap<(String, u16), AgentId>,
+    /// The agents that were forgotten for a later one at their address. If one still sends offers,
+    /// the two share that address, and both stay.
+    #[serde(default)]
+    succeeded: BTreeSet<AgentId>,
 }
 
 impl Agents {
+    /// Forgets the former id of a host that has returned as a new agent. The master reports a
+    /// removal only to the frameworks that have tasks there.
+    fn forget_former(&mut self, agent: &Agent) {
+        if self.by_address.len().max(self.succeeded.len()) >= AGENTS_MAX {
+            self.by_address.clear();
+            self.succeeded.clear();
+        }
+        if self.succeeded.contains(&agent.id) {
+            return;
+        }
+        let address = (agent.hostname.clone(), agent.port);
+        if let Some(former) = self.by_address.insert(address, agent.id.clone())
+            && former != agent.id
+        {
+            self.seen.remove(&former);
+            self.succeeded.insert(former);
+        }
+    }
+
     pub(super) fn begin_event(&mut self) {
         self.new.clear();
     }
@@ -41,6 +68,7 @@ impl Agents {
         }
         let agent = Arc::new(agent);
         self.seen.remove(&agent.id);
+        self.forget_former(&agent);
         self.remember(&agent);
         self.new.push(Arc::clone(&agent));
         agent

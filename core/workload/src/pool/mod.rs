@@ -15,6 +15,7 @@ mod volumes;
 
 pub use needs::{Demand, Needs, Placement};
 pub use resize::Fit;
+pub use volumes::{OfferedReservation, OfferedVolume};
 
 use crate::{Agent, Census, Waiting};
 use agents::Agents;
@@ -48,7 +49,7 @@ const LAUNCHED_BYTES_MAX: usize = 32 << 20;
 pub struct Pool {
     rng: Rng,
     lots: Lots,
-    /// The lot of each reservation of this framework, by its key and agent.
+    /// The lot of each reservation, by its key and agent.
     reserved: BTreeMap<(Arc<str>, AgentId), usize>,
     /// How many offers this step has examined to record why work did not fit.
     examined: usize,

@@ -134,7 +134,7 @@ impl Pool {
             return false;
         };
         let supply = self.lots.supply(lot);
-        let key = |item: &Resource| key_of(item, &supply.offer.framework_id).cloned();
+        let key = |item: &Resource| key_of(item).cloned();
         let is_own = |item: &Resource| own.is_some() && key(item).as_deref() == own;
         let is_freed = |item: &Resource| key(item).is_some_and(|key| freed.contains(&key));
         let all = supply.left();

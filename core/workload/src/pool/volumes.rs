@@ -1,28 +1,62 @@
 //! Reservations and persistent volumes of instances.
 //!
-//! A reservation has two labels: the framework's id, and a key that the caller chooses. The
-//! operations have no ids. Whether they were applied is seen in later offers, so a lost operation
-//! is simply sent again.
+//! A reservation has two labels: the framework's id, and a key that the caller chooses. The key
+//! alone identifies it, because a scheduler gets a new framework id after a teardown. Later offers
+//! show whether an operation was applied, so a lost operation is simply sent again.
 
 use super::supply::{disk_for, fill_ports, port_ranges};
 use super::{Needs, Placement, Pool};
+use crate::Agent;
 use alloc::format;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
-use tepui_core::ids::{AgentId, FrameworkId};
+use serde::{Deserialize, Serialize};
+use tepui_core::ids::{AgentId, FrameworkId, OperationId};
 use tepui_core::model::{Offer, OfferOperation, ResourceOperation};
-use tepui_core::resources::{Reservation, ReservationType, Resource, Resources, Role, Volume};
+use tepui_core::resources::{
+    Reservation, ReservationType, Resource, Resources, Role, Scalar, Volume,
+};
 
 const FRAMEWORK_LABEL: &str = "framework_id";
 const KEY_LABEL: &str = "instance";
 
-/// The key of the reservation that a resource belongs to, if this framework made it.
-pub(super) fn key_of<'a>(item: &'a Resource, framework_id: &FrameworkId) -> Option<&'a Arc<str>> {
-    let labels = &item.kind.reservations.last()?.labels;
-    let find = |name: &str| labels.iter().find(|(key, _)| **key == *name);
-    let is_ours = *find(FRAMEWORK_LABEL)?.1 == *framework_id.as_str();
-    find(KEY_LABEL).filter(|_| is_ours).map(|(_, key)| key)
+/// The part of one reservation that is in the current offers.
+#[derive(Clone, Debug, PartialEq)]
+pub struct OfferedReservation {
+    /// The agent that has it.
+    pub agent: Arc<Agent>,
+    /// The role to which it is offered.
+    pub role: Role,
+    /// False if it was made before a teardown, or by another scheduler with the same role.
+    pub is_of_this_framework: bool,
+    /// Empty while a task uses the volumes, and before they are created.
+    pub volumes: Vec<OfferedVolume>,
+    /// Whether it also has CPUs, memory, ports or plain disk space.
+    pub has_other_resources: bool,
+}
+
+/// One persistent volume, as its agent describes it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OfferedVolume {
+    /// The name of its directory on the agent.
+    pub persistence_id: String,
+    /// Where tasks see it.
+    pub container_path: String,
+    /// In MiB.
+    pub size: Scalar,
+}
+
+fn label_of<'a>(item: &'a Resource, name: &str) -> Option<&'a Arc<str>> {
+    let mut labels = item.kind.reservations.last()?.labels.iter();
+    let (_, value) = labels.find(|(key, _)| **key == *name)?;
+    Some(value)
+}
+
+/// The key of the reservation that a resource belongs to, if a pool made it.
+pub(super) fn key_of(item: &Resource) -> Option<&Arc<str>> {
+    label_of(item, FRAMEWORK_LABEL).and(label_of(item, KEY_LABEL))
 }
 
 /// Unreserved resources as they are after their reservation under `key`.
@@ -58,17 +92,49 @@ pub(super) fn reserved_ports(resources: &Resources) -> impl Iterator<Item = u16>
 impl Pool {
     pub(super) fn note_reservations(&mut self, offer: &Offer, lot: usize) {
         let items = offer.resources.iter();
-        for key in items.filter_map(|item| key_of(item, &offer.framework_id)) {
+        for key in items.filter_map(key_of) {
             self.reserved
                 .insert((Arc::clone(key), offer.agent_id.clone()), lot);
         }
     }
 
-    /// The keys and agents of this framework's reservations in the current offers. After a lost
-    /// launch, the same key may be reserved on two agents.
+    /// The keys and agents of the reservations in the current offers, including those of other
+    /// schedulers with the same role. A cloned host offers the same keys as its original.
     #[must_use]
     pub fn reservations(&self) -> Vec<(Arc<str>, AgentId)> {
         self.reserved.keys().cloned().collect()
+    }
+
+    /// What the current offers contain of a reservation.
+    #[must_use]
+    pub fn offered(&self, key: &str, agent_id: &AgentId) -> Option<OfferedReservation> {
+        let (lot, reserved, _) = self.split_reserved(key, agent_id)?;
+        let supply = self.lots.supply(lot);
+        let describe = |item: &Resource| {
+            let volume = item.kind.volume()?;
+            Some(OfferedVolume {
+                persistence_id: (*volume.id).into(),
+                container_path: (*volume.container_path).into(),
+                size: item.value.scalar()?,
+            })
+        };
+        let is_own = |item: &Resource| {
+            label_of(item, FRAMEWORK_LABEL)
+                .is_some_and(|id| **id == *supply.offer.framework_id.as_str())
+        };
+        Some(OfferedReservation {
+            agent: Arc::clone(&supply.agent),
+            role: supply.offer.role.clone(),
+            is_of_this_framework: reserved.iter().any(is_own),
+            volumes: reserved.iter().filter_map(describe).collect(),
+            has_other_resources: reserved.iter().any(|item| item.kind.volume().is_none()),
+        })
+    }
+
+    /// Whether this step has an offer from the agent to the role.
+    #[must_use]
+    pub fn has_offer_from(&self, agent_id: &AgentId, role: &Role) -> bool {
+        self.lots.of_agent(agent_id, Some(role)).is_some()
     }
 
     /// Reserves the resources of a new placement under `key`, and creates its volumes. The result
@@ -116,23 +182,35 @@ impl Pool {
         Some(self.lots.placement(lot, resources, host_ports))
     }
 
-    /// Destroys the volumes that are reserved under `key` on the agent, with their data, and
-    /// removes the reservation. Returns whether the offers contained any of it. The call may be
-    /// lost, so release every key in [`Self::reservations`] that has no instance.
-    pub fn release(&mut self, key: &str, agent_id: &AgentId) -> bool {
+    /// Destroys the offered volumes of a reservation, with their data, and removes the reservation.
+    /// The agent reports the outcome under `operation_id`, and that status must be acknowledged.
+    /// The call may be lost.
+    pub fn destroy(&mut self, key: &str, agent_id: &AgentId, operation_id: OperationId) {
         let Some((lot, reserved, rest)) = self.split_reserved(key, agent_id) else {
-            return false;
+            return;
         };
         let Ok(resources) = reserved.without_volumes() else {
-            return false;
+            return;
         };
         let volumes = reserved.volumes();
         if !volumes.is_empty() {
-            self.operate(lot, ResourceOperation::Destroy { volumes });
+            self.lots.operations(lot).push(OfferOperation::Resources {
+                id: Some(operation_id),
+                operation: ResourceOperation::Destroy { volumes },
+            });
         }
         self.operate(lot, ResourceOperation::Unreserve { resources });
         self.lots.set_left(lot, rest);
-        true
+    }
+
+    /// Removes the offered part of a reservation, unless that has a volume. No data is deleted.
+    pub fn unreserve(&mut self, key: &str, agent_id: &AgentId) {
+        if let Some((lot, resources, rest)) = self.split_reserved(key, agent_id)
+            && resources.volumes().is_empty()
+        {
+            self.operate(lot, ResourceOperation::Unreserve { resources });
+            self.lots.set_left(lot, rest);
+        }
     }
 
     /// The lot with a reservation, the reserved resources, and the lot's other resources.
@@ -143,9 +221,7 @@ impl Pool {
     ) -> Option<(usize, Resources, Resources)> {
         let lot = *self.reserved.get(&(Arc::from(key), agent_id.clone()))?;
         let supply = self.lots.supply(lot);
-        let is_part = |item: &Resource| {
-            key_of(item, &supply.offer.framework_id).is_some_and(|own| **own == *key)
-        };
+        let is_part = |item: &Resource| key_of(item).is_some_and(|own| **own == *key);
         let reserved = supply.left().filter(is_part);
         let rest = supply.left().filter(|item| !is_part(item));
         (!reserved.is_empty()).then_some((lot, reserved, rest))

@@ -143,6 +143,17 @@ impl Duplicates {
         needs_more
     }
 
+    /// Whether this host had the id before an unverified one, and has volumes that are no older.
+    fn is_original(&self, id: &AgentId, info: &AgentInfo, used_at: Wall) -> bool {
+        let Some((conflict, _)) = self.unverified.get(id) else {
+            return false;
+        };
+        let ConflictKind::Unverified { used_at: copied_at } = conflict.kind else {
+            return false;
+        };
+        is_same_address(&conflict.registered, info) && used_at >= copied_at
+    }
+
     /// Forgets an agent that has left the cluster.
     pub(super) fn forget(&mut self, id: &AgentId) {
         self.accepted.remove(id);
@@ -179,6 +190,8 @@ enum Verdict {
     Accept,
     /// Accept it, and report that its volumes, last in use at this time, may be outdated.
     AcceptUnverified(Wall),
+    /// Accept it: it is the host whose place an unverified one has taken.
+    AcceptOriginal,
     /// Find out whether the connected agent still runs.
     Challenge(AgentIndex),
     /// Close its connection, so that it asks again.
@@ -218,6 +231,10 @@ impl Leading {
             Verdict::Accept => return true,
             Verdict::AcceptUnverified(used_at) => {
                 self.report_unverified(conflict(ConflictKind::Unverified { used_at }), out);
+                return true;
+            }
+            Verdict::AcceptOriginal => {
+                self.duplicates.unverified.remove(id);
                 return true;
             }
             Verdict::Challenge(index) => {
@@ -262,6 +279,9 @@ impl Leading {
         let Some(&WorkDirReport { used_at, .. }) = claimant.work_dir else {
             return Verdict::Accept;
         };
+        if has_moved && self.duplicates.is_original(id, claimant.info, used_at) {
+            return Verdict::AcceptOriginal;
+        }
         if let Some(accepted) = accepted
             && accepted.used_at > Wall(0)
         {

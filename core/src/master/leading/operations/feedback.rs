@@ -7,9 +7,26 @@ use super::super::out::Out;
 use crate::ids::{AgentId, OperationId, OperationUuid, UpdateId};
 use crate::master::arena::{AgentIndex, FrameworkIndex};
 use crate::message::agent::{OperationReport, ToAgent};
-use crate::model::{OperationState, OperationStatus};
+use crate::model::{OperationState, OperationStatus, ResourceOperation};
 use crate::resources::Resources;
 use alloc::string::String;
+
+fn notice_deletions(agent_id: &AgentId, report: &OperationReport, out: &mut Out<'_>) {
+    let ResourceOperation::Destroy { volumes } = &*report.operation else {
+        return;
+    };
+    if report.status.state != OperationState::Finished {
+        return;
+    }
+    for volume in volumes.iter().filter_map(|item| item.kind.volume()) {
+        out.notice(Notice::VolumeDeleted {
+            agent_id: agent_id.clone(),
+            framework_id: report.framework_id.clone(),
+            volume: String::from(&*volume.id),
+            operation_id: report.status.operation_id.clone(),
+        });
+    }
+}
 
 impl Leading {
     /// Handles an agent's report on an operation. The agent repeats the report until it is
@@ -47,6 +64,7 @@ impl Leading {
                 agent_id: self.agents[agent].id.clone(),
                 state: report.status.state,
             });
+            notice_deletions(&self.agents[agent].id, report, out);
         }
         let named = report.status.operation_id.is_some();
         let Some(owner) = report.framework_id.as_ref().filter(|_| named) else {

@@ -227,3 +227,20 @@ fn a_new_leader_waits_for_the_registered_address_and_then_reports_another_one() 
     let unverified = ConflictKind::Unverified { used_at };
     assert_eq!(kinds(&harness), [ConflictKind::OlderCopy, unverified]);
 }
+
+#[test]
+fn the_original_returns_after_an_unverified_copy_has_run_in_its_place() {
+    let (harness, id) = with_original();
+    let mut harness = harness.fail_over();
+    harness.wait(Duration::from_secs(5));
+    assert_eq!(COPY.returns(&mut harness, &id, 3), Answer::Accepted);
+    let message = ToMaster::Room {
+        left: true,
+        revocable: Resources::EMPTY,
+        used_at: Wall(ORIGINAL.used_at + 1_000),
+    };
+    harness.agent(3, message);
+    harness.disconnect(3);
+    assert_eq!(ORIGINAL.returns(&mut harness, &id, 4), Answer::Accepted);
+    assert_eq!(kinds(&harness), []);
+}

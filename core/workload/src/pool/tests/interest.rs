@@ -81,3 +81,17 @@ fn agents_are_known_from_their_first_offer_until_their_removal() {
     let racks: Vec<_> = pool.agents().map(|agent| agent.field("rack")).collect();
     assert_eq!(racks, [Some("r1")]);
 }
+
+#[test]
+fn a_host_with_a_new_id_counts_once_unless_its_former_id_still_offers() {
+    let mut pool = pool(&[offer("a", "cpus:1", ""), offer("b", "cpus:1", "")]);
+    settle(&mut pool, 0, true);
+    let mut returned = offer("c", "cpus:1", "");
+    returned.hostname = "a".into();
+    give(&mut pool, &[returned]);
+    let ids: Vec<_> = pool.agents().map(|agent| agent.id.as_str()).collect();
+    assert_eq!(ids, ["b", "c"]);
+    settle(&mut pool, 0, true);
+    give(&mut pool, &[offer("a", "cpus:1", "")]);
+    assert_eq!(pool.agents().len(), 3);
+}

@@ -79,13 +79,16 @@ fn a_volume_is_created_reused_and_destroyed() {
     assert_eq!(pool.reuse("db.1", &id, &needs), None);
     assert_eq!(apply(&mut pool, &mut agent, 9), [""; 0]);
 
-    assert!(pool.release("db.1", &id));
+    pool.unreserve("db.1", &id);
+    assert_eq!(apply(&mut pool, &mut agent, 9), [""; 0]);
+    let operation_id = tepui_core::ids::OperationId::new("wiped").unwrap();
+    pool.destroy("db.1", &id, operation_id);
     assert_eq!(apply(&mut pool, &mut agent, 9), ["DESTROY", "UNRESERVE"]);
     assert_eq!(agent, offer("a", AGENT, ""));
 }
 
 #[test]
-fn a_lost_creation_is_repeated_and_other_frameworks_are_left_alone() {
+fn a_lost_creation_is_repeated_and_other_frameworks_are_told_apart() {
     let mut agent = offer("a", AGENT, "");
     let (id, needs) = (agent.agent_id.clone(), resident(60, DiskKind::Root));
     let mut pool = pool(&[agent.clone()]);
@@ -95,9 +98,10 @@ fn a_lost_creation_is_repeated_and_other_frameworks_are_left_alone() {
     assert_eq!(pool.reuse("db.1", &id, &needs), first);
     assert_eq!(apply(&mut pool, &mut agent, 9), ["CREATE"]);
 
+    assert!(pool.offered("db.1", &id).unwrap().is_of_this_framework);
     agent.framework_id = FrameworkId::new("other").unwrap();
-    let mut other = super::pool(&[agent]);
-    assert!(other.reservations().is_empty() && !other.release("db.1", &id));
+    let other = super::pool(&[agent]);
+    assert!(!other.offered("db.1", &id).unwrap().is_of_this_framework);
 }
 
 #[test]

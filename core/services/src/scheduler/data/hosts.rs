@@ -1,0 +1,179 @@
+//! Follows the agents that have volumes. [`Hosts`](crate::service::Hosts) has the records.
+
+use super::{Services, Turn};
+use crate::api::{Absence, AbsenceKind, Retention, Task};
+use crate::definition::PathId;
+use crate::service::{Service, Timer, is_same_host};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use tepui_core::ids::AgentId;
+use tepui_core::message::scheduler::Call;
+use tepui_core::model::{Reason, TaskState, TaskStatus};
+use tepui_core::time::Now;
+use tepui_workload::OfferedReservation;
+
+/// How often the master is asked about an agent whose volume is awaited or is offered by another.
+const PROBE_INTERVAL: Duration = Duration::from_secs(3);
+
+impl Services {
+    fn plan_probes(&mut self, after: Duration, now: Now) {
+        let at = now.mono + after;
+        if (self.shared.timers.at(&Timer::Hosts)).is_none_or(|planned| at < planned) {
+            self.shared.timers.set(Timer::Hosts, at);
+        }
+    }
+
+    /// Call this after an app was steered.
+    pub(in super::super) fn watch_hosts_of(&mut self, id: &PathId, now: Now) {
+        if (self.services.get(id)).is_some_and(Service::awaits_volumes) {
+            self.data.waiting.insert(id.clone());
+            self.plan_probes(PROBE_INTERVAL, now);
+        }
+    }
+
+    /// Whether the agent of an offer is the agent `home` under a new id.
+    pub(super) fn is_successor(
+        &mut self,
+        key: &Arc<str>,
+        home: &AgentId,
+        offered: &OfferedReservation,
+        now: Now,
+    ) -> bool {
+        let agent = &offered.agent;
+        let has_moved = (self.agent_with(key)).is_some_and(|former| !is_same_host(former, agent));
+        let is_used = self.attached_agent(key).is_some();
+        let hosts = &mut self.shared.hosts;
+        let is_successor = match hosts.absence(home).map(|absence| absence.kind) {
+            None => false,
+            // The master refuses a clone only while the original is in its registry.
+            Some(AbsenceKind::Gone | AbsenceKind::Removed) if has_moved && is_used => false,
+            Some(_) => !hosts.is_copy(key, agent),
+        };
+        if is_successor {
+            hosts.forget_duplicate(key, &agent.id);
+        } else {
+            hosts.note_duplicate(key, home, agent, has_moved, now);
+            self.plan_probes(Duration::ZERO, now);
+        }
+        is_successor
+    }
+
+    pub(in super::super) fn probe_hosts(&mut self, turn: &mut Turn<'_>) {
+        let services = &self.services;
+        let hosts = &mut self.shared.hosts;
+        hosts.expire_duplicates(turn.now.mono);
+        (self.data.waiting).retain(|id| services.get(id).is_some_and(Service::awaits_volumes));
+        let duplicates = hosts.duplicates();
+        let mut agents: BTreeSet<AgentId> = duplicates.map(|(_, one)| one.home.clone()).collect();
+        if agents.is_empty() && self.data.waiting.is_empty() {
+            return;
+        }
+        for id in &self.data.waiting {
+            let awaited = services[id].awaited_agents(turn.now);
+            agents.extend(awaited.iter().map(|agent| agent.id.clone()));
+        }
+        let mut tasks = Vec::new();
+        for agent_id in agents {
+            // Only an unreachable agent can change its state without an offer.
+            let kind = hosts.absence(&agent_id).map(|absence| absence.kind);
+            if matches!(kind, None | Some(AbsenceKind::Unreachable)) {
+                tasks.push((hosts.probe(&agent_id, self.shared.term), Some(agent_id)));
+            }
+        }
+        if self.shared.is_informed && !tasks.is_empty() {
+            turn.step.call(Call::Reconcile { tasks });
+        }
+        self.plan_probes(PROBE_INTERVAL, turn.now);
+    }
+
+    /// Handles the master's answer to a probe.
+    pub(in super::super) fn on_host_answer(&mut self, status: &TaskStatus, turn: &mut Turn<'_>) {
+        let Some(agent_id) = &status.agent_id else {
+            return;
+        };
+        let is_final = status.state != TaskState::Unreachable;
+        if !(self.shared.hosts).on_answer(agent_id, &status.task_id, is_final) {
+            return;
+        }
+        let kind = match status.state {
+            TaskState::Unreachable => AbsenceKind::Unreachable,
+            TaskState::GoneByOperator => AbsenceKind::Gone,
+            TaskState::Unknown => AbsenceKind::Removed,
+            // The agent is registered, and does not have the task.
+            _ => return (self.shared.hosts).on_registered(agent_id, turn.now.mono, turn.step),
+        };
+        self.note_absence(agent_id, kind, status, turn);
+    }
+
+    fn note_absence(
+        &mut self,
+        agent_id: &AgentId,
+        kind: AbsenceKind,
+        status: &TaskStatus,
+        turn: &mut Turn<'_>,
+    ) {
+        let since = status.unreachable_at.unwrap_or(turn.now.wall);
+        if (self.shared.hosts).set_absent(agent_id, Absence { kind, since }, turn.step) {
+            // An agent that has offered this agent's volumes can take them over now.
+            self.shared.sweep(turn.now);
+        }
+    }
+
+    /// Call this after the status of a task was handled. `task` is as it was before.
+    pub(in super::super) fn note_status_on_volume(
+        &mut self,
+        task: &Task,
+        status: &TaskStatus,
+        turn: &mut Turn<'_>,
+    ) {
+        let Some(key) = &task.reservation else {
+            return;
+        };
+        let agent_id = &task.agent.id;
+        match status.state {
+            TaskState::Unreachable => {
+                self.note_absence(agent_id, AbsenceKind::Unreachable, status, turn);
+            }
+            TaskState::Gone if status.reason == Some(Reason::AgentRemoved) => {
+                self.note_absence(agent_id, AbsenceKind::Removed, status, turn);
+            }
+            TaskState::GoneByOperator => {
+                self.note_absence(agent_id, AbsenceKind::Gone, status, turn);
+                // As in Marathon, an instance starts anew. Its volume is still not deleted.
+                if self.shared.config.keep_volumes.is_zero() {
+                    self.take_from_app(key, Retention::Lost, turn);
+                }
+            }
+            TaskState::Running => {
+                self.shared.hosts.set_present(agent_id, turn.step);
+                // The task has had the volume since before the backup.
+                self.with(task.app_id(), turn, |service, cx| {
+                    service.set_unverified(key, false, cx);
+                });
+            }
+            _ => {}
+        }
+        // Only statuses of the agent itself have an id.
+        if status.update_id.is_some() {
+            (self.shared.hosts).on_sign_of_life(agent_id, turn.now.mono, turn.step);
+        }
+    }
+
+    /// Forgets the agents that have no volumes any more.
+    pub(in super::super) fn forget_unused_hosts(&mut self, turn: &mut Turn<'_>) {
+        if self.shared.hosts.is_empty() {
+            return;
+        }
+        let attached = self.services.values().flat_map(Service::reservations);
+        let strays = self.data.strays.iter().map(|(key, one)| (key, &one.agent));
+        let others = attached.chain(strays).map(|(key, agent)| (key, &agent.id));
+        let kept = self.kept.iter().map(|(key, one)| (key, &one.agent_id));
+        let mut volumes = BTreeMap::new();
+        for (key, agent_id) in others.chain(kept) {
+            volumes.insert(Arc::clone(key), agent_id.clone());
+        }
+        self.shared.hosts.retain(&volumes, turn.step);
+    }
+}

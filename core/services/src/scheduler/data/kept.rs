@@ -1,0 +1,330 @@
+//! Volumes that belong to no app for a while: those of removed apps, replaced ones, and spares.
+//!
+//! They hold only their disk space. A reservation moves between an app and this list in one step,
+//! so it always has an owner.
+
+use super::{DAY, Services, Turn, after, refusal, restored_deadline};
+use crate::api::{DeletionCause, Error, Retention, VolumeState};
+use crate::catalog::Archive;
+use crate::definition::{Definition, PathId, Version};
+use crate::keys::{self, KEPT};
+use crate::service::{Past, Shared, Timer, spare_needs};
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+use tepui_core::ids::{AgentId, UpdateId};
+use tepui_core::scheduler::replicated::Entries;
+use tepui_core::time::{Now, Wall};
+use tepui_core::wire::{self, DecodeError};
+use tepui_workload::{Agent, Fit, Needs, OfferedReservation};
+
+const SPARES_MAX: usize = 1_000;
+/// A connected agent offers a replaced volume within this time, also after a long grace period.
+const SEEN_WITHIN: Duration = Duration::from_secs(3600);
+/// The release 0.2.0 does not read [`Retention`], and deletes every kept volume at its `until`.
+const NO_END: Duration = DAY.saturating_mul(100 * 365);
+
+pub type KeptVolumes = BTreeMap<Arc<str>, Kept>;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Kept {
+    pub(super) app: PathId,
+    /// The definition with its paths and sizes. It has a reference in the archive.
+    pub(super) version: Version,
+    pub(super) state: VolumeState,
+    pub(super) agent_id: AgentId,
+    /// `None` until a spare was offered with its volumes.
+    pub(super) agent: Option<Arc<Agent>>,
+    pub(super) is_confirmed: bool,
+    /// For a removal, its version.
+    pub(super) since: Version,
+    /// It counts only for [`Retention::Timed`].
+    pub(super) until: Wall,
+    pub(super) past: Past,
+    #[serde(default)]
+    pub(super) retention: Retention,
+    /// Whether it was replaced, and its agent has not offered it since. That agent may be lost.
+    #[serde(default)]
+    pub(super) is_unseen: bool,
+}
+
+/// How a reservation that leaves its app is kept.
+#[derive(Clone, Copy)]
+pub(super) struct Keeping {
+    pub state: VolumeState,
+    pub since: Version,
+    pub time: Duration,
+    pub retention: Retention,
+}
+
+pub fn restore(
+    now: Now,
+    entries: &Entries,
+    archive: &mut Archive,
+    shared: &mut Shared,
+) -> Result<KeptVolumes, DecodeError> {
+    let mut all = KeptVolumes::new();
+    for (key, bytes) in keys::with_prefix(entries, KEPT) {
+        let kept: Kept = wire::decode(bytes)?;
+        // An earlier release has led meanwhile. It has destroyed the volume, and left this entry.
+        if archive.get(&kept.app, kept.version).is_none() {
+            continue;
+        }
+        archive.load(&kept.app, kept.version)?;
+        archive.retain(&kept.app, kept.version);
+        if kept.retention == Retention::Timed {
+            let end = restored_deadline(now, kept.until);
+            shared.timers.set(Timer::Kept(key.into()), end);
+        }
+        all.insert(key.into(), kept);
+    }
+    Ok(all)
+}
+
+impl Services {
+    fn put_kept(&mut self, key: &Arc<str>, mut kept: Kept, turn: &mut Turn<'_>) {
+        if kept.retention != Retention::Timed {
+            kept.until = after(turn.now.wall, NO_END);
+            self.shared.timers.cancel(&Timer::Kept(Arc::clone(key)));
+        }
+        if kept.retention == Retention::Lost {
+            self.data.lost.insert(Arc::clone(key));
+        } else {
+            self.data.lost.remove(key);
+        }
+        turn.step.put(keys::key(KEPT, key), wire::encode(&kept));
+        self.kept.insert(Arc::clone(key), kept);
+        self.touch_app_of(key, turn);
+    }
+
+    fn add_kept(&mut self, key: &Arc<str>, kept: Kept, time: Duration, turn: &mut Turn<'_>) {
+        self.catalog.archive.retain(&kept.app, kept.version);
+        (self.shared.timers).set(Timer::Kept(Arc::clone(key)), turn.now.mono + time);
+        self.shared.sweep(turn.now);
+        self.put_kept(key, kept, turn);
+    }
+
+    pub(super) fn set_retention(
+        &mut self,
+        key: &Arc<str>,
+        retention: Retention,
+        turn: &mut Turn<'_>,
+    ) {
+        assert_ne!(retention, Retention::Timed, "a keep time needs its timer");
+        if let Some(mut kept) = self.kept.get(key).cloned() {
+            kept.retention = retention;
+            self.put_kept(key, kept, turn);
+        }
+    }
+
+    /// Lets a volume from a backup expire at `until`.
+    pub(super) fn resume_keep_time(&mut self, key: &Arc<str>, until: Wall, turn: &mut Turn<'_>) {
+        let Some(mut kept) = self.kept.get(key).cloned() else {
+            return;
+        };
+        kept.until = until;
+        kept.retention = Retention::Timed;
+        let end = restored_deadline(turn.now, kept.until);
+        self.shared.timers.set(Timer::Kept(Arc::clone(key)), end);
+        self.put_kept(key, kept, turn);
+    }
+
+    /// Removes the record. The caller must record the reservation's new owner in the same step.
+    pub(super) fn remove_kept(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) -> Option<Kept> {
+        let kept = self.kept.remove(key)?;
+        self.data.lost.remove(key);
+        turn.step.delete(keys::key(KEPT, key));
+        (self.catalog.archive).release(&kept.app, kept.version, turn.step);
+        self.shared.timers.cancel(&Timer::Kept(Arc::clone(key)));
+        self.shared.sweep(turn.now);
+        self.touch_app_of(key, turn);
+        Some(kept)
+    }
+
+    /// Call this at the end of a volume's keep time.
+    pub(in super::super) fn expire(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
+        let Some(kept) = self.kept.get(key) else {
+            return;
+        };
+        // A volume from a backup may have been taken back and kept again before the rescue.
+        let rescued_at = (self.data.search.rescued_at()).filter(|at| kept.since.0 <= *at);
+        let earliest = rescued_at.map(|at| after(at, self.shared.config.keep_volumes.max(DAY)));
+        if kept.is_unseen {
+            self.set_retention(key, Retention::Lost, turn);
+        } else if let Some(until) = earliest.filter(|until| kept.until < *until) {
+            self.resume_keep_time(key, until, turn);
+        } else {
+            self.delete(key, DeletionCause::Expired, turn);
+        }
+    }
+
+    /// Takes a reservation from its app, and keeps it.
+    pub(super) fn keep(
+        &mut self,
+        key: &Arc<str>,
+        definition: &Definition,
+        keeping: Keeping,
+        turn: &mut Turn<'_>,
+    ) {
+        let id = &definition.app.id;
+        let detached = self.touch(id, turn, |service, cx| service.detach(key, cx));
+        let Some(detached) = detached.flatten() else {
+            return;
+        };
+        let kept = Kept {
+            app: id.clone(),
+            version: definition.version,
+            state: keeping.state,
+            agent_id: detached.agent.id.clone(),
+            agent: Some(detached.agent),
+            is_confirmed: detached.is_confirmed,
+            since: keeping.since,
+            until: after(turn.now.wall, keeping.time),
+            past: detached.past,
+            retention: keeping.retention,
+            is_unseen: keeping.state == VolumeState::Replaced,
+        };
+        self.add_kept(key, kept, keeping.time, turn);
+    }
+
+    /// Keeps the volumes of an app that the change with the version `since` removes.
+    pub(in super::super) fn keep_all(
+        &mut self,
+        app: &Definition,
+        since: Version,
+        turn: &mut Turn<'_>,
+    ) {
+        let keeping = Keeping {
+            state: VolumeState::Kept,
+            since,
+            time: self.shared.config.keep_volumes,
+            retention: Retention::Timed,
+        };
+        if keeping.time.is_zero() {
+            return;
+        }
+        let service = self.services.get(&app.app.id);
+        let keys = service.iter().flat_map(|one| one.reservations());
+        for key in keys.map(|(key, _)| Arc::clone(key)).collect::<Vec<_>>() {
+            self.keep(&key, app, keeping, turn);
+        }
+    }
+
+    /// The volumes that the change with this version has left behind.
+    pub(in super::super) fn kept_since(&self, version: Version) -> Vec<Arc<str>> {
+        let all = self.kept.iter();
+        let left = all.filter(|(_, one)| one.state == VolumeState::Kept && one.since == version);
+        left.map(|(key, _)| Arc::clone(key)).collect()
+    }
+
+    pub(in super::super) fn add_spare(
+        &mut self,
+        id: &PathId,
+        agent_id: AgentId,
+        turn: &mut Turn<'_>,
+    ) -> Result<Arc<str>, Error> {
+        let definition = self.catalog.app(id);
+        let definition = definition.ok_or_else(|| Error::NoApp(id.clone()))?;
+        if !definition.app.is_resident() {
+            return Err(refusal(format!("{id} has no persistent volume.")));
+        }
+        let spares = self
+            .kept
+            .values()
+            .filter(|one| one.state == VolumeState::Spare);
+        if spares.count() >= SPARES_MAX {
+            let message = format!("There are {SPARES_MAX} spare volumes: wipe some.");
+            return Err(refusal(message));
+        }
+        let kept = Kept {
+            app: id.clone(),
+            version: definition.version,
+            state: VolumeState::Spare,
+            agent_id,
+            agent: None,
+            is_confirmed: false,
+            since: Version(turn.now.wall),
+            until: after(turn.now.wall, DAY),
+            past: Past::default(),
+            retention: Retention::Timed,
+            is_unseen: false,
+        };
+        let key = format!("{}.{}", id.flat(), UpdateId::draw(&mut self.shared.rng));
+        let key: Arc<str> = key.into();
+        self.add_kept(&key, kept, DAY, turn);
+        Ok(key)
+    }
+
+    /// Call this when a kept reservation is offered. Only its volumes stay reserved.
+    pub(super) fn claim_kept(
+        &mut self,
+        key: &Arc<str>,
+        offered: &OfferedReservation,
+        turn: &mut Turn<'_>,
+    ) {
+        let Some(before) = self.kept.get(key) else {
+            return;
+        };
+        let agent_id = &offered.agent.id;
+        let is_being_made = before.agent.is_none();
+        if offered.volumes.is_empty() {
+            // A task is still ending on the volumes, or their creation was lost.
+            let is_unverified = matches!(before.retention, Retention::Unverified(_));
+            if !is_being_made && !is_unverified && !self.has_task_on(key) {
+                self.unreserve(key, agent_id, turn.now);
+            }
+            return;
+        }
+        let pool = &mut self.shared.pool;
+        if !is_being_made {
+            pool.fit(turn.now, (key, agent_id), &Needs::default(), None);
+        } else if let Some(definition) = self.catalog.archive.get(&before.app, before.version) {
+            // A spare with several volumes is complete only with all of them.
+            let needs = spare_needs(&definition, &self.shared.config);
+            if !pool.has_volumes(key, agent_id, &needs) {
+                return;
+            }
+        }
+        // An agent that registers under a new id still has its volumes.
+        let mut kept = before.clone();
+        kept.agent_id = agent_id.clone();
+        kept.agent = Some(Arc::clone(&offered.agent));
+        kept.is_confirmed = true;
+        kept.past.has_volumes = true;
+        let is_late = before.is_unseen && after(kept.since.0, SEEN_WITHIN) < turn.now.wall;
+        kept.is_unseen = false;
+        if kept.retention == Retention::Lost || (kept.retention == Retention::Timed && is_late) {
+            kept.retention = Retention::Returned(turn.now.wall);
+        }
+        if kept != *before {
+            self.put_kept(key, kept, turn);
+        }
+    }
+
+    /// Reserves and creates the spares whose agents have sent offers.
+    pub(in super::super) fn make_spares(&mut self, now: Now) {
+        let Shared { pool, config, .. } = &mut self.shared;
+        let mut is_waiting = false;
+        for (key, kept) in self.kept.iter().filter(|(_, kept)| kept.agent.is_none()) {
+            let Some(definition) = self.catalog.archive.get(&kept.app, kept.version) else {
+                continue;
+            };
+            let (needs, on) = (spare_needs(&definition, config), &kept.agent_id);
+            let fit = pool.fit(now, (key, on), &needs, config.principal.as_deref());
+            is_waiting |= matches!(fit, Fit::Exact | Fit::Changed);
+            if matches!(fit, Fit::Exact | Fit::Changed) {
+                pool.reuse(key, on, &needs);
+            }
+        }
+        if is_waiting {
+            pool.wake_at(now.mono + Duration::from_secs(1));
+        }
+    }
+
+    pub(in super::super) fn kept_references(&self) -> impl Iterator<Item = (&PathId, Version)> {
+        self.kept.values().map(|kept| (&kept.app, kept.version))
+    }
+}

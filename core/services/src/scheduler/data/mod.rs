@@ -1,0 +1,265 @@
+//! The rule for data.
+//!
+//! 1. A volume is deleted only under a stored order with a [`DeletionCause`](crate::DeletionCause).
+//!    Only [`deletion`] stores such orders and sends `DESTROY`. A volume without a record is kept.
+//! 2. An app starts on an empty or an older copy of its data only if a user has said so. Otherwise
+//!    it waits: for the agent of its volume, or under a [`DataHold`].
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`kept`] | volumes of removed apps, replaced ones, and spares |
+//! | [`stray`] | volumes without a stored definition |
+//! | [`attach`] | the orders that give volumes to an app, and take them away |
+//! | [`deletion`] | orders to delete, until the agent has carried them out |
+//! | [`reclaim`] | early deletion, if an app needs the disk space |
+//! | [`hosts`] | agents that are away, and clones |
+//! | [`rescue`] | records that come from a backup of the masters |
+//! | [`views`] | lists and warnings for users |
+
+mod attach;
+mod deletion;
+mod hosts;
+mod kept;
+mod reclaim;
+mod rescue;
+mod stray;
+mod views;
+
+pub(super) use kept::{KeptVolumes, restore as restore_kept};
+
+use super::{Services, Turn};
+use crate::api::{Error, Retention};
+use crate::definition::PathId;
+use crate::service::{DataHold, Hosts, Service, Shared};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use core::ops::Bound;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+use tepui_core::ids::AgentId;
+use tepui_core::model::Offer;
+use tepui_core::scheduler::replicated::Entries;
+use tepui_core::time::{Now, Time, Wall};
+use tepui_core::wire::DecodeError;
+use tepui_workload::{Agent, OfferedReservation};
+
+/// For how long a spare is kept, and a replaced volume at least.
+const DAY: Duration = Duration::from_secs(24 * 3600);
+/// A new leader's clock may be far ahead, so nothing expires for this long after an election.
+const NEW_LEADER_WAITS: Duration = Duration::from_secs(3600);
+
+/// What is recorded about volumes, apart from the attached and the kept ones.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Records {
+    deletions: deletion::Deletions,
+    strays: BTreeMap<Arc<str>, stray::Stray>,
+    authors: BTreeMap<PathId, reclaim::Authors>,
+    search: rescue::SearchState,
+    /// The kept volumes that are [`Retention::Lost`].
+    lost: BTreeSet<Arc<str>>,
+    /// The apps that may wait for an idle volume.
+    waiting: BTreeSet<PathId>,
+}
+
+#[cfg(test)]
+pub fn trace(tracer: &mut tepui_schema::Tracer) {
+    tracer.trace::<kept::Kept>(crate::keys::KEPT);
+}
+
+#[cfg(test)]
+pub fn trace_records(tracer: &mut tepui_schema::Tracer) {
+    use crate::keys::{ABSENT, AUTHORS, COPIES, DELETION, SEARCH, STRAY};
+    tracer.trace::<crate::Absence>(ABSENT);
+    tracer.trace::<alloc::vec::Vec<Arc<Agent>>>(COPIES);
+    tracer.trace::<deletion::Order>(DELETION);
+    tracer.trace::<stray::Stray>(STRAY);
+    tracer.trace::<reclaim::Authors>(AUTHORS);
+    tracer.trace::<rescue::Search>(SEARCH);
+}
+
+impl Records {
+    pub(super) fn restore(
+        now: Now,
+        entries: &Entries,
+        kept: &KeptVolumes,
+        shared: &mut Shared,
+    ) -> Result<Records, DecodeError> {
+        shared.hosts = Hosts::restore(entries)?;
+        let lost = (kept.iter()).filter(|(_, one)| one.retention == Retention::Lost);
+        Ok(Records {
+            deletions: deletion::Deletions::restore(now, entries, shared)?,
+            strays: stray::restore(now, entries, shared)?,
+            authors: reclaim::restore(entries)?,
+            search: rescue::SearchState::restore(now, entries, shared)?,
+            lost: lost.map(|(key, _)| Arc::clone(key)).collect(),
+            waiting: BTreeSet::new(),
+        })
+    }
+}
+
+fn refusal(message: String) -> Error {
+    Error::invalid("/volumes", message)
+}
+
+fn after(start: Wall, time: Duration) -> Wall {
+    let millis = i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
+    Wall(start.0.saturating_add(millis))
+}
+
+/// When a new leader lets something expire that an earlier leader has kept until `end`.
+fn restored_deadline(now: Now, end: Wall) -> Time {
+    let left = u64::try_from(end.0.saturating_sub(now.wall.0)).unwrap_or(0);
+    now.mono + Duration::from_millis(left).max(NEW_LEADER_WAITS)
+}
+
+/// The entries whose keys name this app.
+fn of_app<'a, V>(
+    volumes: &'a BTreeMap<Arc<str>, V>,
+    id: &'a PathId,
+) -> impl Iterator<Item = (&'a Arc<str>, &'a V)> {
+    let prefix = format!("{}.", id.flat());
+    let from = volumes.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
+    let similar = from.take_while(move |(key, _)| key.starts_with(&prefix));
+    // The keys of the app `/db.old` begin like those of `/db`.
+    similar.filter(move |(key, _)| PathId::of_volume(key).as_ref() == Some(id))
+}
+
+impl Services {
+    /// The agent of a volume that belongs to an app.
+    pub(super) fn attached_agent(&self, key: &str) -> Option<&Arc<Agent>> {
+        self.services.get(&PathId::of_volume(key)?)?.agent_of(key)
+    }
+
+    /// The agent that has offered a volume, whatever its state is.
+    fn agent_with(&self, key: &str) -> Option<&Arc<Agent>> {
+        let kept = self.kept.get(key).and_then(|kept| kept.agent.as_ref());
+        let stray = self.data.strays.get(key).map(|stray| &stray.agent);
+        kept.or(stray).or_else(|| self.attached_agent(key))
+    }
+
+    /// The agent on which a volume is recorded.
+    fn home_of(&self, key: &str) -> Option<&AgentId> {
+        if let Some(kept) = self.kept.get(key) {
+            return Some(&kept.agent_id);
+        }
+        let stray = self.data.strays.get(key).map(|stray| &stray.agent);
+        Some(&stray.or_else(|| self.attached_agent(key))?.id)
+    }
+
+    fn has_task_on(&self, key: &Arc<str>) -> bool {
+        let service = PathId::of_volume(key).and_then(|id| self.services.get(&id));
+        service.is_some_and(|service| service.task_on(key).is_some())
+    }
+
+    /// Whether offers are needed to see a volume as soon as its agent has it free.
+    pub(super) fn awaits_volumes(&self) -> bool {
+        self.data.deletions.has_pending()
+            || self.data.search.is_open()
+            || !self.data.lost.is_empty()
+            || self.shared.hosts.duplicates().len() > 0
+    }
+
+    /// Compares the reservations in the offers with the records.
+    pub(super) fn review_reservations(&mut self, offers: &[Arc<Offer>], turn: &mut Turn<'_>) {
+        for offer in offers {
+            self.shared.hosts.set_present(&offer.agent_id, turn.step);
+        }
+        let is_first = !core::mem::replace(&mut self.data.search.has_offers, true);
+        if is_first || !self.shared.pool.new_agents().is_empty() {
+            self.extend_search(turn.now);
+        }
+        self.notice_missing_deletions(turn);
+        for (key, agent_id) in self.shared.pool.reservations() {
+            if let Some(offered) = self.shared.pool.offered(&key, &agent_id) {
+                self.review_reservation(&key, &offered, turn);
+            }
+        }
+    }
+
+    fn review_reservation(
+        &mut self,
+        key: &Arc<str>,
+        offered: &OfferedReservation,
+        turn: &mut Turn<'_>,
+    ) {
+        if self.data.deletions.contains(key) {
+            return self.carry_out_deletion(key, &offered.agent.id, turn.now);
+        }
+        let Some(home) = self.home_of(key).cloned() else {
+            return self.on_unrecorded(key, offered, turn);
+        };
+        if home != offered.agent.id && !self.is_successor(key, &home, offered, turn.now) {
+            return;
+        }
+        if !offered.volumes.is_empty() {
+            self.shared.hosts.on_volume_offered(&offered.agent.id);
+            self.verify(key, offered, turn);
+        }
+        if self.kept.contains_key(key) {
+            self.claim_kept(key, offered, turn);
+        } else if self.data.strays.contains_key(key) {
+            self.claim_stray(key, offered, turn);
+        } else if let Some(id) = PathId::of_volume(key) {
+            let agent_id = &offered.agent.id;
+            self.touch(&id, turn, |service, cx| service.claim(key, agent_id, cx));
+        }
+    }
+
+    /// Frees a reservation that has no volumes, and so no data.
+    fn unreserve(&mut self, key: &str, agent_id: &AgentId, now: Now) {
+        self.shared.pool.unreserve(key, agent_id);
+        // The operation may be lost. The next offer shows whether it was.
+        self.shared.sweep(now);
+    }
+
+    /// Call this before an app is steered.
+    pub(super) fn update_data_hold(&mut self, id: &PathId) {
+        let active = self.services.get(id).and_then(|service| service.active());
+        let hold = if !active.is_some_and(|active| active.app.is_resident()) {
+            None
+        } else if self.catalog.app(id).is_none() {
+            Some(DataHold::Removed)
+        } else {
+            let searching = self.data.search.open_since().map(DataHold::Searching);
+            self.dispute_of(id).or(searching)
+        };
+        if let Some(service) = self.services.get_mut(id) {
+            service.set_data_hold(hold);
+        }
+    }
+
+    /// The hold for the disputed volume of an app that was found last.
+    fn dispute_of(&self, id: &PathId) -> Option<DataHold> {
+        let kept = of_app(&self.kept, id).filter(|(_, one)| one.retention == Retention::Disputed);
+        let kept = kept.filter_map(|(key, one)| Some((one.since.0, key, one.agent.as_ref()?)));
+        let strays = of_app(&self.data.strays, id).filter(|(_, one)| one.is_disputed());
+        let strays = strays.map(|(key, one)| (one.since, key, &one.agent));
+        let (since, key, agent) = kept.chain(strays).max_by_key(|(since, ..)| *since)?;
+        Some(DataHold::Disputed {
+            key: Arc::clone(key),
+            host: agent.hostname.clone(),
+            since,
+        })
+    }
+
+    /// Steers the app of a volume at the end of the step, because its hold may have changed.
+    fn touch_app_of(&mut self, key: &str, turn: &mut Turn<'_>) {
+        if let Some(id) = PathId::of_volume(key) {
+            self.touch(&id, turn, |_, _| ());
+        }
+    }
+
+    pub(super) fn volumes_have_one_owner(&self) -> Result<(), String> {
+        let attached = self.services.values().flat_map(Service::reservations);
+        let others = self.kept.keys().chain(self.data.strays.keys());
+        let mut seen = BTreeSet::new();
+        for key in attached.map(|(key, _)| key).chain(others) {
+            if !seen.insert(key) || self.data.deletions.contains(key) {
+                return Err(format!("{key} has two records"));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,158 @@
+//! Deletes kept volumes before their time if an app needs their disk space, as far as
+//! [`Reclaim`] allows that.
+
+use super::{Services, Turn};
+use crate::Reclaim;
+use crate::api::{DeletionCause, Deployment, Retention, VolumeState};
+use crate::corrupt;
+use crate::definition::{App, PathId, Version};
+use crate::keys::{self, AUTHORS};
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::access::{Action, Object, Rights};
+use tepui_core::ids::AgentId;
+use tepui_core::scheduler::replicated::Entries;
+use tepui_core::wire::{self, DecodeError};
+
+/// With more authors than this, an app reclaims only its own volumes.
+const AUTHORS_MAX: usize = 8;
+
+/// The permissions of the last caller who has changed an app's definition, and of all who have
+/// scaled it since. Administrators are left out, because they may wipe every volume.
+pub(super) type Authors = Vec<Rights>;
+
+const NO_PERMISSION: &[Rights] = &[Rights {
+    may: Vec::new(),
+    roles: Vec::new(),
+    apps: Vec::new(),
+    jobs: Vec::new(),
+    users: Vec::new(),
+    secrets: Vec::new(),
+    schedulers: Vec::new(),
+    host_paths: Vec::new(),
+    privileged: false,
+    acls: None,
+}];
+
+pub(super) fn restore(entries: &Entries) -> Result<BTreeMap<PathId, Authors>, DecodeError> {
+    let mut all = BTreeMap::new();
+    for (name, bytes) in keys::with_prefix(entries, AUTHORS) {
+        let id = PathId::parse(name).map_err(|_| corrupt(name))?;
+        all.insert(id, wire::decode(bytes)?);
+    }
+    Ok(all)
+}
+
+fn needs_disk(app: &App) -> bool {
+    app.is_resident() || !app.disk.is_zero()
+}
+
+impl Services {
+    /// Call this after a caller with these permissions has made a change.
+    pub(in super::super) fn note_author(
+        &mut self,
+        plan: &Deployment,
+        rights: &Rights,
+        turn: &mut Turn<'_>,
+    ) {
+        for app in &plan.apps {
+            let Some(after) = &app.after else { continue };
+            let is_scaled = app.before.as_ref().is_some_and(|before| {
+                let instances = after.app.instances;
+                let scaled = App {
+                    instances,
+                    ..App::clone(&before.app)
+                };
+                scaled == *after.app
+            });
+            let mut authors = match is_scaled {
+                true => self.authors_of(&app.id).to_vec(),
+                false => Vec::new(),
+            };
+            let author = Rights {
+                may: rights.may.clone(),
+                apps: rights.apps.clone(),
+                ..Rights::default()
+            };
+            if !author.is_admin() && !authors.contains(&author) {
+                authors.push(author);
+            }
+            if authors.len() > AUTHORS_MAX {
+                authors = NO_PERMISSION.to_vec();
+            }
+            if self.shared.config.reclaim == Reclaim::Never || !needs_disk(&after.app) {
+                // The setting may be changed later, and earlier authors must not count then.
+                self.forget_authors(&app.id, turn);
+                continue;
+            }
+            if authors == self.authors_of(&app.id) {
+                continue;
+            }
+            (turn.step).put(keys::key(AUTHORS, &app.id), wire::encode(&authors));
+            self.data.authors.insert(app.id.clone(), authors);
+        }
+    }
+
+    /// Without a record, the app is from an earlier release, or from an open cluster.
+    fn authors_of(&self, id: &PathId) -> &[Rights] {
+        match (self.data.authors.get(id), self.shared.config.reclaim) {
+            (Some(authors), _) => authors,
+            (None, Reclaim::Always) => &[],
+            (None, Reclaim::ByPermission | Reclaim::Never) => NO_PERMISSION,
+        }
+    }
+
+    pub(in super::super) fn forget_authors(&mut self, id: &PathId, turn: &mut Turn<'_>) {
+        if self.data.authors.remove(id).is_some() {
+            turn.step.delete(keys::key(AUTHORS, id));
+        }
+    }
+
+    pub(in super::super) fn may_reclaim(&self) -> bool {
+        self.shared.config.reclaim != Reclaim::Never && !self.kept.is_empty()
+    }
+
+    /// Whether the authors of the app `waiting` could wipe the volumes of the app `owner`.
+    fn could_wipe(&self, waiting: &PathId, owner: &PathId) -> bool {
+        let object = Object::app(owner.as_str());
+        let may_wipe = |rights: &Rights| rights.allows(Action::UpdateApps, &object);
+        waiting == owner || self.authors_of(waiting).iter().all(may_wipe)
+    }
+
+    /// Deletes the oldest kept volumes on an agent where a waiting app lacks only their space.
+    pub(in super::super) fn reclaim(&mut self, waiting: &[PathId], turn: &mut Turn<'_>) {
+        if !self.may_reclaim() {
+            return;
+        }
+        let mut offered: BTreeMap<AgentId, Vec<(Version, Arc<str>, PathId)>> = BTreeMap::new();
+        for (key, agent_id) in self.shared.pool.reservations() {
+            // A spare is being filled, and may be the only copy.
+            if let Some(kept) = self.kept.get(&key)
+                && kept.state != VolumeState::Spare
+                && kept.retention == Retention::Timed
+                && kept.agent_id == agent_id
+            {
+                let volume = (kept.since, key, kept.app.clone());
+                offered.entry(agent_id).or_default().push(volume);
+            }
+        }
+        let mut agents = Vec::from_iter(offered);
+        agents.iter_mut().for_each(|(_, volumes)| volumes.sort());
+        agents.sort_by(|(_, one), (_, other)| one.cmp(other));
+        for (agent_id, volumes) in agents {
+            let Some(agent) = self.shared.pool.agent(&agent_id).cloned() else {
+                continue;
+            };
+            let chosen = waiting.iter().find_map(|id| {
+                let allowed = (volumes.iter()).filter(|(_, _, owner)| self.could_wipe(id, owner));
+                let keys: Vec<Arc<str>> = allowed.map(|(_, key, _)| Arc::clone(key)).collect();
+                self.with(id, turn, |service, cx| service.displaced(&agent, &keys, cx))?
+            });
+            for key in chosen.iter().flatten() {
+                self.delete(key, DeletionCause::Reclaimed, turn);
+                self.carry_out_deletion(key, &agent_id, turn.now);
+            }
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! After a rescue of the masters, the records are those of a backup, and the agents may have newer
+//! volumes. So nothing expires and apps with volumes start no task until the agents were searched.
+//!
+//! The agents show what has happened since the backup: a volume that belongs to an app has CPUs
+//! and memory reserved beside it, and one that was replaced or kept has not.
+
+use super::{Services, Turn};
+use crate::api::{Retention, VolumeState};
+use crate::definition::{PathId, Version};
+use crate::keys::SEARCH;
+use crate::service::{Shared, Timer};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+use tepui_core::scheduler::replicated::{Entries, RESCUED};
+use tepui_core::time::{Now, Time, Wall};
+use tepui_core::wire::{self, DecodeError};
+use tepui_workload::OfferedReservation;
+
+/// The search ends when no further agent and no unknown task has appeared for this long.
+const QUIET_FOR: Duration = Duration::from_secs(30);
+/// The search ends after this time even if agents or unknown tasks keep appearing.
+const SEARCH_MAX: Duration = Duration::from_secs(600);
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Search {
+    rescued_at: Wall,
+    is_over: bool,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct SearchState {
+    last: Option<Search>,
+    /// Whether the records are not marked as unverified yet.
+    is_new: bool,
+    /// Whether any agent has sent an offer to this leader.
+    pub has_offers: bool,
+    ends_by: Time,
+}
+
+impl SearchState {
+    pub(super) fn restore(
+        now: Now,
+        entries: &Entries,
+        shared: &mut Shared,
+    ) -> Result<SearchState, DecodeError> {
+        let mut state = SearchState {
+            last: entries
+                .get(SEARCH)
+                .map(|one| wire::decode(one))
+                .transpose()?,
+            is_new: false,
+            has_offers: false,
+            ends_by: now.mono + SEARCH_MAX,
+        };
+        if let Some(bytes) = entries.get(RESCUED) {
+            state.is_new = true;
+            state.last = Some(Search {
+                rescued_at: wire::decode(bytes)?,
+                is_over: false,
+            });
+        }
+        if state.is_open() {
+            shared.timers.set(Timer::Search, now.mono + QUIET_FOR);
+        }
+        Ok(state)
+    }
+
+    pub(super) fn was_rescued(&self) -> bool {
+        self.last.is_some()
+    }
+
+    pub(super) fn rescued_at(&self) -> Option<Wall> {
+        self.last.map(|search| search.rescued_at)
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.open_since().is_some()
+    }
+
+    /// The time of the rescue, while the search lasts.
+    pub(super) fn open_since(&self) -> Option<Wall> {
+        match self.last {
+            Some(search) if !search.is_over => Some(search.rescued_at),
+            _ => None,
+        }
+    }
+}
+
+impl Services {
+    /// Call this first in each step. The first step after a rescue marks all records as unverified.
+    pub(in super::super) fn notice_rescue(&mut self, turn: &mut Turn<'_>) {
+        if !core::mem::take(&mut self.data.search.is_new) {
+            return;
+        }
+        turn.step.delete(RESCUED.into());
+        self.store_search(turn);
+        let mut attached: Vec<(PathId, Arc<str>)> = Vec::new();
+        for (id, service) in &self.services {
+            attached.extend((service.reservations()).map(|(key, _)| (id.clone(), Arc::clone(key))));
+        }
+        for (id, key) in &attached {
+            self.with(id, turn, |one, cx| one.set_unverified(key, true, cx));
+        }
+        for (key, kept) in self.kept.clone() {
+            if kept.state == VolumeState::Spare {
+                // It was attached or wiped since. If it exists, it is found as an unknown volume.
+                self.remove_kept(&key, turn);
+            } else if !matches!(
+                kept.retention,
+                Retention::Disputed | Retention::Unverified(_)
+            ) {
+                let until = (kept.retention == Retention::Timed).then_some(kept.until);
+                self.set_retention(&key, Retention::Unverified(until), turn);
+            }
+        }
+    }
+
+    fn store_search(&self, turn: &mut Turn<'_>) {
+        if let Some(search) = &self.data.search.last {
+            turn.step.put(SEARCH.into(), wire::encode(search));
+        }
+    }
+
+    /// Call this when an agent or an unknown task appears: it may have volumes.
+    pub(in super::super) fn extend_search(&mut self, now: Now) {
+        if self.data.search.is_open() {
+            let end = (now.mono + QUIET_FOR).min(self.data.search.ends_by);
+            self.shared.timers.set(Timer::Search, end);
+        }
+    }
+
+    pub(in super::super) fn on_search_timer(&mut self, turn: &mut Turn<'_>) {
+        // The volume of an unknown task is offered only after the task has ended.
+        let mut kills = self.shared.kills.tasks();
+        let has_unknown_tasks = kills.any(|(task_id, _)| self.task(&task_id).is_none());
+        drop(kills);
+        let is_early = turn.now.mono < self.data.search.ends_by;
+        let has_seen_agents = self.shared.is_informed && self.data.search.has_offers;
+        if !has_seen_agents || (has_unknown_tasks && is_early) {
+            let next = turn.now.mono + QUIET_FOR;
+            return self.shared.timers.set(Timer::Search, next);
+        }
+        if let Some(search) = &mut self.data.search.last {
+            search.is_over = true;
+        }
+        self.store_search(turn);
+        self.touched.extend(self.services.keys().cloned());
+    }
+
+    /// Compares an unverified record with an offer that has its volumes.
+    pub(super) fn verify(
+        &mut self,
+        key: &Arc<str>,
+        offered: &OfferedReservation,
+        turn: &mut Turn<'_>,
+    ) {
+        let belongs_to_app = offered.has_other_resources;
+        if let Some(kept) = self.kept.get_mut(key) {
+            match kept.retention {
+                Retention::Unverified(_) if belongs_to_app => {
+                    kept.since = Version(turn.now.wall);
+                    self.set_retention(key, Retention::Disputed, turn);
+                }
+                Retention::Unverified(Some(until)) => self.resume_keep_time(key, until, turn),
+                Retention::Unverified(None) => self.set_retention(key, Retention::Indefinite, turn),
+                _ => {}
+            }
+            return;
+        }
+        let Some(id) = PathId::of_volume(key) else {
+            return;
+        };
+        if !(self.services.get(&id)).is_some_and(|service| service.is_unverified(key)) {
+            return;
+        }
+        if belongs_to_app {
+            self.with(&id, turn, |one, cx| one.set_unverified(key, false, cx));
+        } else {
+            self.take_from_app(key, Retention::Disputed, turn);
+        }
+    }
+}

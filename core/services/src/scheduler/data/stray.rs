@@ -1,0 +1,172 @@
+//! Volumes without a stored definition. They are kept until a user wipes them or takes them back.
+
+use super::{DAY, Services, Turn, after, restored_deadline};
+use crate::definition::PathId;
+use crate::keys::{self, STRAY};
+use crate::service::{Shared, Timer};
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+use tepui_core::resources::Role;
+use tepui_core::scheduler::replicated::Entries;
+use tepui_core::time::{Now, Wall};
+use tepui_core::wire::{self, DecodeError};
+use tepui_workload::{Agent, Needs, OfferedReservation, OfferedVolume};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum StrayState {
+    /// An agent has offered them, and there was no record. Their app waits until a user decides.
+    Unknown,
+    /// Their app does not wait for them.
+    SetAside,
+    /// They were requested, and neither an offer nor a task has shown them. Most likely they do not
+    /// exist. The record lasts for a day, so that they do not stop their app if they appear.
+    Abandoned,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Stray {
+    pub state: StrayState,
+    pub agent: Arc<Agent>,
+    pub role: Role,
+    /// Empty while they are abandoned.
+    pub volumes: Vec<OfferedVolume>,
+    pub since: Wall,
+}
+
+impl Stray {
+    pub fn is_disputed(&self) -> bool {
+        self.state == StrayState::Unknown
+    }
+}
+
+pub(super) fn restore(
+    now: Now,
+    entries: &Entries,
+    shared: &mut Shared,
+) -> Result<BTreeMap<Arc<str>, Stray>, DecodeError> {
+    let mut strays = BTreeMap::new();
+    for (key, bytes) in keys::with_prefix(entries, STRAY) {
+        let stray: Stray = wire::decode(bytes)?;
+        if stray.state == StrayState::Abandoned {
+            let end = restored_deadline(now, after(stray.since, DAY));
+            shared.timers.set(Timer::Forget(key.into()), end);
+        }
+        strays.insert(key.into(), stray);
+    }
+    Ok(strays)
+}
+
+impl Services {
+    pub(super) fn put_stray(&mut self, key: &Arc<str>, stray: Stray, turn: &mut Turn<'_>) {
+        let timer = Timer::Forget(Arc::clone(key));
+        match stray.state {
+            StrayState::Abandoned => self.shared.timers.set(timer, turn.now.mono + DAY),
+            StrayState::Unknown | StrayState::SetAside => self.shared.timers.cancel(&timer),
+        }
+        turn.step.put(keys::key(STRAY, key), wire::encode(&stray));
+        self.data.strays.insert(Arc::clone(key), stray);
+        self.touch_app_of(key, turn);
+    }
+
+    pub(super) fn remove_stray(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) -> Option<Stray> {
+        let stray = self.data.strays.remove(key)?;
+        turn.step.delete(keys::key(STRAY, key));
+        self.shared.timers.cancel(&Timer::Forget(Arc::clone(key)));
+        self.touch_app_of(key, turn);
+        Some(stray)
+    }
+
+    /// Call this when a reservation without any record is offered.
+    pub(super) fn on_unrecorded(
+        &mut self,
+        key: &Arc<str>,
+        offered: &OfferedReservation,
+        turn: &mut Turn<'_>,
+    ) {
+        let app = PathId::of_volume(key);
+        if !offered.is_of_this_framework {
+            // It belongs to another scheduler with this role, unless this scheduler has made it
+            // under a framework id that a rescue has erased.
+            let definition = app.as_ref().and_then(|id| self.catalog.app(id));
+            let has_namesake = definition.is_some_and(|one| one.app.is_resident());
+            if !has_namesake || !self.data.search.was_rescued() || offered.volumes.is_empty() {
+                return;
+            }
+        }
+        if offered.volumes.is_empty() {
+            return self.unreserve(key, &offered.agent.id, turn.now);
+        }
+        if app.is_none() {
+            return;
+        }
+        let stray = Stray {
+            state: StrayState::Unknown,
+            agent: Arc::clone(&offered.agent),
+            role: offered.role.clone(),
+            volumes: offered.volumes.clone(),
+            since: turn.now.wall,
+        };
+        self.put_stray(key, stray, turn);
+        self.claim_stray(key, offered, turn);
+    }
+
+    /// Call this when the reservation of a stray is offered. Only its volumes stay reserved.
+    pub(super) fn claim_stray(
+        &mut self,
+        key: &Arc<str>,
+        offered: &OfferedReservation,
+        turn: &mut Turn<'_>,
+    ) {
+        let Some(before) = self.data.strays.get(key) else {
+            return;
+        };
+        if offered.volumes.is_empty() {
+            return self.unreserve(key, &offered.agent.id, turn.now);
+        }
+        let mut stray = before.clone();
+        stray.agent = Arc::clone(&offered.agent);
+        stray.volumes.clone_from(&offered.volumes);
+        match stray.state {
+            StrayState::Abandoned => stray.state = StrayState::SetAside,
+            // The record is from a backup, and an app has taken the volumes back since.
+            StrayState::SetAside
+                if offered.has_other_resources && self.data.search.was_rescued() =>
+            {
+                stray.state = StrayState::Unknown;
+            }
+            StrayState::SetAside | StrayState::Unknown => {}
+        }
+        if stray != *before {
+            self.put_stray(key, stray, turn);
+        }
+        let place = (&**key, &offered.agent.id);
+        (self.shared.pool).fit(turn.now, place, &Needs::default(), None);
+    }
+
+    /// Takes a reservation that was never seen from its app, which then makes another one.
+    pub(in super::super) fn abandon(&mut self, id: &PathId, key: &Arc<str>, turn: &mut Turn<'_>) {
+        let Some(service) = self.services.get(id) else {
+            return;
+        };
+        let is_unverified = service.is_unverified(key);
+        let role = self.role_of(service.active().map(|one| &*one.app));
+        let detached = self.touch(id, turn, |service, cx| service.detach(key, cx));
+        let Some(detached) = detached.flatten() else {
+            return;
+        };
+        // It may have been used after the backup. Without a record, it is unknown if it appears.
+        if is_unverified {
+            return;
+        }
+        let stray = Stray {
+            state: StrayState::Abandoned,
+            agent: detached.agent,
+            role,
+            volumes: Vec::new(),
+            since: turn.now.wall,
+        };
+        self.put_stray(key, stray, turn);
+    }
+}

@@ -1,0 +1,167 @@
+//! The volumes as users see them, and what needs their attention.
+
+use super::stray::StrayState;
+use super::{Services, of_app};
+use crate::api::{DataWarning, Retention, StrayView, VolumeState, VolumeView};
+use crate::definition::{PathId, Version};
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+impl Services {
+    /// The volumes with a definition: first those of apps, ordered by app, and then the others.
+    #[must_use]
+    pub fn volumes(&self) -> Vec<VolumeView> {
+        let hosts = &self.shared.hosts;
+        let mut views = Vec::new();
+        for (id, service) in &self.services {
+            for (key, agent) in service.reservations() {
+                let task = service.task_on(key);
+                let definition = task.map(|task| &task.definition).or(self.catalog.app(id));
+                views.extend(definition.map(|definition| VolumeView {
+                    key: Arc::clone(key),
+                    definition: Arc::clone(definition),
+                    sizes: service.sizes_of(key).to_vec(),
+                    state: VolumeState::Attached,
+                    agent_id: agent.id.clone(),
+                    agent: Some(Arc::clone(agent)),
+                    task_id: task.map(|task| task.id.clone()),
+                    kept: None,
+                    retention: Retention::Indefinite,
+                    absence: hosts.absence(&agent.id),
+                }));
+            }
+        }
+        for (key, kept) in &self.kept {
+            let service = self.services.get(&kept.app);
+            let task = service.and_then(|service| service.task_on(key));
+            let definition = self.catalog.archive.get(&kept.app, kept.version);
+            views.extend(definition.map(|definition| VolumeView {
+                key: Arc::clone(key),
+                definition,
+                sizes: kept.past.sizes.clone(),
+                state: kept.state,
+                agent_id: kept.agent_id.clone(),
+                agent: kept.agent.clone(),
+                task_id: task.map(|task| task.id.clone()),
+                kept: Some((kept.since.0, kept.until)),
+                retention: kept.retention,
+                absence: hosts.absence(&kept.agent_id),
+            }));
+        }
+        views
+    }
+
+    /// The volumes without a stored definition.
+    #[must_use]
+    pub fn strays(&self) -> Vec<StrayView> {
+        let mut views = Vec::new();
+        for (key, stray) in &self.data.strays {
+            if let Some(app) = PathId::of_volume(key)
+                && stray.state != StrayState::Abandoned
+            {
+                views.push(StrayView {
+                    key: Arc::clone(key),
+                    app,
+                    agent: Arc::clone(&stray.agent),
+                    role: stray.role.clone(),
+                    volumes: stray.volumes.clone(),
+                    since: stray.since,
+                    is_disputed: stray.is_disputed(),
+                });
+            }
+        }
+        views
+    }
+
+    /// Everything about data that needs an operator, the critical warnings first.
+    #[must_use]
+    pub fn data_warnings(&self) -> Vec<DataWarning> {
+        let mut warnings = Vec::new();
+        for service in self.services.values() {
+            warnings.extend(service.data_wait(&self.shared));
+        }
+        let waiting: BTreeSet<PathId> = warnings.iter().map(|one| one.app.clone()).collect();
+        let duplicates = self.shared.hosts.duplicates().map(|(key, _)| key);
+        let others = self.data.strays.keys().chain(duplicates);
+        let mut apps: BTreeSet<PathId> = others.filter_map(|key| PathId::of_volume(key)).collect();
+        apps.extend(self.kept.values().map(|kept| kept.app.clone()));
+        for app in &apps {
+            // The wait for a disputed volume explains that volume already.
+            if !waiting.contains(app) || self.dispute_of(app).is_none() {
+                warnings.extend(self.doubts(app));
+            }
+        }
+        warnings.sort_by_key(|warning| !warning.is_critical);
+        warnings
+    }
+
+    pub(in super::super) fn why_data_in_doubt(&self, id: &PathId) -> Option<String> {
+        if !self.catalog.app(id)?.app.is_resident() {
+            return None;
+        }
+        let first = self.doubts(id).into_iter().next();
+        first.map(|warning| warning.text)
+    }
+
+    /// The warnings about an app's volumes for which no instance waits.
+    fn doubts(&self, app: &PathId) -> Vec<DataWarning> {
+        let mut found = Vec::new();
+        if let Some((since, mut text)) = self.dispute_of(app).and_then(|hold| hold.explain(app)) {
+            if self.catalog.app(app).is_none() {
+                text.push_str(" The app does not exist: run its definition first.");
+            }
+            found.push((since, text));
+        }
+        for (key, kept) in of_app(&self.kept, app) {
+            if let (Retention::Returned(at), Some(agent)) = (kept.retention, &kept.agent) {
+                found.push((at, returned(key, &agent.hostname, Version(at))));
+            }
+        }
+        for (key, duplicate) in self.shared.hosts.duplicates() {
+            if PathId::of_volume(key).as_ref() == Some(app)
+                && let Some(home) = self.agent_with(key)
+            {
+                let other = &duplicate.agent.hostname;
+                let text = match self.shared.hosts.absence(&home.id) {
+                    Some(_) => copied(key, &home.hostname, other),
+                    None => duplicated(key, &home.hostname, other),
+                };
+                found.push((duplicate.since, text));
+            }
+        }
+        let warning = |(since, text)| DataWarning {
+            app: app.clone(),
+            is_critical: false,
+            since,
+            text,
+        };
+        found.into_iter().map(warning).collect()
+    }
+}
+
+fn returned(key: &str, host: &str, at: Version) -> String {
+    format!(
+        "Its earlier volume returned with {host} at {at}, and may have data that the app lacks. \
+         Use it with `tepui volumes take-back {key}`, or keep it unused with `tepui volumes \
+         set-aside {key}`."
+    )
+}
+
+fn duplicated(key: &str, home: &str, other: &str) -> String {
+    format!(
+        "Its volume {key} is on {home}, and a second agent on {other} offers it too. The app stays \
+         with the first agent. If {other} is a clone, stop its agent and give it an empty work \
+         directory. If the host has a new address, wait until the first agent is unreachable."
+    )
+}
+
+fn copied(key: &str, home: &str, other: &str) -> String {
+    format!(
+        "Its volume {key} is on {home}, which is away. {other} offers a copy, which may be older. \
+         To use that copy, scale the app to 0, and run `tepui volumes set-aside {key}`. When \
+         `tepui volumes` shows it on {other}, run `tepui volumes take-back {key}`."
+    )
+}

@@ -1,0 +1,150 @@
+//! Why an app with volumes does not start, and what an operator can do about it.
+
+use super::{Service, Shared};
+use crate::api::{Absence, AbsenceKind, ActionKind, DataWarning, KillCause};
+use crate::definition::{PathId, Version};
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+use tepui_core::time::{Now, Wall};
+use tepui_workload::Agent;
+
+/// Why a new task could get an empty or an older copy of the app's data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DataHold {
+    /// The app was removed, and its volumes were taken from it.
+    Removed,
+    /// The masters were rescued at this time, and the agents are being searched for volumes.
+    Searching(Wall),
+    /// The app has volumes that may be newer than its own. This is the last one that was found.
+    Disputed {
+        key: Arc<str>,
+        host: String,
+        since: Wall,
+    },
+}
+
+impl DataHold {
+    /// The time since which it holds, and sentences for users. `None` if nothing is wrong.
+    pub fn explain(&self, app: &PathId) -> Option<(Wall, String)> {
+        match self {
+            DataHold::Removed => None,
+            DataHold::Searching(since) => {
+                let text = format!(
+                    "The masters were rescued at {}. It starts when the agents have been searched \
+                     for newer volumes, which takes about a minute.",
+                    Version(*since)
+                );
+                Some((*since, text))
+            }
+            DataHold::Disputed { key, host, since } => {
+                let text = format!(
+                    "It starts no task until you choose its data: the volume {key} on {host}, \
+                     found at {}, may be newer or older than its other ones. `tepui volumes \
+                     {app}` lists them. Use one with `tepui volumes take-back ID`, or continue \
+                     without it with `tepui volumes set-aside ID`.",
+                    Version(*since)
+                );
+                Some((*since, text))
+            }
+        }
+    }
+}
+
+impl Service {
+    pub fn set_data_hold(&mut self, hold: Option<DataHold>) {
+        if self.data_hold.is_some() != hold.is_some() {
+            self.is_woken = true;
+        }
+        self.data_hold = hold;
+    }
+
+    /// The agents of the idle volumes on which the app could launch now.
+    pub fn awaited_agents(&self, now: Now) -> Vec<Arc<Agent>> {
+        if self.missing == 0 || !self.delay_left(now).is_zero() {
+            return Vec::new();
+        }
+        let idle = self.next_idle().into_iter();
+        let unoffered = idle.filter(|(key, _)| !self.is_cramped(key));
+        unoffered.map(|(_, agent)| agent).collect()
+    }
+
+    /// Whether tasks are missing that belong on idle volumes.
+    pub fn awaits_volumes(&self) -> bool {
+        self.missing > 0 && self.reservations.idle().len() > 0
+    }
+
+    /// `None` unless a task cannot start or be replaced because of the app's data.
+    pub fn data_wait(&self, shared: &Shared) -> Option<DataWarning> {
+        let is_blocked = self.missing > 0 || self.action() == Some(ActionKind::Restart);
+        if let Some(hold) = &self.data_hold
+            && is_blocked
+        {
+            let (since, text) = hold.explain(&self.id)?;
+            return Some(DataWarning {
+                app: self.id.clone(),
+                is_critical: self.missing > 0 && matches!(hold, DataHold::Disputed { .. }),
+                since,
+                text,
+            });
+        }
+        if !shared.hosts.has_absent() || !self.is_resident() {
+            return None;
+        }
+        let mut needed = self.needed_volumes().into_iter();
+        needed.find_map(|(key, agent)| {
+            let absence = shared.hosts.absence(&agent.id)?;
+            Some(DataWarning {
+                app: self.id.clone(),
+                is_critical: true,
+                since: absence.since,
+                text: self.explain_absence(&key, &agent, absence),
+            })
+        })
+    }
+
+    /// The volumes of the instances that should run.
+    fn needed_volumes(&self) -> Vec<(Arc<str>, Arc<Agent>)> {
+        let mut needed = self.next_idle();
+        for task in self.tasks.all().values() {
+            let is_unwanted = matches!(task.kill, Some(KillCause::Scaled | KillCause::Removed));
+            if let Some(key) = &task.reservation
+                && let Some(agent) = self.agent_of(key)
+                && !is_unwanted
+            {
+                needed.push((Arc::clone(key), Arc::clone(agent)));
+            }
+        }
+        needed
+    }
+
+    fn explain_absence(&self, key: &str, agent: &Agent, absence: Absence) -> String {
+        let since = Version(absence.since);
+        let state = match absence.kind {
+            AbsenceKind::Unreachable => format!("has been unreachable since {since}"),
+            AbsenceKind::Gone => format!("was marked gone at {since}"),
+            AbsenceKind::Removed => format!("left the cluster at {since}"),
+        };
+        format!(
+            "Its data is on {}, which {state}. Bring that host back, and the app starts by itself. \
+             {}",
+            agent.hostname,
+            self.ways_without(key)
+        )
+    }
+
+    /// The commands that let the app run without one of its volumes.
+    pub(super) fn ways_without(&self, key: &str) -> String {
+        let replace = match self.reservations().nth(1) {
+            Some(_) => format!(" --replace {key}"),
+            None => String::new(),
+        };
+        format!(
+            "If the data is lost, restore a saved file with `tepui volumes restore {} FILE --agent \
+             HOST{replace}`, or start empty with `tepui volumes set-aside {key}`.",
+            self.id
+        )
+    }
+}

@@ -1,0 +1,239 @@
+//! Which agents with volumes are away, and which agents are clones of others.
+//!
+//! An agent that offers a volume of another agent is either the same host under a new id, or a
+//! clone with older data. Only the state of the first agent tells them apart. The master reports
+//! that state in its answer about a task that does not exist, which is called a probe here.
+
+use crate::api::Absence;
+use crate::keys::{self, ABSENT, COPIES, key};
+use crate::{Writes, corrupt};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::scheduler::replicated::Entries;
+use tepui_core::time::{Now, Time, Wall};
+use tepui_core::wire::{self, DecodeError};
+use tepui_workload::Agent;
+
+/// The ids of real tasks have a dot, and these have none.
+const PROBE_PREFIX: &str = "agent-probe-";
+/// A dead agent stays registered for 90 s with Mesos' default timeouts.
+const DEAD_AGENT_REGISTERED_MAX: Duration = Duration::from_secs(120);
+/// A status of the first agent may still be on its way when the second agent sends its offer.
+const STATUS_DELAY_MAX: Duration = Duration::from_secs(2);
+/// The pool refuses offers for at most 120 s, so a connected agent offers again within this time.
+const DUPLICATE_SEEN_WITHIN: Duration = Duration::from_secs(150);
+/// How many clones are stored for one volume.
+const COPIES_MAX: usize = 16;
+
+/// An agent that offers a volume which belongs to another agent.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Duplicate {
+    pub agent: Arc<Agent>,
+    pub home: AgentId,
+    pub since: Wall,
+    /// Whether its address differs from that of `home`.
+    has_moved: bool,
+    first_seen: Time,
+    last_seen: Time,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Hosts {
+    absent: BTreeMap<AgentId, Absence>,
+    /// For each volume, the agents that had it while its own agent was alive.
+    copies: BTreeMap<Arc<str>, Vec<Arc<Agent>>>,
+    duplicates: BTreeMap<(Arc<str>, AgentId), Duplicate>,
+    /// The agents that were registered at their last probe, and have sent no offer since.
+    silent: BTreeSet<AgentId>,
+    /// The probes without a final answer.
+    probes: BTreeMap<AgentId, TaskId>,
+    probe_serial: u64,
+}
+
+pub fn is_same_host(one: &Agent, other: &Agent) -> bool {
+    one.id == other.id || (one.hostname == other.hostname && one.port == other.port)
+}
+
+impl Hosts {
+    pub fn restore(entries: &Entries) -> Result<Hosts, DecodeError> {
+        let mut hosts = Hosts::default();
+        for (name, bytes) in keys::with_prefix(entries, ABSENT) {
+            let agent_id = AgentId::new(name).map_err(|_| corrupt(name))?;
+            hosts.absent.insert(agent_id, wire::decode(bytes)?);
+        }
+        for (name, bytes) in keys::with_prefix(entries, COPIES) {
+            hosts.copies.insert(name.into(), wire::decode(bytes)?);
+        }
+        Ok(hosts)
+    }
+
+    pub fn absence(&self, agent_id: &AgentId) -> Option<Absence> {
+        self.absent.get(agent_id).copied()
+    }
+
+    pub fn has_absent(&self) -> bool {
+        !self.absent.is_empty()
+    }
+
+    /// Whether the agent is registered, and has not offered a volume that an app waits for.
+    pub fn is_silent(&self, agent_id: &AgentId) -> bool {
+        self.silent.contains(agent_id)
+    }
+
+    /// Returns whether this is news.
+    pub fn set_absent(&mut self, agent_id: &AgentId, absence: Absence, step: &mut Writes) -> bool {
+        self.silent.remove(agent_id);
+        if (self.absence(agent_id)).is_some_and(|known| known.kind == absence.kind) {
+            return false;
+        }
+        step.put(key(ABSENT, agent_id), wire::encode(&absence));
+        self.absent.insert(agent_id.clone(), absence);
+        true
+    }
+
+    pub fn set_present(&mut self, agent_id: &AgentId, step: &mut Writes) {
+        if self.absent.remove(agent_id).is_some() {
+            step.delete(key(ABSENT, agent_id));
+        }
+    }
+
+    pub fn on_volume_offered(&mut self, agent_id: &AgentId) {
+        self.silent.remove(agent_id);
+    }
+
+    /// Call this when `agent` offers a volume of the agent `home`, and does not take it over.
+    pub fn note_duplicate(
+        &mut self,
+        volume: &Arc<str>,
+        home: &AgentId,
+        agent: &Arc<Agent>,
+        has_moved: bool,
+        now: Now,
+    ) {
+        let name = (Arc::clone(volume), agent.id.clone());
+        let duplicate = self.duplicates.entry(name).or_insert_with(|| Duplicate {
+            agent: Arc::clone(agent),
+            home: home.clone(),
+            since: now.wall,
+            has_moved,
+            first_seen: now.mono,
+            last_seen: now.mono,
+        });
+        duplicate.last_seen = now.mono;
+    }
+
+    pub fn forget_duplicate(&mut self, volume: &Arc<str>, agent_id: &AgentId) {
+        (self.duplicates).remove(&(Arc::clone(volume), agent_id.clone()));
+    }
+
+    pub fn is_copy(&self, volume: &str, agent: &Agent) -> bool {
+        let mut copies = self.copies.get(volume).into_iter().flatten();
+        copies.any(|copy| is_same_host(copy, agent))
+    }
+
+    /// The agent itself has sent a status, so it is alive beside the duplicates of its volumes.
+    pub fn on_sign_of_life(&mut self, agent_id: &AgentId, now: Time, step: &mut Writes) {
+        let is_copy = |one: &Duplicate| one.first_seen + STATUS_DELAY_MAX <= now;
+        self.mark_copies(agent_id, is_copy, step);
+    }
+
+    /// A probe has shown that the agent is registered.
+    pub fn on_registered(&mut self, agent_id: &AgentId, now: Time, step: &mut Writes) {
+        self.set_present(agent_id, step);
+        self.silent.insert(agent_id.clone());
+        // The former id of a host can stay registered for any time, if the timeouts are long.
+        let is_copy =
+            |one: &Duplicate| one.has_moved && one.first_seen + DEAD_AGENT_REGISTERED_MAX <= now;
+        self.mark_copies(agent_id, is_copy, step);
+    }
+
+    fn mark_copies(
+        &mut self,
+        home: &AgentId,
+        is_copy: impl Fn(&Duplicate) -> bool,
+        step: &mut Writes,
+    ) {
+        for ((volume, _), duplicate) in &self.duplicates {
+            if duplicate.home != *home || !is_copy(duplicate) {
+                continue;
+            }
+            let copies = self.copies.entry(Arc::clone(volume)).or_default();
+            let is_known = (copies.iter()).any(|copy| is_same_host(copy, &duplicate.agent));
+            if !is_known {
+                if copies.len() == COPIES_MAX {
+                    copies.remove(0);
+                }
+                copies.push(Arc::clone(&duplicate.agent));
+                step.put(key(COPIES, volume), wire::encode(copies));
+            }
+        }
+    }
+
+    /// A copy may take the place of the volume from now on.
+    pub fn forget_copies(&mut self, volume: &str, step: &mut Writes) {
+        if self.copies.remove(volume).is_some() {
+            step.delete(key(COPIES, volume));
+        }
+    }
+
+    /// The keys of volumes that a second agent offers, each with that agent.
+    pub fn duplicates(&self) -> impl ExactSizeIterator<Item = (&Arc<str>, &Duplicate)> {
+        (self.duplicates.iter()).map(|((volume, _), duplicate)| (volume, duplicate))
+    }
+
+    pub fn expire_duplicates(&mut self, now: Time) {
+        (self.duplicates).retain(|_, one| now < one.last_seen + DUPLICATE_SEEN_WITHIN);
+    }
+
+    pub fn is_probe(task_id: &TaskId) -> bool {
+        let text = task_id.as_str();
+        text.starts_with(PROBE_PREFIX) && !text.contains('.')
+    }
+
+    /// The task id with which to ask about an agent.
+    pub fn probe(&mut self, agent_id: &AgentId, term: u64) -> TaskId {
+        let serial = &mut self.probe_serial;
+        let probe = self.probes.entry(agent_id.clone()).or_insert_with(|| {
+            *serial += 1;
+            TaskId::new(&format!("{PROBE_PREFIX}{term}-{serial}")).expect("it is short and plain")
+        });
+        probe.clone()
+    }
+
+    /// Returns whether this is the agent's current probe. The master repeats a final answer even
+    /// after the agent's state has changed, so the next probe then needs another id.
+    pub fn on_answer(&mut self, agent_id: &AgentId, probe: &TaskId, is_final: bool) -> bool {
+        let is_current = self.probes.get(agent_id) == Some(probe);
+        if is_current && is_final {
+            self.probes.remove(agent_id);
+        }
+        is_current
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.absent.is_empty()
+            && self.copies.is_empty()
+            && self.silent.is_empty()
+            && self.probes.is_empty()
+    }
+
+    /// Forgets what is not about these volumes and their agents.
+    pub fn retain(&mut self, volumes: &BTreeMap<Arc<str>, AgentId>, step: &mut Writes) {
+        let agents: BTreeSet<&AgentId> = volumes.values().collect();
+        self.silent.retain(|id| agents.contains(id));
+        self.probes.retain(|id, _| agents.contains(id));
+        let unused = self.absent.keys().filter(|id| !agents.contains(id));
+        for agent_id in unused.cloned().collect::<Vec<_>>() {
+            self.set_present(&agent_id, step);
+        }
+        let unused = self.copies.keys().filter(|key| !volumes.contains_key(*key));
+        for volume in unused.cloned().collect::<Vec<_>>() {
+            self.forget_copies(&volume, step);
+        }
+    }
+}
