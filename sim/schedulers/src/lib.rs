@@ -2,8 +2,11 @@
 
 mod jobs;
 mod ledger;
+pub mod operator;
 pub mod own;
 mod services;
+mod successor;
+mod tenure;
 
 use tepui_sim::framework::Schedulers;
 
@@ -15,5 +18,6 @@ pub fn schedulers() -> Schedulers {
         .with_replicated::<jobs::Owners>("jobs")
         .with_replicated::<jobs::Burst>("job_burst")
         .with_replicated::<ledger::Customers>("ledger")
+        .with_replicated::<operator::SimulatedOperator>("operator")
         .with_replicated::<services::Deployers>("services")
 }

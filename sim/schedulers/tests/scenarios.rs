@@ -64,7 +64,8 @@ fn no_job_is_missed_while_an_agent_can_be_reached() {
 
 #[test]
 fn jobs_keep_their_promises_under_random_faults() {
-    run("jobs/swarm", 12);
+    let probes = ["jobs.successor-compared", "jobs.timeouts-examined"];
+    reach("jobs/swarm", 12, &probes);
     run("jobs/changes", 4);
 }
 
@@ -128,12 +129,30 @@ fn upgrades_return_and_volumes_stay_under_random_faults() {
         "services.pause-superseded",
         "services.approved-version-launched",
     ];
-    reach("services/adaptive", 40, &probes);
+    reach("services/adaptive", 60, &probes);
     let probes = ["services.scaled-down", "services.volume-gave-way"];
     reach("services/adaptive_long", 12, &probes);
 }
 
 #[test]
+fn canaries_that_are_added_to_an_upgrade_outlast_a_failover() {
+    check("scenarios/services/adaptive.yaml", &schedulers(), 234..=234);
+}
+
+#[test]
+fn no_order_of_an_operator_loses_data() {
+    let probes = [
+        "operator.rescued",
+        "operator.dispute-decided",
+        "operator.volume-copied",
+        "operator.volume-deleted",
+        "operator.app-waits-for-host",
+    ];
+    reach("operator/everything", 30, &probes);
+}
+
+#[test]
 fn services_keep_their_promises_under_random_faults() {
-    run("services/swarm", 10);
+    let probes = ["services.successor-compared", "services.timeouts-examined"];
+    reach("services/swarm", 10, &probes);
 }

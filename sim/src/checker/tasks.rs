@@ -146,6 +146,16 @@ impl TaskChecker {
         }
     }
 
+    /// Called when a scheduler starts from a backup. It then asks about tasks whose ends it had
+    /// received, and a master that no longer has them answers with another state.
+    pub fn on_restored_from_backup(&mut self, framework: &FrameworkId) {
+        for ((owner, _), task) in &mut self.tasks {
+            if owner == framework && task.told.is_some_and(TaskState::is_terminal) {
+                task.told = None;
+            }
+        }
+    }
+
     /// How many processes of tasks run now.
     #[must_use]
     pub fn running(&self) -> usize {

@@ -244,6 +244,7 @@ impl Observer {
                 ("master.asked-to-leave", Some("asked-to-leave"), true)
             }
             ClusterNotice::Operation { .. } => ("master.operation", Some("operation"), true),
+            ClusterNotice::VolumeDeleted { .. } => ("master.volume-deleted", None, false),
             ClusterNotice::Denied { .. } => ("master.denied", None, true),
             ClusterNotice::Election { .. } => ("master.election", None, true),
             ClusterNotice::Ignored { .. } => ("master.ignored", None, false),

@@ -1,6 +1,6 @@
 //! What simulated users can see and do.
 
-use super::{Erased, Group, Program};
+use super::{Erased, Group, Intervention, Program};
 use crate::clock::Clock;
 use crate::machine::SimNode;
 use crate::node::NodeIndex;
@@ -55,6 +55,7 @@ pub(crate) enum Action {
     Program(TaskId, Program),
     Gauge(String, u64),
     Occur(&'static str),
+    Intervene(Intervention),
 }
 
 /// The users' view of the simulated world, for a scheduler with the logic `L`.

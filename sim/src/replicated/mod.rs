@@ -15,12 +15,14 @@
 mod context;
 mod group;
 mod instance;
+mod intervention;
 mod programs;
 mod users;
 
 pub use context::{Context, Process};
 pub use group::Group;
 pub use instance::{Instance, InstanceSpec};
+pub use intervention::Intervention;
 pub use programs::{Cue, Finding, Program};
 pub use users::{AnswerOf, OutputOf, ReplicatedLogic, RequestOf, Users};
 

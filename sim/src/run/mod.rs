@@ -6,6 +6,7 @@ mod build;
 mod demands;
 mod faults;
 mod goals;
+mod interventions;
 mod lives;
 mod masters;
 mod misbehaviour;
@@ -223,6 +224,9 @@ impl<'a> Run<'a> {
             }
             for occurrence in self.world.observer.take_occurrences() {
                 self.on_occurrence(&occurrence);
+            }
+            for intervention in std::mem::take(&mut self.world.interventions) {
+                self.intervene(intervention);
             }
         }
     }

@@ -83,6 +83,8 @@ pub struct World {
     pub nodes: Vec<Node>,
     /// The replicated schedulers.
     pub groups: Vec<Group>,
+    /// What simulated users have ordered, and the run has not executed yet.
+    pub(crate) interventions: Vec<crate::replicated::Intervention>,
     /// The network between the hosts of the nodes.
     pub net: Network,
     /// The normal behaviour of disks.
@@ -133,6 +135,7 @@ impl World {
             now: SimTime::ZERO,
             nodes: Vec::new(),
             groups: Vec::new(),
+            interventions: Vec::new(),
             net: Network::new(network, root.fork("network")),
             disks,
             hosts: HostConfig::default(),
@@ -184,7 +187,7 @@ impl World {
                 return Some(index);
             }
             self.on_event(event);
-            if self.observer.wants_attention() {
+            if self.observer.wants_attention() || !self.interventions.is_empty() {
                 return None;
             }
         }

@@ -94,6 +94,7 @@ impl World {
                     process.program = Some(Arc::new(program));
                 }
             }
+            Action::Intervene(intervention) => self.interventions.push(intervention),
             Action::Gauge(name, value) => self.observer.gauge(self.now, &name, value),
             Action::Occur(name) => self.observer.occur(Occurrence::Cluster { name, node }),
         }

@@ -1,11 +1,12 @@
 //! Compares what is stored about a job with what was acknowledged and with what really ran.
 
 use super::model::{Model, is_manual};
+use super::processes::CLOCK_ERROR;
 use super::words::{self, list, time};
-use super::{Broken, require};
+use super::{Broken, millis, require};
 use std::mem::discriminant;
 use tepui_jobs::{
-    Attempt, CatchUp, Cause, Ending, Job, JobStatus, OnLost, Outcome, Record, Run, Skipped,
+    Attempt, CatchUp, Cause, Ending, Job, JobStatus, OnLost, Outcome, Record, Run, Skipped, Totals,
 };
 
 const RESULTS: &str = "jobs.one-result-each";
@@ -46,11 +47,14 @@ impl Model {
         self.audit_due_times(status, at)?;
         for record in status.history() {
             self.audit_record(record)?;
+            self.audit_patience(record)?;
             if at.are_clocks_right {
+                self.audit_time_limits(record)?;
                 self.check_launch_times(record.due.0, &record.attempts)?;
             }
         }
         self.audit_processes(status)?;
+        self.audit_totals(status)?;
         self.audit_counts(status)
     }
 
@@ -166,6 +170,69 @@ impl Model {
         )
     }
 
+    /// No due time is given up, or counts as late, before its epsilon has passed.
+    fn audit_patience(&self, record: &Record) -> Result<(), Broken> {
+        let is_given_up = matches!(
+            record.outcome,
+            Outcome::Missed(_)
+                | Outcome::Skipped(Skipped::StillRunning | Skipped::Unreachable | Skipped::Past)
+        );
+        let last = record.last_due.0;
+        // With `One`, a due time is given up only for a later one that is late too.
+        let decisive = match self.job.catch_up {
+            CatchUp::One => self
+                .index_of(last)
+                .and_then(|index| self.series?.nth(index + 1)),
+            CatchUp::Never | CatchUp::All => Some(last),
+        };
+        let is_over = decisive.is_some_and(|due| due + millis(self.job.epsilon) < record.at.0);
+        let may_catch_up = self.job.catch_up != CatchUp::Never;
+        let is_right =
+            (is_over || !is_given_up) && (may_catch_up || record.cause != Cause::CatchUp);
+        require(is_right, "jobs.nothing-is-early", || {
+            let (name, at) = (&self.job.name, time(record.at.0));
+            format!("{name} records at {at}: {}", words::record(record))
+        })
+    }
+
+    fn audit_time_limits(&self, record: &Record) -> Result<(), Broken> {
+        let limit = self.least_time_limit.map_or(0, millis);
+        for attempt in &record.attempts {
+            if let Some(end) = &attempt.end
+                && end.how == Ending::TimedOut
+            {
+                let age = end.at.0 - attempt.launched.0;
+                require(age >= limit - CLOCK_ERROR, "jobs.nothing-is-early", || {
+                    format!("{} times out after {age} ms of {limit}", attempt.task_id)
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn audit_totals(&self, status: &JobStatus) -> Result<(), Broken> {
+        let (mut totals, mut errors) = (Totals::default(), 0);
+        for record in status.history().rev() {
+            match record.outcome {
+                Outcome::Succeeded => {
+                    totals.succeeded += 1;
+                    errors = 0;
+                }
+                Outcome::Failed => {
+                    totals.failed += 1;
+                    errors += 1;
+                }
+                Outcome::Missed(_) => totals.missed += record.count,
+                Outcome::Skipped(_) => totals.skipped += record.count,
+            }
+        }
+        let shown = (status.totals(), status.counters().errors_since_last_success);
+        require(shown == (totals, errors), TRUE, || {
+            let name = &self.job.name;
+            format!("{name} shows {shown:?}, but has {totals:?} and {errors} errors in a row")
+        })
+    }
+
     /// Whether a finished attempt describes its process.
     fn is_true(&self, due: i64, attempt: &Attempt) -> bool {
         let mut starts = self.starts_of(due).iter();
@@ -176,7 +243,7 @@ impl Model {
         let status = start.and_then(|start| start.end?.1);
         match end.how {
             Ending::Succeeded => status == Some(0),
-            Ending::TimedOut => self.had_time_limit,
+            Ending::TimedOut => self.least_time_limit.is_some(),
             Ending::Lost if self.job.on_lost == OnLost::Retry => true,
             Ending::Failed if end.exit.is_some() && status.is_some() => end.exit == status,
             Ending::Failed | Ending::Killed | Ending::Lost => true,

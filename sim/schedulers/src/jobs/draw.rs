@@ -111,7 +111,7 @@ pub(super) fn any(
     let job = Job {
         epsilon: seconds(rng, 5, 30),
         retries: *pick(rng, &[0, 0, 1, 2]),
-        retry_delay: Some(seconds(rng, 0, 8)),
+        retry_delay: rng.chance(3, 4).then(|| seconds(rng, 0, 8)),
         time_limit: time_limit(rng, 4),
         catch_up: *pick(
             rng,

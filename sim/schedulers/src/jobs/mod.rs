@@ -17,6 +17,10 @@
 //! | `jobs.no-job-is-lost` | an acknowledged job exists until it is deleted, with its runs left |
 //! | `jobs.no-round-is-lost` | a child runs once for each round of its parents, and never else |
 //! | `jobs.definition-is-obeyed` | constraints, retry delays, time limits and `disabled` hold |
+//! | `jobs.a-new-leader-continues` | a scheduler restored at a random moment shows the same |
+//! | `jobs.nothing-is-early` | no kill, timeout or missed result comes before its time |
+//! | `jobs.nothing-is-late` | an idle leader has no due time, retry, limit or kill left to handle |
+//! | `jobs.requests-achieve-their-purpose` | each request has its documented effect |
 //! | `jobs.burst-starts-in-time` | all jobs that are due at once start within the allowed time |
 
 mod audit;
@@ -24,12 +28,14 @@ mod burst;
 mod calm;
 mod cluster;
 mod draw;
+mod experiments;
 mod launches;
 mod model;
 mod owners;
 mod processes;
 mod rounds;
 mod series;
+mod timeouts;
 mod words;
 
 pub(crate) use burst::Burst;

@@ -14,6 +14,9 @@ use tepui_jobs::{Job, Outcome, Schedule};
 /// A start may be this much later than epsilon.
 pub(super) const WINDOW_MARGIN: i64 = 5_000;
 
+/// For jobs that name none.
+pub(super) const RETRY_DELAY: Duration = Duration::from_secs(4);
+
 /// A process that really ran.
 #[derive(Clone, Debug)]
 pub(super) struct Start {
@@ -50,7 +53,8 @@ pub(super) struct Model {
     pub(super) created: Option<i64>,
     pub(super) is_deleted: bool,
     pub(super) was_disabled: bool,
-    pub(super) had_time_limit: bool,
+    /// The shortest time limit that the job has had.
+    pub(super) least_time_limit: Option<Duration>,
     /// Due times up to this one need not start: the job was new, disabled or killed.
     pub(super) excused_until: i64,
     /// When the latest change was answered.
@@ -81,7 +85,7 @@ impl Model {
     pub(super) fn new(job: Job, series: Option<Series>) -> Model {
         Model {
             pending: Some(Change::Switch),
-            had_time_limit: job.time_limit.is_some(),
+            least_time_limit: job.time_limit,
             job,
             generation: 0,
             series,
@@ -115,7 +119,8 @@ impl Model {
             .chain([(GENERATION, self.generation.into())]);
         let all = all.map(|(name, value)| (name.to_owned(), value.to_string()));
         self.job.environment = all.collect();
-        self.had_time_limit |= limit.is_some();
+        let limits = self.least_time_limit.into_iter().chain(self.job.time_limit);
+        self.least_time_limit = limits.min();
     }
 
     /// Whether the job must exist.
@@ -125,6 +130,10 @@ impl Model {
 
     pub(super) fn window_end(&self, due: i64) -> i64 {
         due + millis(self.job.epsilon) + WINDOW_MARGIN
+    }
+
+    pub(super) fn retry_delay(&self) -> i64 {
+        millis(self.job.retry_delay.unwrap_or(RETRY_DELAY))
     }
 
     pub(super) fn index_of(&self, due: i64) -> Option<u64> {
@@ -148,7 +157,7 @@ pub(super) fn read_id(task_id: &TaskId) -> Option<(i64, &str)> {
 const GENERATION: &str = "GENERATION";
 const TIME_LIMIT: &str = "TIME_LIMIT";
 
-fn variable<T: FromStr>(variables: &[(String, String)], name: &str) -> Option<T> {
+pub(super) fn variable<T: FromStr>(variables: &[(String, String)], name: &str) -> Option<T> {
     let (_, value) = variables.iter().find(|(other, _)| other == name)?;
     value.parse().ok()
 }

@@ -6,9 +6,13 @@ use super::audit::Moment;
 use super::calm::Demand;
 use super::cluster::Cluster;
 use super::launches::{Launch, check_blind};
-use super::model::{Change, Model, generation_of, generation_of_job, read_id, time_limit_of};
+use super::model::{
+    Change, Model, RETRY_DELAY, generation_of, generation_of_job, read_id, time_limit_of,
+};
 use super::processes::{self, CLOCK_ERROR};
-use super::{Context, millis, report, rounds, words};
+use super::timeouts::Timeouts;
+use super::{Broken, Context, experiments, millis, report, require, rounds, words};
+use crate::successor;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -69,7 +73,8 @@ impl Default for Settings {
 enum Asked {
     Change,
     Run,
-    Kill,
+    /// With the newest run that was open when it was sent.
+    Kill(Option<u64>),
 }
 
 #[derive(Debug)]
@@ -78,6 +83,7 @@ pub(crate) struct Owners {
     rng: Rng,
     models: BTreeMap<JobName, Model>,
     cluster: Cluster,
+    timeouts: Timeouts,
     open: BTreeMap<u64, (JobName, Asked)>,
     next_action: Duration,
     next_audit: Duration,
@@ -134,6 +140,28 @@ impl Owners {
         }
     }
 
+    fn experiment(&mut self, cx: &mut Context<'_>) {
+        // Jepsen's jobs are many, and all alike.
+        let one_in = if self.settings.jepsen { 120 } else { 12 };
+        if self.rng.chance(1, one_in)
+            && let Some((jobs, now)) = cx.leader().zip(cx.leader_now())
+            && let Some(entries) = successor::entries(cx)
+        {
+            cx.probe("jobs.successor-compared");
+            report(cx, experiments::run(jobs, entries, now, &mut self.rng));
+        }
+    }
+
+    fn read_clock(&mut self, cx: &Context<'_>) {
+        let (Some(shown), now) = (cx.leader_wall(), cx.wall().0) else {
+            return;
+        };
+        self.latest_clock = self.latest_clock.max(shown.0);
+        if (shown.0 - now).abs() > CLOCK_ERROR {
+            self.wrong_clock_until = self.latest_clock.max(now);
+        }
+    }
+
     fn on_launch(&mut self, cx: &mut Context<'_>, term: u64, task: &TaskInfo) {
         let now = cx.wall().0;
         let launch = Launch {
@@ -158,6 +186,16 @@ impl Owners {
     }
 }
 
+/// The runs up to `newest` have ended, or are ending.
+fn check_killed(cx: &Context<'_>, name: &JobName, newest: Option<u64>) -> Result<(), Broken> {
+    let status = cx.leader().and_then(|jobs| jobs.job(name.as_str()));
+    let mut runs = status.into_iter().flat_map(|status| status.runs());
+    let is_spared = runs.any(|run| Some(run.id) <= newest && !run.is_killed);
+    require(!is_spared, "jobs.requests-achieve-their-purpose", || {
+        format!("a run of {name} continues after its kill")
+    })
+}
+
 /// The latest job with the name in the task's id, and the due time there.
 fn model_of<'a>(models: &'a mut BTreeMap<JobName, Model>, task: &TaskInfo) -> (&'a mut Model, i64) {
     let (due, name) = read_id(&task.task_id).expect("ids have Chronos' form");
@@ -174,6 +212,7 @@ impl Users for Owners {
             rng,
             models: BTreeMap::new(),
             cluster: Cluster::default(),
+            timeouts: Timeouts::default(),
             open: BTreeMap::new(),
             next_action: Duration::from_secs(1),
             next_audit: AUDIT_EVERY,
@@ -188,6 +227,7 @@ impl Users for Owners {
     fn config(&self) -> Config {
         Config {
             history: 10_000,
+            retry_delay: RETRY_DELAY,
             ..Config::default()
         }
     }
@@ -214,6 +254,7 @@ impl Users for Owners {
                 left.for_each(|model| model.pending = Some(Change::Delete));
             }
         }
+        self.experiment(cx);
         self.send_changes(cx);
         cx.wake_after(SAMPLE_EVERY, 0);
     }
@@ -224,7 +265,10 @@ impl Users for Owners {
         let is_delete = matches!(model.pending, Some(Change::Delete));
         match (asked, result) {
             (Asked::Run, answer) => model.manual.1 += usize::from(matches!(answer, Ok(Ok(_)))),
-            (Asked::Kill, _) => {
+            (Asked::Kill(newest), answer) => {
+                if matches!(answer, Ok(Ok(_))) {
+                    report(cx, check_killed(cx, &name, newest));
+                }
                 model.kills.1 -= 1;
                 model.excused_until = model.excused_until.max(cx.wall().0);
             }
@@ -254,6 +298,15 @@ impl Users for Owners {
     fn on_output(&mut self, cx: &mut Context<'_>, _: u64, output: Output) {
         let result = processes::check_ended(cx, &output);
         report(cx, result);
+        if let Output::Retrying { job, attempt, at } = &output
+            && generation_of_job(job) == self.models[&job.name].generation
+        {
+            self.read_clock(cx);
+            report(
+                cx,
+                self.models[&job.name].on_retry(attempt, at.0, self.latest_clock),
+            );
+        }
         let Output::Ended { job, record } = output else {
             return;
         };
@@ -285,27 +338,34 @@ impl Users for Owners {
     }
 
     fn on_call(&mut self, cx: &mut Context<'_>, term: u64, call: &Call) {
+        if let Call::Kill { task_id, .. } = call
+            && cx.term() == Some(term)
+        {
+            let (_, name) = read_id(task_id).expect("ids have Chronos' form");
+            report(cx, self.timeouts.on_kill(cx, task_id, &self.models[name]));
+        }
         let Call::Accept { operations, .. } = call else {
             return;
         };
-        self.on_handled(cx);
+        self.read_clock(cx);
         for task in operations.iter().flat_map(OfferOperation::tasks) {
             self.on_launch(cx, term, task);
         }
     }
 
     fn on_leader(&mut self, cx: &mut Context<'_>, _: u64) {
-        self.on_handled(cx);
+        self.timeouts = Timeouts::default();
+        self.read_clock(cx);
         self.audit(cx, false);
     }
 
     fn on_handled(&mut self, cx: &mut Context<'_>) {
-        let (Some(shown), now) = (cx.leader_wall(), cx.wall().0) else {
-            return;
-        };
-        self.latest_clock = self.latest_clock.max(shown.0);
-        if (shown.0 - now).abs() > CLOCK_ERROR {
-            self.wrong_clock_until = self.latest_clock.max(now);
+        self.read_clock(cx);
+        if let Some((jobs, now)) = cx.leader().zip(cx.leader_now())
+            && self.timeouts.tenure.on_step(cx, jobs, now)
+        {
+            cx.probe("jobs.timeouts-examined");
+            report(cx, self.timeouts.none_is_late(cx, jobs, now));
         }
     }
 

@@ -1,12 +1,12 @@
 //! Checks each launch, and each start of a process.
 
-use super::model::{Model, Start, is_manual};
+use super::model::{BY_HAND, Model, Start, is_manual, variable};
 use super::words::{self, list, time};
-use super::{Broken, Context, millis, require};
+use super::{Broken, Context, require};
 use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskInfo;
-use tepui_jobs::{CatchUp, OnLost, Output};
+use tepui_jobs::{Attempt, CatchUp, Ending, OnLost, Output};
 use tepui_sim::replicated::Process;
 
 /// How far the clocks of leaders may be wrong without a fault.
@@ -55,7 +55,26 @@ impl Model {
         let is_off = is_settled && (self.job.disabled || self.is_deleted);
         require(!is_off, "jobs.definition-is-obeyed", || {
             format!("{id} is launched, but its job is disabled or deleted")
-        })
+        })?;
+        require(
+            !is_settled || self.describes(task, due),
+            "jobs.definition-is-obeyed",
+            || format!("{id} is not a task of {}: {task:?}", words::job(&self.job)),
+        )
+    }
+
+    fn describes(&self, task: &TaskInfo, due: i64) -> bool {
+        let Some(command) = &task.command else {
+            return false;
+        };
+        let line = match is_manual(&task.task_id) {
+            true => format!("{} {BY_HAND}", self.job.command),
+            false => self.job.command.clone(),
+        };
+        let amounts = ["cpus", "mem", "disk"].map(|name| task.resources.scalar(name));
+        command.value == line
+            && amounts == [self.job.cpus, self.job.mem, self.job.disk]
+            && variable(&command.environment, "CHRONOS_JOB_RUN_TIME") == Some(due)
     }
 
     pub(super) fn on_start(&mut self, process: &Process, due: i64, now: i64) -> Result<(), Broken> {
@@ -124,11 +143,7 @@ impl Model {
     }
 
     /// Checks the times at which a leader has decided on the launches of one run.
-    pub(super) fn check_launch_times(
-        &self,
-        due: i64,
-        attempts: &[tepui_jobs::Attempt],
-    ) -> Result<(), Broken> {
+    pub(super) fn check_launch_times(&self, due: i64, attempts: &[Attempt]) -> Result<(), Broken> {
         let job = &self.job;
         let first = attempts
             .first()
@@ -146,15 +161,42 @@ impl Model {
                 format!("{id} is launched at {at}, but its window ended at {limit}")
             })?;
         }
-        let delay = job.retry_delay.filter(|_| job.on_lost == OnLost::Wait);
-        let is_hasty = |pair: &&[tepui_jobs::Attempt]| {
-            pair[1].launched.0 - pair[0].launched.0 < delay.map_or(0, millis) - CLOCK_ERROR
+        // A lost attempt of such a job is repeated at once.
+        if job.on_lost == OnLost::Retry {
+            return Ok(());
+        }
+        for pair in attempts.windows(2) {
+            let mut starts = self.starts_of(due).iter();
+            let end = starts
+                .find(|one| one.task_id == pair[0].task_id)
+                .and_then(|one| one.end);
+            let ended = end.map_or(pair[0].launched.0, |(at, _)| at);
+            let (waited, delay) = (pair[1].launched.0 - ended, self.retry_delay());
+            require(
+                waited >= delay - CLOCK_ERROR,
+                "jobs.definition-is-obeyed",
+                || {
+                    let id = &pair[1].task_id;
+                    format!("{id} is launched {waited} ms after a failure, not {delay} ms")
+                },
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Checks the time `at` of a retry that is announced at `now`, by the same leader's clock.
+    pub(super) fn on_retry(&self, attempt: &Attempt, at: i64, now: i64) -> Result<(), Broken> {
+        let is_lost = attempt
+            .end
+            .as_ref()
+            .is_some_and(|end| end.how == Ending::Lost);
+        let delay = match self.job.on_lost {
+            OnLost::Retry if is_lost => 0,
+            _ => self.retry_delay(),
         };
-        let hasty = attempts.windows(2).find(is_hasty);
-        require(hasty.is_none(), "jobs.definition-is-obeyed", || {
-            let at = list(hasty.into_iter().flatten().map(|one| time(one.launched.0)));
-            let (name, delay) = (&job.name, delay.unwrap_or_default());
-            format!("{name} has a retry delay of {delay:?}, but launches at {at}")
+        require(at <= now + delay, "jobs.nothing-is-late", || {
+            let (id, wait) = (&attempt.task_id, at - now);
+            format!("the retry of {id} waits for {wait} ms, not {delay} ms")
         })
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
 use tepui_services::{
-    App, HealthCheck, KillSelection, PathId, Ratio, ReadinessCheck, SINGLE_INSTANCE_LABEL,
+    App, Backoff, HealthCheck, KillSelection, PathId, Ratio, ReadinessCheck, SINGLE_INSTANCE_LABEL,
     UnreachableStrategy, UpgradeStrategy,
 };
 use tepui_workload::{
@@ -106,7 +106,11 @@ fn health_check() -> HealthCheck {
 /// One of [`IDS`], without a build.
 pub(super) fn first(id: &str, rng: &mut Rng) -> App {
     let mut app = App::new(path(id));
-    app.backoff.max = Duration::from_secs(10);
+    app.backoff = Backoff {
+        first: Duration::from_millis(pick(rng, &[500, 1_000, 1_000])),
+        factor: Ratio::percent(pick(rng, &[115, 200])),
+        max: Duration::from_secs(pick(rng, &[3, 10])),
+    };
     app.health_checks = vec![health_check()];
     match id {
         STORE => {
@@ -188,6 +192,7 @@ pub(super) fn retune(app: &mut App, rng: &mut Rng) {
         rng,
         &[KillSelection::YoungestFirst, KillSelection::OldestFirst],
     );
+    app.kill_grace = pick(rng, &[None, Some(1), Some(2)]).map(Duration::from_secs);
     app.labels.insert("note".into(), rng.below(9).to_string());
     app.labels.remove("rare");
     if rng.chance(1, 6) {
@@ -214,6 +219,9 @@ pub(super) fn rebuild(app: &mut App, build: u64, behaviour: Behaviour, rng: &mut
         _ => "sleep infinity".into(),
     });
     super::pods::arrange(app);
+    for check in (app.health_checks.iter_mut()).filter(|check| !check.protocol.is_by_agent()) {
+        check.max_consecutive_failures = pick(rng, &[0, 1, 2, 3, 3, 3]);
+    }
     if app.id.as_str() == "/batch/worker" {
         let choices: [&[&str]; 7] = [
             &["rack", "MAX_PER", "2"],

@@ -2,14 +2,20 @@
 
 use super::adaptive::Adaptive;
 use super::apps::build_of;
+use super::deadlines::Deadlines;
 use super::delays::Streak;
+use super::events::Subscriber;
+use super::instances::{self, Shortages};
 use super::outages::Outages;
 use super::scene::{Scene, is_alive};
+use super::timeouts::{RECONCILED_AFTER, Timeouts};
 use super::truth::{Life, Truth};
 use super::{Context, Verdict, enforce};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_core::ids::TaskId;
+use tepui_core::time::Now;
 use tepui_services::{
     ActionKind, AppView, DeploymentView, KillCause, PathId, Rollout, Services, Task, Tasks,
 };
@@ -20,32 +26,105 @@ pub(super) struct Decisions {
     seen: BTreeMap<PathId, Tasks>,
     streaks: BTreeMap<PathId, Streak>,
     pub outages: Outages,
+    pub timeouts: Timeouts,
+    pub deadlines: Deadlines,
+    pub subscriber: Subscriber,
+    shortages: Shortages,
     pub adaptive: Option<Adaptive>,
 }
 
 impl Decisions {
     /// A new leader shows what is stored, which is no decision.
-    pub fn on_leader(&mut self, leader: &Services) {
-        let apps = leader.apps(&PathId::root()).into_iter();
-        let tasks = |view: AppView| (view.definition.app.id.clone(), view.tasks);
-        self.seen = apps.map(tasks).collect();
+    pub fn on_leader(&mut self, leader: &Services, now: Now, timeouts: Timeouts) -> Verdict {
+        self.timeouts = timeouts;
+        self.timeouts.has_balancer = !leader.balancers().is_empty();
+        self.deadlines.on_leader();
+        self.seen.clear();
+        for view in leader.apps(&PathId::root()) {
+            self.timeouts.on_tasks(now, &view, &Tasks::default())?;
+            self.seen.insert(view.definition.app.id.clone(), view.tasks);
+        }
+        Ok(())
+    }
+
+    /// The leader has sent a kill for this instance.
+    pub fn on_kill(&mut self, cx: &Context<'_>, task_id: &TaskId) -> Verdict {
+        let Some((leader, now)) = cx.leader().zip(cx.leader_now()) else {
+            return Ok(());
+        };
+        let load = self.adaptive.as_ref().map(|adaptive| &adaptive.load);
+        let confirmed_at = load.and_then(|load| load.confirmed_at.get(task_id));
+        let confirmed_for = confirmed_at.map_or(Duration::ZERO, |at| cx.now() - *at);
+        let task = leader.task(task_id).map(|task| &**task);
+        self.timeouts.on_kill(now, task_id, task, confirmed_for)
+    }
+
+    /// Call this with the answer to every request.
+    pub fn on_answer(&mut self, cx: &Context<'_>, id: u64) -> Verdict {
+        match (&mut self.adaptive, cx.leader_now()) {
+            (Some(adaptive), Some(now))
+                if self.timeouts.tenure.subscribed_for(now) > RECONCILED_AFTER =>
+            {
+                adaptive.load.check_reaction(cx, id)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// A user has reset the app's back-off, and the request was sent at `sent_at`.
+    pub fn on_reset(&mut self, cx: &Context<'_>, id: &PathId, sent_at: Duration) -> Verdict {
+        match self.streaks.get_mut(id) {
+            Some(streak) => streak.on_reset(sent_at, delay_left(cx, id)),
+            None => Ok(()),
+        }
+    }
+
+    /// The checks for a moment at which the leader has nothing to do.
+    fn on_idle(&mut self, leader: &Services, now: Now, view: &AppView, truth: &Truth) -> Verdict {
+        let tenure = &self.timeouts.tenure;
+        self.timeouts.none_is_late(now, view)?;
+        (self.deadlines).none_is_late(now, view, tenure, truth.min_uptime)?;
+        if truth.is_calm {
+            self.shortages.none_is_late(leader, now, view)?;
+        }
+        let is_reconciled = tenure.subscribed_for(now) > RECONCILED_AFTER;
+        instances::check(leader, now, view, is_reconciled)
     }
 
     pub fn on_step(&mut self, cx: &mut Context<'_>, leader: &Services, truth: &mut Truth) {
+        let now = cx.leader_now().expect("there is a leader");
+        let is_idle = self.timeouts.tenure.on_step(cx, leader, now);
+        self.timeouts.has_balancer = !leader.balancers().is_empty();
+        if let Some(adaptive) = &self.adaptive
+            && is_idle
+            && self.timeouts.tenure.jumped_at.is_none()
+        {
+            enforce(cx, adaptive.data.none_is_late(now.wall));
+        }
+        let views = leader.apps(&PathId::root());
+        if is_idle && truth.is_steady {
+            enforce(cx, self.subscriber.compare(leader, &views));
+        }
         let mut before = std::mem::take(&mut self.seen);
-        for view in leader.apps(&PathId::root()) {
+        for view in views {
             let id = view.definition.app.id.clone();
             // The tasks of a removed app were killed while it was not listed.
-            let earlier = before.remove(&id);
-            if earlier
-                .as_ref()
-                .is_none_or(|old| !Arc::ptr_eq(old, &view.tasks))
-            {
-                let verdict = self.judge(cx, leader, &view, &earlier.unwrap_or_default(), truth);
+            let earlier = before.remove(&id).unwrap_or_default();
+            if !Arc::ptr_eq(&earlier, &view.tasks) {
+                let verdict = self.timeouts.on_tasks(now, &view, &earlier);
+                let verdict = verdict.and(self.judge(cx, leader, &view, &earlier, truth));
                 enforce(
                     cx,
                     verdict.map_err(|(promise, found)| (promise, format!("{id}: {found}"))),
                 );
+            }
+            enforce(
+                cx,
+                self.deadlines.on_step(leader, now, &view, &earlier, truth),
+            );
+            if is_idle {
+                cx.probe("services.timeouts-examined");
+                enforce(cx, self.on_idle(leader, now, &view, truth));
             }
             self.seen.insert(id, view.tasks);
         }
@@ -112,7 +191,11 @@ impl Decisions {
         if let Some(adaptive) = &mut self.adaptive {
             adaptive.on_decisions(cx, &scene, earlier, [&launched, &killed])?;
         }
-        (killed.iter()).try_for_each(|task| scene.kill(task, &earlier[&task.id]))
+        for task in killed {
+            scene.kill(task, &earlier[&task.id])?;
+            scene.selection(task, earlier)?;
+        }
+        Ok(())
     }
 
     fn back_off(
@@ -124,21 +207,39 @@ impl Decisions {
     ) -> Verdict {
         let streak = self.streaks.entry(scene.wanted.id.clone()).or_default();
         let config = scene.view.definition.last_config_change_at;
-        streak.follow(config);
+        streak.follow(config, scene.is_held);
         let has_failed =
             |task: &&Arc<Task>| task.kill.is_none() && !scene.view.tasks.contains_key(&task.id);
         for task in earlier.values().filter(has_failed) {
+            let life = &scene.truth.lives[&task.id];
+            let shown = scene.view.last_failure.as_ref();
+            if life.has_crashed && shown.is_none_or(|failure| failure.at < task.staged_at) {
+                let found = format!("{} has crashed, but the last failure is {shown:?}", task.id);
+                return Err(("services.failures-are-shown", found));
+            }
             let counts = !scene.is_held && task.definition.last_config_change_at == config;
             let backoff = counts.then_some(scene.wanted.backoff);
-            if streak.on_end(&scene.truth.lives[&task.id], backoff, scene.now) {
+            if streak.on_end(life, backoff, scene.now) {
                 cx.probe("services.delay-grown");
             }
         }
-        match has_launched {
-            true => streak.on_launch(scene.now),
-            false => Ok(()),
+        if scene.truth.resetting.as_ref() == Some(&scene.wanted.id) {
+            streak.excuse();
+        }
+        if has_launched {
+            streak.on_launch(scene.now)?;
+        }
+        match scene.is_held {
+            true => Ok(()),
+            false => streak.limit(scene.wanted.backoff, delay_left(cx, &scene.wanted.id)),
         }
     }
+}
+
+/// Zero if no task of the app waits.
+fn delay_left(cx: &Context<'_>, id: &PathId) -> Duration {
+    let entry = || cx.leader()?.queue_entry(cx.leader_now()?, id);
+    entry().map_or(Duration::ZERO, |entry| entry.delay_left)
 }
 
 fn announce(cx: &mut Context<'_>, task: &Task, truth: &mut Truth) {
@@ -147,6 +248,7 @@ fn announce(cx: &mut Context<'_>, task: &Task, truth: &mut Truth) {
     cx.probe(match task.kill {
         Some(KillCause::Replaced) if task.is_evacuating => "services.task-evacuated",
         Some(KillCause::Replaced) => "services.task-replaced",
+        Some(KillCause::LaunchTimeout) => "services.launch-timed-out",
         Some(KillCause::Unhealthy) => "services.unhealthy-task-killed",
         _ => "services.task-killed",
     });
@@ -176,7 +278,9 @@ fn life(task: &Task, is_deployed: bool, now: Duration) -> Life {
         was_healthy: false,
         was_ready: false,
         failed_probes: 0,
-        failed_in_a_row: 0,
+        failed_after_grace: 0,
+        failed_near_grace: 0,
+        has_crashed: false,
         hiccups: 0,
         is_stuck: false,
         has_lost_check: false,

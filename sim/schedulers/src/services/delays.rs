@@ -1,4 +1,4 @@
-//! A lower bound for the back-off, from the ends of processes. It needs a run without faults.
+//! Bounds for the back-off, from the ends of processes. It needs a run without faults.
 
 use super::Verdict;
 use super::truth::Life;
@@ -17,10 +17,15 @@ pub(super) struct Streak {
     ended_at: Option<Duration>,
     /// When the last failure that counts was reported, and the delay after it.
     delay: Option<(Duration, Duration)>,
+    /// The configuration that tasks are launched from, and how many have ended by themselves since.
+    active: (Version, i32),
 }
 
 impl Streak {
-    pub fn follow(&mut self, config: Version) {
+    pub fn follow(&mut self, config: Version, is_held: bool) {
+        if !is_held && self.active.0 != config {
+            self.active = (config, 0);
+        }
         if std::mem::replace(&mut self.config, config) != config {
             self.delay = None;
         }
@@ -29,6 +34,7 @@ impl Streak {
     /// A task has ended by itself. `backoff` is `None` if its end may not count. Returns whether
     /// the delay has grown.
     pub fn on_end(&mut self, life: &Life, backoff: Option<Backoff>, now: Duration) -> bool {
+        self.active.1 += 1;
         // Tasks that fail together count once.
         let previous = self.ended_at.replace(now);
         let is_retry = previous.is_none_or(|at| life.launched_at > at + RESOLUTION);
@@ -39,6 +45,40 @@ impl Streak {
         let grown = recent.map(|(_, delay)| delay.mul_f64(backoff.factor.to_f64()));
         self.delay = Some((now, grown.unwrap_or(backoff.first).min(backoff.max)));
         grown.is_some()
+    }
+
+    /// A user's request may end the delay at any moment.
+    pub fn excuse(&mut self) {
+        self.delay = None;
+    }
+
+    /// `left` is the delay after the answer to a reset that was sent at `sent_at`.
+    pub fn on_reset(&mut self, sent_at: Duration, left: Duration) -> Verdict {
+        self.excuse();
+        if self.ended_at.is_some_and(|at| at >= sent_at) {
+            return Ok(());
+        }
+        self.active.1 = 0;
+        if !left.is_zero() {
+            let found = format!("a delay of {left:?} is left after its reset");
+            return Err(("services.requests-achieve-their-purpose", found));
+        }
+        Ok(())
+    }
+
+    /// The delay that is `left` is no longer than if each end had counted.
+    pub fn limit(&self, backoff: Backoff, left: Duration) -> Verdict {
+        let ends = self.active.1;
+        let most = match ends {
+            0 => 0.0,
+            _ => backoff.first.as_secs_f64() * backoff.factor.to_f64().powi(ends - 1),
+        };
+        let most = Duration::from_secs_f64(most.min(backoff.max.as_secs_f64()));
+        if left > most + RESOLUTION {
+            let found = format!("the delay after {ends} failures is {left:?}, not {most:?}");
+            return Err(("services.nothing-is-late", found));
+        }
+        Ok(())
     }
 
     pub fn on_launch(&self, now: Duration) -> Verdict {

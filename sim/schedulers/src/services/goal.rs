@@ -73,11 +73,31 @@ pub(super) fn remains(cx: &Context<'_>) -> Option<String> {
     let Some(stored) = cx.stored() else {
         return Some("no master leads".into());
     };
-    // The last versions of the root group are kept, and the load balancer stays registered.
+    // The last versions of the root group are kept, and subscribers stay registered.
     let is_history = |key: &&String| {
-        let mut kinds = ["definition:", "revision:", "group:", "balancer:"].into_iter();
+        let mut kinds = [
+            "definition:",
+            "revision:",
+            "group:",
+            "balancer:",
+            "callbacks",
+        ]
+        .into_iter();
         kinds.any(|kind| key.starts_with(kind))
     };
-    let left = stored.keys().find(|key| !is_history(key));
+    // Records of volumes that no connected agent is known to have last for a day or more.
+    let leader = cx.leader()?;
+    let mut deletions = leader.pending_deletions();
+    let connected = cx.connected_agents();
+    deletions.retain(|one| {
+        one.host
+            .iter()
+            .any(|host| connected.contains(&host.as_str()))
+    });
+    let is_unreachable_volume = |key: &&String| {
+        (key.starts_with("deletion:") && deletions.is_empty())
+            || (key.starts_with("stray:") && leader.strays().is_empty())
+    };
+    let left = (stored.keys()).find(|key| !is_history(key) && !is_unreachable_volume(key));
     left.map(|key| format!("the entry {key} is still stored"))
 }

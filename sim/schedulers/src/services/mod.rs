@@ -17,6 +17,14 @@
 //! | `unreachable-tasks-get-their-time` | in runs in which only agents fail |
 //! | `tasks-are-drained`, `failures-delay-launches` | in runs without faults |
 //! | `unhealthy-tasks-are-replaced` | at each probe, in runs without faults |
+//! | `a-new-leader-continues` | at random moments: a restored scheduler shows the same |
+//! | `nothing-is-early` | at each timeout, probe, kill, failed deployment and promotion |
+//! | `nothing-is-late` | whenever the leader is idle: no such time has passed |
+//! | `instances-are-kept` | whenever it is idle: missing tasks are queued, and none is surplus |
+//! | `requests-achieve-their-purpose` | at each answer, against a model of the definitions |
+//! | `kills-follow-the-selection` | at each kill of a surplus or an outdated task |
+//! | `events-tell-the-state` | whenever it is idle, in runs in which only agents fail |
+//! | `failures-are-shown` | at each crash, in runs without faults |
 //!
 //! With the setting `adaptive`, there are [further requests and promises](adaptive).
 //!
@@ -26,14 +34,21 @@
 mod acknowledged;
 mod adaptive;
 mod apps;
+mod continuity;
+mod deadlines;
 mod decisions;
 mod delays;
+mod effects;
+mod events;
 mod goal;
+mod groups;
+mod instances;
 mod outages;
 mod placement;
 mod pods;
 mod requests;
 mod scene;
+mod timeouts;
 mod truth;
 mod users;
 mod volumes;

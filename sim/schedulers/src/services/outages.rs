@@ -17,7 +17,7 @@ const TOLERANCE: Duration = Duration::from_millis(200);
 pub(super) struct Outages(BTreeMap<TaskId, Duration>);
 
 /// After how long a task is replaced, and after how long it is forgotten.
-fn limits(app: &App) -> (Duration, Duration) {
+pub(super) fn limits(app: &App) -> (Duration, Duration) {
     match app.unreachable {
         UnreachableStrategy::Disabled => (Duration::MAX, Duration::MAX),
         UnreachableStrategy::Enabled {
@@ -52,7 +52,7 @@ impl Outages {
         truth: &Truth,
     ) -> Verdict {
         let (inactive_after, expunge_after) = limits(&view.definition.app);
-        let is_wanted = |task: &Task| task.kill.is_none() && !truth.doomed.contains(&task.id);
+        let is_wanted = |task: &Task| task.kill.is_none() && !truth.is_doomed(task);
         for before in earlier.values().filter(|task| is_wanted(task)) {
             let (id, length) = (&before.id, self.length(&before.id, cx.now()));
             let (what, limit) = match view.tasks.get(id) {

@@ -121,7 +121,7 @@ impl Requests {
     /// A request that suits the leader's state; `None` if the one that was drawn does not.
     pub fn draw(&mut self, leader: &Services) -> Option<Request> {
         let id = pick(&mut self.rng, &self.ids);
-        let change = match self.rng.below(24) {
+        let change = match self.rng.below(28) {
             0..10 => put(vec![self.changed(id, leader)]),
             10 => {
                 let ids = self.ids.clone();
@@ -148,15 +148,65 @@ impl Requests {
                 }
             },
             21 => Change::KillAndScale(self.task(id, leader)?),
-            _ => {
+            22 | 23 => {
                 let (tasks, wipe) = (self.task(id, leader)?, self.rng.chance(1, 4));
                 return Some(Request::Kill { tasks, wipe });
             }
+            _ => return self.draw_rare(id, leader),
         };
         Some(Request::Change {
             change,
             force: self.rng.chance(1, 2),
             dry_run: false,
+        })
+    }
+
+    fn draw_rare(&mut self, id: &str, leader: &Services) -> Option<Request> {
+        let mut dry_run = false;
+        let change = match self.rng.below(8) {
+            0 | 1 => return Some(Request::ResetDelay(path(id))),
+            2 => {
+                let url = format!("http://subscriber-{}/", self.rng.below(2));
+                return Some(match leader.callbacks().contains(&url) {
+                    true => Request::Unsubscribe(url),
+                    false => Request::Subscribe(url),
+                });
+            }
+            3 => {
+                let view = leader.app(&path(id))?;
+                let task = view.tasks.values().next()?;
+                let (id, host) = (path(id), Some(task.agent.hostname.clone()));
+                let tasks = match self.rng.below(3) {
+                    0 => Selection::Task(id, task.id.clone()),
+                    1 => Selection::App { id, host },
+                    _ => Selection::App { id, host: None },
+                };
+                return Some(Request::Kill { tasks, wipe: false });
+            }
+            4 => {
+                dry_run = true;
+                put(vec![self.changed(id, leader)])
+            }
+            5 => {
+                let app = AppChange::Replace(Arc::new(self.changed(id, leader)));
+                Change::Apps {
+                    apps: vec![(path(id), app)],
+                    mode: pick(&mut self.rng, &[Mode::Create, Mode::Update]),
+                }
+            }
+            _ => {
+                let mut app = App::clone(&leader.app(&path(id))?.definition.app);
+                apps::scale(&mut app, &mut self.rng);
+                Change::Apps {
+                    apps: vec![(app.id, AppChange::Scale(app.instances))],
+                    mode: Mode::Update,
+                }
+            }
+        };
+        Some(Request::Change {
+            change,
+            force: self.rng.chance(1, 2),
+            dry_run,
         })
     }
 

@@ -10,8 +10,10 @@ use super::truth::Truth;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::model::TaskState;
-use tepui_services::{ActionKind, App, AppView, DeploymentView, KillCause, Task, Tasks};
-use tepui_workload::Agent;
+use tepui_services::{
+    ActionKind, App, AppView, DeploymentView, KillCause, KillSelection, Task, Tasks,
+};
+use tepui_workload::{Agent, Operator};
 
 /// One app after a step.
 pub(super) struct Scene<'a> {
@@ -158,14 +160,58 @@ impl Scene<'_> {
         Ok(())
     }
 
+    /// Of equal tasks, one that does not serve is killed first. Then `killSelection` decides.
+    pub fn selection(&self, task: &Task, earlier: &Tasks) -> Verdict {
+        let is_chosen = matches!(task.kill, Some(KillCause::Scaled | KillCause::Replaced));
+        let mut constraints = self.wanted.constraints.iter();
+        let is_balanced = constraints.any(|one| one.operator == Operator::GroupBy);
+        let is_free = !self.is_held && !is_balanced && !self.wanted.every_agent;
+        let spared = Task {
+            kill: None,
+            ..task.clone()
+        };
+        if !is_chosen || !is_free || self.truth.is_doomed(task) || !spared.is_serving() {
+            return Ok(());
+        }
+        let kind = |t: &Task| {
+            (
+                t.is_outdated,
+                t.is_abandoned,
+                t.is_evacuating,
+                t.is_misplaced,
+            )
+        };
+        // One input may have several steps, so only tasks that it has not changed are compared.
+        let is_unchanged = |one: &Task| {
+            earlier
+                .get(&one.id)
+                .is_some_and(|before| before.is_serving() == one.is_serving())
+        };
+        for other in self.view.tasks.values() {
+            if !is_alive(other) || kind(other) != kind(task) || !is_unchanged(other) {
+                continue;
+            }
+            let comes_first = match self.wanted.kill_selection {
+                _ if !other.is_serving() => true,
+                KillSelection::YoungestFirst => other.staged_at > task.staged_at,
+                KillSelection::OldestFirst => other.staged_at < task.staged_at,
+            };
+            if comes_first {
+                let found = format!("{} is killed in place of {}", task.id, other.id);
+                return Err(("services.kills-follow-the-selection", found));
+            }
+        }
+        Ok(())
+    }
+
     pub fn kill(&self, task: &Task, before: &Task) -> Verdict {
         let life = &self.truth.lives[&task.id];
         let has_failed = match task.kill {
-            Some(KillCause::Unhealthy) => life.has_failed_checks(self.truth.is_calm, self.now),
+            Some(KillCause::Unhealthy) => life.has_failed_checks(self.truth.is_calm),
             Some(KillCause::LaunchTimeout) => before.started_at.is_none(),
             _ => false,
         };
-        if has_failed || self.truth.doomed.contains(&task.id) || self.wanted.instances == 0 {
+        if has_failed || self.truth.is_doomed(task) || self.wanted.instances == 0 {
             return Ok(());
         }
         if self.is_held {

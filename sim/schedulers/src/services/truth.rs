@@ -1,6 +1,7 @@
 //! What really happened to the tasks, and what the users have asked for.
 
 use super::apps::{Behaviour, WARM_UP, build_of};
+use super::effects::is_selected;
 use super::placement::listens_on;
 use super::volumes::Volumes;
 use super::{Context, Verdict};
@@ -9,15 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_services::{
-    ActionKind, App, Change, CheckId, Deployment, PathId, Probe, Request, Selection, Version,
+    ActionKind, App, Change, CheckId, Deployment, PathId, Probe, Request, Selection, Task, Version,
 };
 
 /// How long the end of a process may take to reach the scheduler in a run without faults.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
-/// The users' health checks allow this many failures in a row.
-const FAILURES_MAX: u32 = 3;
-/// By this age the grace period and the allowed failures after it have passed.
-const SICK_FOR_AT_MOST: Duration = Duration::from_secs(15);
+/// How much later than its process a task may be reported as running, in a run without faults.
+const START_DELAY: Duration = Duration::from_millis(300);
 
 #[derive(Debug)]
 pub(super) struct Life {
@@ -33,7 +32,12 @@ pub(super) struct Life {
     pub was_healthy: bool,
     pub was_ready: bool,
     pub failed_probes: u32,
-    pub failed_in_a_row: u32,
+    /// The failures in a row that must count, because the grace period was over.
+    pub failed_after_grace: u32,
+    /// The failures in a row that may count.
+    pub failed_near_grace: u32,
+    /// Whether its process has exited with an error.
+    pub has_crashed: bool,
     /// How many of its next health checks fail.
     pub hiccups: u32,
     /// Whether this one task has stopped answering.
@@ -55,16 +59,40 @@ impl Life {
         self.started_at.map_or(Duration::ZERO, |at| now - at)
     }
 
-    /// Whether its health check allows a kill. With faults, results may be lost on their way.
-    pub fn has_failed_checks(&self, is_calm: bool, now: Duration) -> bool {
-        if self.has_lost_check {
-            return true;
-        }
+    /// After how many failures in a row the scheduler's health check kills it. Zero for never.
+    pub fn failures_max(&self) -> u32 {
         let mut checks = self.app.health_checks.iter();
-        let is_in_grace = !self.was_healthy && checks.any(|one| self.age(now) < one.grace_period);
-        match is_calm {
-            true => self.failed_in_a_row >= FAILURES_MAX && !is_in_grace,
-            false => self.failed_probes >= FAILURES_MAX,
+        let check = checks.find(|check| !check.protocol.is_by_agent());
+        check.map_or(0, |check| check.max_consecutive_failures)
+    }
+
+    /// Whether its health check allows a kill. With faults, results may be lost on their way.
+    pub fn has_failed_checks(&self, is_calm: bool) -> bool {
+        let failures = match is_calm {
+            true => self.failed_near_grace,
+            false => self.failed_probes,
+        };
+        self.has_lost_check || (1..=failures).contains(&self.failures_max())
+    }
+
+    fn record_health(&mut self, passes: bool, now: Duration) {
+        if passes {
+            self.was_healthy = true;
+            self.failed_near_grace = 0;
+            self.failed_after_grace = 0;
+            return;
+        }
+        self.failed_probes += 1;
+        let grace = self.app.health_checks[0].grace_period;
+        if self.was_healthy || self.age(now) + START_DELAY >= grace {
+            self.failed_near_grace += 1;
+        }
+        if self.was_healthy
+            || self
+                .started_at
+                .is_some_and(|at| at + grace + START_DELAY < now)
+        {
+            self.failed_after_grace += 1;
         }
     }
 }
@@ -79,6 +107,10 @@ pub(super) struct Truth {
     pub lives: BTreeMap<TaskId, Life>,
     /// The tasks that users have named in a request to kill.
     pub doomed: BTreeSet<TaskId>,
+    /// What the last request kills. That may include tasks which were launched after it was sent.
+    pub killing: Option<Selection>,
+    /// The app whose back-off the open request resets.
+    pub resetting: Option<PathId>,
     /// The apps that users have asked to restart, or have removed.
     pub restarted: BTreeSet<PathId>,
     /// The configurations whose deployments were paused or had canaries.
@@ -94,15 +126,18 @@ fn has_fixed_size(app: &App) -> bool {
 
 impl Truth {
     pub fn on_request(&mut self, request: &Request) {
+        self.killing = None;
         match request {
-            Request::Kill {
-                tasks: Selection::Tasks(ids),
-                ..
-            }
+            Request::Kill { tasks, .. }
             | Request::Change {
-                change: Change::KillAndScale(Selection::Tasks(ids)),
+                change: Change::KillAndScale(tasks),
                 ..
-            } => self.doomed.extend(ids.iter().cloned()),
+            } => match tasks {
+                Selection::Task(_, id) => self.doomed.extend([id.clone()]),
+                Selection::Tasks(ids) => self.doomed.extend(ids.iter().cloned()),
+                Selection::App { .. } => self.killing = Some(tasks.clone()),
+            },
+            Request::ResetDelay(id) => self.resetting = Some(id.clone()),
             Request::Change {
                 change: Change::Restart(id),
                 ..
@@ -110,6 +145,12 @@ impl Truth {
             _ => {}
         }
         self.volumes.is_wiping = matches!(request, Request::Kill { wipe: true, .. });
+    }
+
+    /// Whether a user has asked to kill the task.
+    pub fn is_doomed(&self, task: &Task) -> bool {
+        let mut killing = self.killing.iter();
+        self.doomed.contains(&task.id) || killing.any(|selection| is_selected(selection, task))
     }
 
     /// Whether the scheduler may count the task as serving.
@@ -174,10 +215,11 @@ impl Truth {
                 .filter(|a| a.app == app.id);
             let ends_tasks =
                 actions.any(|a| matches!(a.kind, ActionKind::Stop | ActionKind::Restart));
+            let restarted_at = app.after.as_ref().map(|after| after.restarted_at);
             let is_old = |life: &Life| {
                 life.app.id == app.id
                     && life.version < deployment.version
-                    && Some(build_of(&life.app)) != build
+                    && (Some(build_of(&life.app)) != build || Some(life.version) < restarted_at)
             };
             // With faults, a task that was given up may still run.
             let mut running = cx.processes().keys().filter(|_| self.is_calm && ends_tasks);
@@ -211,12 +253,10 @@ impl Truth {
         }
         let passes = passes && life.hiccups == 0;
         life.hiccups = life.hiccups.saturating_sub(1);
-        life.was_healthy |= passes;
-        life.failed_probes += u32::from(!passes);
-        life.failed_in_a_row = if passes { 0 } else { life.failed_in_a_row + 1 };
-        let counts = life.was_healthy || life.age(cx.now()) > SICK_FOR_AT_MOST;
-        if self.is_calm && counts && life.failed_in_a_row > FAILURES_MAX {
-            let found = format!("{task_id} has failed {} checks", life.failed_in_a_row);
+        life.record_health(passes, cx.now());
+        let (failures, most) = (life.failed_after_grace, life.failures_max());
+        if self.is_calm && most > 0 && failures > most {
+            let found = format!("{task_id} has failed {failures} checks");
             cx.violate("services.unhealthy-tasks-are-replaced", found);
         }
         passes

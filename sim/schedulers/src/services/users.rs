@@ -1,15 +1,18 @@
 //! Users who change apps at random until the healing. Then they deploy builds that work, wait until
 //! all tasks serve, and remove everything.
 
+mod ending;
+
 use super::acknowledged::Acknowledged;
 use super::adaptive::{self, Adaptive};
 use super::apps::{path, pick};
 use super::decisions::Decisions;
-use super::requests::{Requests, forced};
+use super::effects::{Effects, VERSIONS_MAX};
+use super::requests::Requests;
+use super::timeouts::Timeouts;
 use super::truth::Truth;
-use super::{Context, enforce, goal, placement, pods, words};
+use super::{Context, continuity, enforce, goal, placement, pods, words};
 use serde::{Deserialize, Serialize};
-use std::ops::ControlFlow;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::message::scheduler::Call;
@@ -18,13 +21,10 @@ use tepui_core::resources::Role;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
 use tepui_services::{
-    Answer, AppChange, AppView, Change, Config, Error, Event, Mode, Output, PathId, ProbeOutcome,
-    ProbeResult, Reply, Request, Response, Selection, Services, Task,
+    Answer, Change, CheckId, Config, Control, Error, Event, Output, PathId, Probe, ProbeOutcome,
+    ProbeResult, Reply, Request, Response, Services, Task,
 };
 use tepui_sim::replicated::{Process, Users};
-
-/// After the healing, users wait this long for an unreachable task before they kill it.
-const PATIENCE: Duration = Duration::from_secs(45);
 
 /// What a scenario may set.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -64,12 +64,18 @@ impl Default for Settings {
 pub(crate) struct Deployers {
     settings: Settings,
     rng: Rng,
+    /// For the experiments on successors, so that they do not change the run.
+    checks: Rng,
     requests: Requests,
     truth: Truth,
     acknowledged: Acknowledged,
     decisions: Decisions,
+    effects: Effects,
+    launch_timeout: Duration,
     /// The users send one request at a time.
     open: Option<(u64, Request)>,
+    /// When the last request was sent.
+    sent_at: Duration,
     /// Whether the last request may cancel deployments.
     may_cancel: bool,
     healed_at: Option<Duration>,
@@ -80,7 +86,14 @@ pub(crate) struct Deployers {
 impl Deployers {
     fn send(&mut self, cx: &mut Context<'_>, request: Request) {
         cx.note(|| words::request(&request));
+        self.sent_at = cx.now();
         self.truth.on_request(&request);
+        if let Some(leader) = cx.leader() {
+            self.effects.on_request(cx, leader);
+        }
+        if let Request::Control(id, Control::Promote { .. }) = &request {
+            self.decisions.deadlines.promoted.insert(id.clone());
+        }
         self.may_cancel = match &request {
             Request::Change { force, change, .. } => {
                 *force || matches!(change, Change::Rollback(_))
@@ -124,74 +137,6 @@ impl Deployers {
         request.or_else(|| self.requests.draw(leader))
     }
 
-    fn next_request(&mut self, cx: &mut Context<'_>, leader: &Services) -> Option<Request> {
-        let Some(healed_at) = self.healed_at else {
-            return self.random_request(cx, leader);
-        };
-        if let Some(adaptive) = &self.decisions.adaptive
-            && let ControlFlow::Break(request) = adaptive.settle(cx, leader, self.has_converged)
-        {
-            return request;
-        }
-        if self.has_converged {
-            let is_empty = leader.statistics().apps == 0;
-            return (!is_empty).then(|| forced(Change::DeleteGroup(PathId::root())));
-        }
-        if let Some(repair) = self.requests.repair(leader) {
-            return Some(repair);
-        }
-        self.has_converged = self.difference(cx, leader).is_none();
-        if self.settings.calm || cx.now() < healed_at + PATIENCE {
-            return None;
-        }
-        // Agents that were cut off during their maintenance shut down for good after the healing.
-        // Then an app with one instance on each host may want more hosts than are left.
-        let left = cx.connected_agents().len() as u32;
-        let is_too_large = |id: &PathId| {
-            leader
-                .app(id)
-                .is_some_and(|view| view.definition.app.instances > left)
-        };
-        if let Some(id) = ["/shop/db", "/shop/front"]
-            .map(path)
-            .into_iter()
-            .find(is_too_large)
-        {
-            let (apps, mode) = (vec![(id, AppChange::Scale(left))], Mode::Update);
-            return Some(forced(Change::Apps { apps, mode }));
-        }
-        // `/shop/db` waits for ever for such an agent.
-        let hosts = (1..=self.settings.agents).map(|number| format!("agent-{number}"));
-        let lost = hosts.filter(|host| !cx.connected_agents().contains(&host.as_str()));
-        let lost: Vec<String> = lost.collect();
-        // Two of them may be the whole rack that the constraints of `/batch/worker` ask for.
-        let worker = path("/batch/worker");
-        let is_wanted = |view: AppView| view.definition.app.instances > 0;
-        if lost.len() >= 2 && leader.app(&worker).is_some_and(is_wanted) {
-            let (apps, mode) = (vec![(worker, AppChange::Scale(0))], Mode::Update);
-            return Some(forced(Change::Apps { apps, mode }));
-        }
-        if !lost.is_empty() && self.rng.chance(1, 2) {
-            let (id, host) = (path("/shop/db"), Some(pick(&mut self.rng, &lost)));
-            let tasks = Selection::App { id, host };
-            return Some(Request::Kill { tasks, wipe: true });
-        }
-        // `/solo` waits for ever for an agent that has come back under another id.
-        let solo = leader.app(&path("/solo"))?;
-        let lost = solo
-            .tasks
-            .values()
-            .find(|t| t.unreachable_since.is_some())?;
-        cx.probe("services.agent-given-up");
-        let tasks = Selection::Tasks(vec![lost.id.clone()]);
-        Some(Request::Kill { tasks, wipe: false })
-    }
-
-    fn difference(&self, cx: &Context<'_>, leader: &Services) -> Option<String> {
-        let adaptive = || self.decisions.adaptive.as_ref()?.difference(cx, leader);
-        goal::difference(cx, leader).or_else(adaptive)
-    }
-
     fn on_accept(&mut self, cx: &mut Context<'_>, operation: &OfferOperation) {
         for task_id in operation
             .tasks()
@@ -216,12 +161,48 @@ impl Deployers {
         }
     }
 
-    fn on_kill(&self, cx: &mut Context<'_>, task_id: &TaskId) {
+    fn on_probe(&mut self, cx: &mut Context<'_>, term: u64, probe: Probe) {
+        let id = &probe.id;
+        if cx.term() == Some(term)
+            && let Some(now) = cx.leader_now()
+            && let Some(task) = cx.leader().and_then(|leader| leader.task(&id.task_id))
+        {
+            enforce(cx, self.decisions.timeouts.on_probe(now, task, id.check));
+        }
+        let status = match (self.truth.probe(cx, &probe), id.check) {
+            (true, CheckId::Health(_)) => Some(pick(&mut self.rng, &[200, 302, 399])),
+            (true, CheckId::Readiness) => Some(200),
+            (false, CheckId::Health(_)) => pick(&mut self.rng, &[None, Some(100), Some(400)]),
+            (false, CheckId::Readiness) => pick(&mut self.rng, &[None, Some(302), Some(503)]),
+        };
+        let outcome = match status {
+            Some(status) => ProbeOutcome::Response(Response {
+                status,
+                ..Response::default()
+            }),
+            None => ProbeOutcome::Failed("The connection was refused.".into()),
+        };
+        let id = probe.id;
+        cx.request_in(term, Request::Probed(ProbeResult { id, outcome }));
+    }
+
+    fn on_kill(&mut self, cx: &mut Context<'_>, task_id: &TaskId, grace: Option<Duration>) {
         let task_id = &Task::instance_of(task_id);
+        enforce(cx, self.decisions.on_kill(cx, task_id));
         let Some(task) = cx.leader().and_then(|leader| leader.task(task_id)) else {
             cx.probe("services.unknown-task-killed");
             return;
         };
+        // The call may have been decided before an open request changed the app.
+        if self.settings.calm
+            && self.open.is_none()
+            && let Some(view) = cx.leader().and_then(|leader| leader.app(task.app_id()))
+            && view.deployment.is_none()
+            && grace != view.definition.app.kill_grace
+        {
+            let found = format!("{task_id} is killed with the grace period {grace:?}");
+            cx.violate("services.tasks-are-drained", found);
+        }
         let life = self.truth.lives.get(task_id);
         let times = life.and_then(|life| life.announced_at).zip(task.started_at);
         let Some((announced_at, started_at)) = times.filter(|_| self.settings.calm) else {
@@ -236,6 +217,7 @@ impl Deployers {
     }
 
     fn on_event(&mut self, cx: &mut Context<'_>, event: &Event) {
+        self.decisions.subscriber.on_event(event);
         match event {
             Event::StepStarted(deployment, 0) if self.settings.adaptive => {
                 self.acknowledged.on_stored(deployment);
@@ -273,11 +255,14 @@ impl Users for Deployers {
 
     fn new(settings: &Settings, rng: Rng) -> Deployers {
         let is_unchecked = rng.fork("unchecked").below(100) < settings.unchecked;
+        // The short one passes before the masters notice that an agent is cut off.
+        let launch_timeout = pick(&mut rng.fork("launch timeout"), &[4, 30]);
         let mut decisions = Decisions::default();
         decisions.adaptive = (settings.adaptive).then(|| Adaptive::new(&rng));
         Deployers {
             settings: settings.clone(),
             requests: Requests::new(rng.fork("requests"), is_unchecked, settings.adaptive),
+            checks: rng.fork("checks"),
             rng,
             truth: Truth {
                 is_calm: settings.calm,
@@ -287,7 +272,10 @@ impl Users for Deployers {
             },
             acknowledged: Acknowledged::default(),
             decisions,
+            effects: Effects::default(),
+            launch_timeout: Duration::from_secs(launch_timeout),
             open: None,
+            sent_at: Duration::ZERO,
             may_cancel: false,
             healed_at: None,
             has_converged: false,
@@ -297,10 +285,10 @@ impl Users for Deployers {
     fn config(&self) -> Config {
         Config {
             role: Role::new("services").expect("it is a role"),
-            // Few ports and versions, so that both are reused.
+            // Few ports, so that they are reused.
             service_ports: 10_000..=10_019,
-            versions_max: 5,
-            launch_timeout: Duration::from_secs(30),
+            versions_max: VERSIONS_MAX,
+            launch_timeout: self.launch_timeout,
             min_uptime: self.settings.min_uptime,
             keep_volumes: adaptive::KEEP_VOLUMES * u32::from(self.settings.adaptive),
             ..Config::default()
@@ -331,6 +319,12 @@ impl Users for Deployers {
         };
         if cx.is_stored() {
             enforce(cx, self.acknowledged.compare(leader, false));
+            // Restoring is slow, and little changes while users wait for the end.
+            if self.rng.chance(1, if cx.is_healed() { 16 } else { 2 }) {
+                let verdict =
+                    continuity::check(cx, &self.config(), self.truth.is_steady, &mut self.checks);
+                enforce(cx, verdict);
+            }
         }
         if self.truth.is_steady {
             for view in leader.apps(&PathId::root()) {
@@ -349,10 +343,21 @@ impl Users for Deployers {
             let is_accepted = matches!(result, Ok(Ok(_)));
             adaptive.on_answer(cx, id, open.map(|(_, request)| request), is_accepted);
         }
+        enforce(cx, self.decisions.on_answer(cx, id));
         let Some((_, request)) = self.open.take_if(|(open, _)| *open == id) else {
             return;
         };
+        self.truth.resetting = None;
+        if let Ok(answer) = &result {
+            let is_guarded = self.settings.adaptive;
+            enforce(cx, self.effects.on_answer(cx, &request, answer, is_guarded));
+        }
         match (request, result) {
+            (Request::Change { dry_run: true, .. }, _) => {}
+            (Request::ResetDelay(id), Ok(Ok(_))) => {
+                let verdict = self.decisions.on_reset(cx, &id, self.sent_at);
+                enforce(cx, verdict);
+            }
             (Request::Change { change, .. }, Ok(Ok(Reply::Changed(changed)))) => {
                 enforce(cx, self.acknowledged.on_changed(&change, &changed));
             }
@@ -364,17 +369,7 @@ impl Users for Deployers {
 
     fn on_output(&mut self, cx: &mut Context<'_>, term: u64, output: Output) {
         match output {
-            Output::Probe(probe) => {
-                let outcome = match self.truth.probe(cx, &probe) {
-                    true => ProbeOutcome::Response(Response {
-                        status: 200,
-                        ..Response::default()
-                    }),
-                    false => ProbeOutcome::Failed("The connection was refused.".into()),
-                };
-                let id = probe.id;
-                cx.request_in(term, Request::Probed(ProbeResult { id, outcome }));
-            }
+            Output::Probe(probe) => self.on_probe(cx, term, probe),
             Output::Event(_, event) => self.on_event(cx, &event),
         }
     }
@@ -386,14 +381,17 @@ impl Users for Deployers {
             Call::Accept { operations, .. } => {
                 operations.iter().for_each(|o| self.on_accept(cx, o));
             }
-            Call::Kill { task_id, .. } => self.on_kill(cx, task_id),
+            Call::Kill { task_id, grace, .. } => self.on_kill(cx, task_id, *grace),
             _ => {}
         }
     }
 
     fn on_leader(&mut self, cx: &mut Context<'_>, _term: u64) {
-        let Some(leader) = cx.leader() else { return };
-        self.decisions.on_leader(leader);
+        let Some((leader, now)) = cx.leader().zip(cx.leader_now()) else {
+            return;
+        };
+        let timeouts = Timeouts::new(self.config(), self.truth.is_steady);
+        enforce(cx, self.decisions.on_leader(leader, now, timeouts));
         if let Some(adaptive) = &mut self.decisions.adaptive {
             enforce(cx, adaptive.on_leader(leader));
             adaptive.secrets.announce(cx);
@@ -446,20 +444,26 @@ impl Users for Deployers {
         }
     }
 
-    fn on_process_end(&mut self, cx: &mut Context<'_>, process: &Process, _status: Option<i32>) {
+    fn on_process_end(&mut self, cx: &mut Context<'_>, process: &Process, status: Option<i32>) {
         if let Some(life) = self
             .truth
             .lives
             .get_mut(&Task::instance_of(&process.task.task_id))
         {
             life.ended_at.get_or_insert(cx.now());
+            life.has_crashed |= status == Some(1);
             life.has_lost_check |= pods::is_checked_side(process, &life.app);
         }
     }
 
     fn on_healed(&mut self, cx: &mut Context<'_>) {
         self.healed_at = Some(cx.now());
-        (self.truth.lives.values_mut()).for_each(|life| life.is_stuck = false);
+        // The scheduler must replace the other tasks that do not answer.
+        for life in self.truth.lives.values_mut() {
+            if life.failures_max() == 0 {
+                life.is_stuck = false;
+            }
+        }
     }
 
     fn missing(&self, cx: &Context<'_>) -> Option<String> {

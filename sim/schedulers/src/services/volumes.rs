@@ -3,10 +3,11 @@
 use super::apps::path;
 use super::{Context, Verdict};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use tepui_core::ids::TaskId;
 use tepui_core::model::{OfferOperation, ResourceOperation};
 use tepui_core::resources::Resources;
-use tepui_services::{Services, Task};
+use tepui_services::{Retention, Services, Task, VolumeView};
 use tepui_sim::replicated::Process;
 
 const PROMISE: &str = "services.volumes-are-kept";
@@ -24,6 +25,22 @@ pub(super) struct Volumes {
 fn ids(resources: &Resources) -> impl Iterator<Item = String> {
     let volumes = resources.iter().filter_map(|item| item.kind.volume());
     volumes.map(|volume| volume.id.to_string())
+}
+
+/// A volume that stays until a user wipes it: one that its app has given up before it was seen, or
+/// whose host was away when it left its app.
+pub(super) fn left_over(cx: &mut Context<'_>, leader: &Services) -> Option<Arc<str>> {
+    if let Some(stray) = leader.strays().pop() {
+        if stray.is_disputed {
+            let found = format!("{} has no record, although no backup was used", stray.key);
+            cx.violate(PROMISE, found);
+        }
+        return Some(stray.key);
+    }
+    let is_lost =
+        |one: &VolumeView| matches!(one.retention, Retention::Lost | Retention::Returned(_));
+    let lost = leader.volumes().into_iter().find(is_lost)?;
+    Some(lost.key)
 }
 
 impl Volumes {

@@ -7,6 +7,11 @@ pub(super) fn request(request: &Request) -> String {
     match request {
         Request::Change {
             change: what,
+            dry_run: true,
+            ..
+        } => format!("preview: {}", change(what)),
+        Request::Change {
+            change: what,
             force,
             ..
         } => format!("{}{}", change(what), if *force { ", by force" } else { "" }),
@@ -18,6 +23,9 @@ pub(super) fn request(request: &Request) -> String {
         Request::Spare(id, on) => format!("make a spare for {id} on {on}"),
         Request::Wipe(key) => format!("wipe {key}"),
         Request::WipeRemoved(version) => format!("wipe what was removed at {version}"),
+        Request::ResetDelay(id) => format!("reset the delay of {id}"),
+        Request::Subscribe(url) => format!("subscribe {url}"),
+        Request::Unsubscribe(url) => format!("unsubscribe {url}"),
         other => unreachable!("users do not choose {other:?}"),
     }
 }
@@ -44,7 +52,8 @@ fn app_change(id: &PathId, change: &AppChange) -> String {
     match change {
         AppChange::Replace(new) => format!("put {}", app(new)),
         AppChange::Revert(version) => format!("revert {id} to {version}"),
-        AppChange::Patch(_) | AppChange::Scale(_) => format!("change {id}"),
+        AppChange::Scale(instances) => format!("scale {id} to {instances}"),
+        AppChange::Patch(_) => format!("change {id}"),
     }
 }
 

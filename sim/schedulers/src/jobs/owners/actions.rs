@@ -72,8 +72,13 @@ impl Owners {
             3 => {
                 cx.note(|| format!("kill {name}"));
                 model.kills = (model.kills.0 + 1, model.kills.1 + 1);
+                let status = cx.leader().filter(|_| cx.is_stored());
+                let status = status.and_then(|jobs| jobs.job(name.as_str()));
+                let run = status
+                    .and_then(|status| status.runs().last())
+                    .map(|run| run.id);
                 let id = cx.request(Request::Kill { name: name.clone() });
-                self.open.insert(id, (name.clone(), Asked::Kill));
+                self.open.insert(id, (name.clone(), Asked::Kill(run)));
             }
             4..=6 => {
                 cx.note(|| format!("run {name} by hand"));

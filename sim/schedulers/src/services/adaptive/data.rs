@@ -3,6 +3,7 @@
 use super::super::apps::{Behaviour, build_of};
 use super::super::pods;
 use super::super::scene::Scene;
+use super::super::timeouts::not_late;
 use super::super::truth::Truth;
 use super::super::{Context, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,9 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::model::{OfferOperation, ResourceOperation, TaskState};
 use tepui_core::resources::{Resource, Resources, Scalar};
+use tepui_core::time::Wall;
 use tepui_services::{
-    App, AppView, Change, KillCause, PathId, Request, Selection, Services, Task, Version,
-    VolumeState, VolumeView,
+    App, AppView, Change, KillCause, PathId, Request, Retention, Selection, Services, Task,
+    Version, VolumeState, VolumeView,
 };
 
 pub const KEEP_VOLUMES: Duration = Duration::from_secs(50);
@@ -36,6 +38,8 @@ pub struct Data {
     given_up: BTreeSet<Key>,
     /// Since when each one belongs to no app.
     left_at: BTreeMap<Key, Duration>,
+    /// Those that an earlier leader has taken from their app. A new one keeps them for an hour.
+    inherited: BTreeSet<Key>,
     /// Since when too few tasks of an app's build serve.
     waiting: BTreeMap<PathId, Duration>,
     /// What the last request wipes, replaces and attaches.
@@ -106,6 +110,8 @@ impl Data {
 
     pub fn on_leader(&mut self, leader: &Services) -> Verdict {
         self.seen = listed(leader);
+        let kept = self.seen.values().filter(|view| view.kept.is_some());
+        self.inherited = kept.map(|view| Arc::clone(&view.key)).collect();
         self.given_up.retain(|key| !self.seen.contains_key(key));
         let mut wanted = self.precious.difference(&self.given_up);
         match wanted.find(|key| !self.seen.contains_key(*key)) {
@@ -147,6 +153,21 @@ impl Data {
         }
         self.note_waiting(apps, cx.now());
         self.note_use(cx, leader)
+    }
+
+    /// Call this when the leader has nothing to do, and its wall clock was not set in its term.
+    pub fn none_is_late(&self, now: Wall) -> Verdict {
+        for volume in self.seen.values() {
+            if volume.state == VolumeState::Kept
+                && volume.retention == Retention::Timed
+                && !self.inherited.contains(&volume.key)
+                && let Some((since, _)) = volume.kept
+            {
+                let kept_for = Duration::from_millis((now.0 - since.0).max(0).unsigned_abs());
+                not_late(|| format!("{} is kept", volume.key), kept_for, KEEP_VOLUMES)?;
+            }
+        }
+        Ok(())
     }
 
     /// Whether a volume has expired, or is in the way of an app that has waited for its space.

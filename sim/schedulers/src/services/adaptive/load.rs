@@ -1,11 +1,12 @@
 //! A load that changes, reports of it that go missing, and the checks of scaling.
 
 use super::super::{Context, Verdict};
+use super::reaction::{Accepted, Reactions};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::rng::Rng;
-use tepui_services::{AppView, PathId, Request, Services, Traffic};
+use tepui_services::{AppView, PathId, Request, Services, Traffic, Version};
 
 pub const DOWN_AFTER: Duration = Duration::from_secs(4);
 pub const SLEEP_AFTER: Duration = Duration::from_secs(8);
@@ -28,6 +29,9 @@ struct Report {
     level: Option<u32>,
     /// The tasks, for a report of CPUs.
     tasks: Vec<TaskId>,
+    term: u64,
+    /// The versions of the apps that had no deployment.
+    settled: BTreeMap<PathId, Version>,
 }
 
 #[derive(Debug)]
@@ -40,6 +44,9 @@ pub struct Load {
     gaps: [Duration; 2],
     /// Those that may be fresh, by the ids of their requests.
     reports: BTreeMap<u64, Report>,
+    reactions: Reactions,
+    /// When the load balancer first confirmed the removal of each task.
+    pub confirmed_at: BTreeMap<TaskId, Duration>,
 }
 
 impl Load {
@@ -50,6 +57,8 @@ impl Load {
             level: 1,
             gaps: [Duration::ZERO; 2],
             reports: BTreeMap::new(),
+            reactions: Reactions::default(),
+            confirmed_at: BTreeMap::new(),
         }
     }
 
@@ -92,10 +101,13 @@ impl Load {
         }
         let tasks = views.iter().flat_map(|view| view.tasks.values());
         let removed = tasks.filter(|task| task.kill.is_some());
-        let (name, removed) = (
-            String::from("edge"),
-            removed.map(|t| t.id.clone()).collect(),
-        );
+        let removed: Vec<TaskId> = removed.map(|task| task.id.clone()).collect();
+        for id in &removed {
+            self.confirmed_at.entry(id.clone()).or_insert(now);
+        }
+        let settled = views.iter().filter(|view| view.deployment.is_none());
+        let settled = settled.map(|view| (view.definition.app.id.clone(), view.definition.version));
+        let name = String::from("edge");
         let balancer = name.clone();
         cx.request_in(term, Request::Balancer { name, removed });
         let mut send = |request, level, tasks| {
@@ -105,6 +117,8 @@ impl Load {
                 is_accepted: false,
                 level,
                 tasks,
+                term,
+                settled: settled.clone().collect(),
             };
             self.reports.insert(cx.request_in(term, request), report);
         };
@@ -133,6 +147,32 @@ impl Load {
         if let Some(report) = self.reports.get_mut(&id) {
             (report.answered_at, report.is_accepted) = (Some(now), is_accepted);
         }
+    }
+
+    /// Call this after [`Self::on_answer`], if the leader has reconciled its tasks.
+    pub fn check_reaction(&mut self, cx: &Context<'_>, id: u64) -> Verdict {
+        let (Some(report), Some(leader)) = (self.reports.get(&id), cx.leader()) else {
+            return Ok(());
+        };
+        // After a longer time, later reports may have had their effects.
+        let is_prompt = cx.now() < report.sent_at + EVERY / 2 && cx.term() == Some(report.term);
+        let Some(level) = report.level.filter(|_| report.is_accepted && is_prompt) else {
+            return Ok(());
+        };
+        let accepted = Accepted {
+            term: report.term,
+            sent_at: report.sent_at,
+            answered_at: cx.now(),
+            level,
+        };
+        for (id, version) in &report.settled {
+            if let Some(view) = leader.app(id)
+                && view.definition.version == *version
+            {
+                self.reactions.on_report(&view, accepted)?;
+            }
+        }
+        Ok(())
     }
 
     /// Call this after each step. A new version may set other instances.

@@ -8,10 +8,11 @@
 //! | `checks-end-with-containers` | after each step: an ended container is not healthy |
 //! | `failed-secrets-return` | at each launch: a previous value exactly after a reverted secret |
 //! | `failed-upgrades-return` | at each failure: the app stays, with a build that served |
-//! | `moves-start-first` | at each kill of a task that a user has asked to move |
+//! | `moves-start-first` | at each kill of a task that must move, and each launch beside it |
 //! | `scaling-follows-the-load` | at each change of the instances: bounds, and fresh, low reports |
 //! | `volumes-are-kept` | whenever a volume changes its state, is used or is destroyed |
 //! | `resizes-reserve-first` | at each kill of a task with a volume, and while its successor runs |
+//! | `nothing-is-late` | after each report of the load, and at the end of each keep time |
 //!
 //! After the healing, an upgrade with a deadline must end by itself, the instances must suit the
 //! load, and agents must have no reservation without a purpose.
@@ -19,6 +20,7 @@
 mod approval;
 mod data;
 mod load;
+mod reaction;
 mod requests;
 mod rollouts;
 mod secrets;
@@ -134,6 +136,7 @@ impl Adaptive {
     ) -> Verdict {
         for task in launched {
             self.rollouts.launch(cx, scene, task)?;
+            self.rollouts.leave(scene, task, earlier)?;
             self.approvals.launch(cx, scene, task)?;
             self.data.launch(cx, scene, task)?;
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_services::{
     ActionKind, AppView, Change, Control, Definition, Deployment, DeploymentId, KillCause, Outcome,
-    PathId, Request, Services, Task, Version,
+    PathId, Request, Services, Task, Tasks, Version,
 };
 
 const CANARIES: &str = "services.canaries-wait";
@@ -154,6 +154,32 @@ impl Rollouts {
             true => "services.upgrade-returned",
             false => "services.upgrade-failed",
         });
+        Ok(())
+    }
+
+    /// The successor of a task that must move starts elsewhere, unless instances are missing.
+    pub fn leave(&self, scene: &Scene<'_>, task: &Task, earlier: &Tasks) -> Verdict {
+        let mut moving = scene.view.tasks.values().filter(|one| one.is_evacuating);
+        let (Some(moving), None) = (moving.next(), moving.next()) else {
+            return Ok(());
+        };
+        let mut asked_at = self.moves.get(&moving.id).into_iter();
+        let staying = scene.view.tasks.values().filter(|one| is_alive(one));
+        let staying = staying.filter(|one| earlier.contains_key(&one.id)).count();
+        // The successor of a task that has ended may have been ordered to this agent.
+        let has_other_moves = self
+            .moves
+            .iter()
+            .any(|(id, at)| *id != moving.id && scene.now < *at + MOVE_HOLDS);
+        if asked_at.any(|at| scene.now < *at + MOVE_HOLDS)
+            && !has_other_moves
+            && staying >= scene.view.instances as usize
+            && !scene.is_held
+            && task.agent.id == moving.agent.id
+        {
+            let found = format!("{} starts on the agent that {} leaves", task.id, moving.id);
+            return Err(("services.moves-start-first", found));
+        }
         Ok(())
     }
 

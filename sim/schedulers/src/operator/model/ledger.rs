@@ -1,0 +1,223 @@
+//! Which volumes have data, and what the operator has allowed to happen to them.
+//!
+//! The outcome of an order may stay unknown. So an order allows its effects from the moment at
+//! which it is sent, and demands them only once it is acknowledged.
+
+use super::{Order, Overview, Steering, Verdict, VolumeId, Workload};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// After a rescue, the scheduler searches the agents for 30 s on its own clock.
+const SEARCH_MIN: Duration = Duration::from_secs(29);
+
+/// The decision to start a task on a volume.
+#[derive(Clone, Debug)]
+pub struct Launch {
+    /// The app.
+    pub workload: Workload,
+    /// The volume, which may be a new one.
+    pub volume: VolumeId,
+    /// How many instances the app should have.
+    pub instances: u32,
+    /// Whether its agent shows that the volume has left its app: no CPUs are reserved beside it.
+    pub looks_replaced: bool,
+}
+
+/// Judges deletions and launches by the orders of the operator.
+#[derive(Debug, Default)]
+pub struct Ledger {
+    /// The value of `--keep_volumes`.
+    keep: Duration,
+    /// The volumes with data, each with its host.
+    contents: BTreeMap<VolumeId, String>,
+    /// The volumes with the current data of an app. No other one may take their place.
+    required: BTreeMap<VolumeId, Workload>,
+    /// The volumes on which their app may start.
+    allowed: BTreeSet<VolumeId>,
+    wiped: BTreeSet<VolumeId>,
+    /// When the app of a volume was destroyed.
+    destroyed_at: BTreeMap<VolumeId, Duration>,
+    marked_gone: BTreeSet<String>,
+    /// The volumes that belonged to instances at the last backup.
+    in_backup: BTreeSet<VolumeId>,
+    /// The required volumes that a rescue has taken from their apps, each with its time.
+    forgotten: BTreeMap<VolumeId, Duration>,
+}
+
+impl Ledger {
+    /// A ledger for a cluster with this value of `--keep_volumes`.
+    #[must_use]
+    pub fn new(keep: Duration) -> Ledger {
+        Ledger {
+            keep,
+            ..Ledger::default()
+        }
+    }
+
+    /// The volumes with data, each with its host.
+    #[must_use]
+    pub fn contents(&self) -> &BTreeMap<VolumeId, String> {
+        &self.contents
+    }
+
+    /// Whether a volume has the current data of its app.
+    #[must_use]
+    pub fn is_required(&self, volume: &str) -> bool {
+        self.required.contains_key(volume)
+    }
+
+    /// Call this when an order is sent, and whenever the overview changes until it is answered.
+    pub fn allow(&mut self, order: &Order, overview: &Overview, now: Duration) {
+        match order {
+            Order::Destroy { workload, wipe } => {
+                self.allow_removal(*workload, *wipe, overview, now);
+            }
+            Order::Steer(id, Steering::Rollback) => {
+                let undone = overview.deployments.iter().filter(|one| one.id == *id);
+                for workload in undone.flat_map(|one| &one.creates) {
+                    self.allow_removal(*workload, false, overview, now);
+                }
+            }
+            Order::Kill { task, wipe: true } => {
+                let mut volumes = overview.volumes.iter();
+                let used = volumes.find(|one| one.is_attached && one.task.as_ref() == Some(task));
+                if let Some(volume) = used {
+                    self.allow_wipe(&volume.id);
+                }
+            }
+            Order::Wipe(volume) => self.allow_wipe(volume),
+            Order::SetAside(volume) => drop(self.required.remove(volume)),
+            Order::TakeBack { volume, replace } => {
+                self.allowed.insert(volume.clone());
+                let Some(workload) = overview.volume(volume).map(|one| one.workload) else {
+                    return;
+                };
+                // The operator has chosen the app's data: this volume, and the other attached ones.
+                self.required.retain(|id, own| {
+                    let is_attached = overview.volume(id).is_some_and(|one| one.is_attached);
+                    *own != workload || (is_attached && Some(id) != replace.as_ref())
+                });
+            }
+            Order::MarkGone { agent_id } if self.keep.is_zero() => {
+                self.marked_gone.insert(agent_id.clone());
+                for volume in &overview.volumes {
+                    if volume.agent_id == *agent_id {
+                        self.required.remove(&volume.id);
+                    }
+                }
+            }
+            Order::Backup => {
+                let attached = overview.volumes.iter().filter(|one| one.is_attached);
+                self.in_backup = attached.map(|one| one.id.clone()).collect();
+            }
+            Order::Rescue => {
+                let newer = (self.required.keys()).filter(|id| !self.in_backup.contains(*id));
+                self.forgotten.extend(newer.map(|id| (id.clone(), now)));
+            }
+            Order::ReplaceDisk(host) => self.contents.retain(|_, own| own != host),
+            _ => {}
+        }
+    }
+
+    fn allow_removal(
+        &mut self,
+        workload: Workload,
+        wipe: bool,
+        overview: &Overview,
+        now: Duration,
+    ) {
+        self.required.retain(|_, own| *own != workload);
+        for volume in overview.attached(workload) {
+            self.destroyed_at.entry(volume.id.clone()).or_insert(now);
+            if wipe {
+                self.allow_wipe(&volume.id);
+            }
+        }
+    }
+
+    fn allow_wipe(&mut self, volume: &str) {
+        self.wiped.insert(volume.to_owned());
+        self.required.remove(volume);
+    }
+
+    /// Call this when the scheduler has accepted an order.
+    pub fn acknowledge(&mut self, order: &Order, overview: &Overview) {
+        match order {
+            Order::SetAside(volume) => drop(self.allowed.remove(volume)),
+            Order::TakeBack { volume, replace } => {
+                if let Some(replaced) = replace {
+                    self.allowed.remove(replaced);
+                }
+                self.confirm(volume, overview);
+            }
+            _ => {}
+        }
+    }
+
+    /// A task or a copy has written to a volume.
+    pub fn write(&mut self, volume: &str, host: &str) {
+        self.contents.insert(volume.to_owned(), host.to_owned());
+    }
+
+    /// The scheduler has stored that an app uses this volume. Call this only between orders.
+    pub fn confirm(&mut self, volume: &str, overview: &Overview) {
+        let Some(row) = overview.volume(volume).filter(|row| row.is_attached) else {
+            return;
+        };
+        self.destroyed_at.remove(volume);
+        self.forgotten.remove(volume);
+        if self.contents.contains_key(volume) && !self.marked_gone.contains(&row.agent_id) {
+            self.required.insert(row.id.clone(), row.workload);
+        }
+    }
+
+    /// Judges the decision to start a task.
+    ///
+    /// # Errors
+    /// If the volume is empty or older, and the app has data for all its instances elsewhere.
+    pub fn launch(&mut self, launch: &Launch, overview: &Overview, now: Duration) -> Verdict {
+        if !self.allowed.insert(launch.volume.clone()) {
+            return Ok(());
+        }
+        let required = (self.required.iter()).filter(|(_, own)| **own == launch.workload);
+        let mut current: Vec<VolumeId> = required.map(|(id, _)| id.clone()).collect();
+        if !launch.looks_replaced {
+            // The guide states this limit: the records are from a backup, the newer volume was not
+            // found in the search, and the older one does not show that it was replaced.
+            current.retain(|id| !self.is_undetectable(id, overview, now));
+            (self.required).retain(|id, own| *own != launch.workload || current.contains(id));
+        }
+        if current.len() < launch.instances as usize || current.contains(&launch.volume) {
+            return Ok(());
+        }
+        let age = match self.contents.contains_key(&launch.volume) {
+            true => "older",
+            false => "empty",
+        };
+        let (app, volume) = (launch.workload.id(), &launch.volume);
+        let found = format!("{app} starts on the {age} volume {volume}, and not on {current:?}");
+        Err(("operator.apps-start-on-their-data", found))
+    }
+
+    fn is_undetectable(&self, volume: &str, overview: &Overview, now: Duration) -> bool {
+        let was_searched = (self.forgotten.get(volume)).is_some_and(|at| *at + SEARCH_MIN <= now);
+        let row = overview.volume(volume);
+        was_searched && !row.is_some_and(|row| row.is_attached || row.is_disputed)
+    }
+
+    /// Judges that a volume with data has left its disk.
+    ///
+    /// # Errors
+    /// If no order allows that.
+    pub fn delete(&mut self, volume: &str, now: Duration) -> Verdict {
+        self.contents.remove(volume);
+        // The scheduler's clock may drift.
+        let keep = self.keep.mul_f64(0.99);
+        let has_expired = (self.destroyed_at.get(volume)).is_some_and(|at| *at + keep <= now);
+        if self.wiped.contains(volume) || has_expired {
+            return Ok(());
+        }
+        let found = format!("{volume} is deleted, but was neither wiped nor kept for its time");
+        Err(("operator.data-is-deleted-by-order", found))
+    }
+}

@@ -1,0 +1,55 @@
+//! Each request that an operator can send is in the model, or is listed here with a reason.
+
+const LISTED: &str = include_str!("requests.txt");
+const DRIVER: &str = concat!(
+    include_str!("../simulated/orders.rs"),
+    include_str!("../simulated/copy.rs"),
+);
+
+/// The names of the variants of an enum in a file.
+fn variants(source: &str, name: &str) -> Vec<String> {
+    let (_, rest) = source.split_once(&format!("pub enum {name} {{")).unwrap();
+    let (body, _) = rest.split_once("\n}").unwrap();
+    let lines = body.lines().filter_map(|line| line.strip_prefix("    "));
+    let lines = lines.filter(|line| line.starts_with(char::is_uppercase));
+    let name = |line: &str| line.chars().take_while(|c| c.is_alphanumeric()).collect();
+    lines.map(name).collect()
+}
+
+#[test]
+fn each_request_is_in_the_model_or_has_a_reason() {
+    let masters = include_str!("../../../../../core/src/data/message/operator.rs");
+    let services = include_str!("../../../../../core/services/src/api/request.rs");
+    let jobs = include_str!("../../../../../core/jobs/src/api/request.rs");
+    let enums = [
+        ("MasterRequest", variants(masters, "Request")),
+        ("Request", variants(services, "Request")),
+        ("Change", variants(services, "Change")),
+        ("JobRequest", variants(jobs, "Request")),
+    ];
+    let mut listed: Vec<&str> = Vec::new();
+    for line in LISTED.lines().filter(|line| !line.starts_with('#')) {
+        let (names, reason) = line.split_once(": ").expect("NAMES: REASON");
+        assert!(reason.len() > 10, "{names} need a reason");
+        listed.extend(names.split(", "));
+    }
+    let words: Vec<&str> = (DRIVER.split(|c: char| !c.is_alphanumeric() && c != ':')).collect();
+    for (owner, variants) in enums {
+        assert!(variants.len() > 3, "{owner} was not read");
+        for variant in variants {
+            let name = format!("{owner}::{variant}");
+            let is_listed = listed.contains(&&*name);
+            let is_modelled = words.contains(&&*name);
+            assert!(
+                is_listed || is_modelled,
+                "add {name} to the model, or to requests.txt"
+            );
+            assert!(
+                !(is_listed && is_modelled),
+                "remove {name} from requests.txt"
+            );
+            listed.retain(|other| *other != name);
+        }
+    }
+    assert_eq!(listed, [""; 0], "these requests do not exist");
+}

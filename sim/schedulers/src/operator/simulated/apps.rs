@@ -1,0 +1,105 @@
+//! The definitions of the operator's apps.
+
+use crate::operator::model::{Build, Workload};
+use std::time::Duration;
+use tepui_core::resources::Scalar;
+use tepui_services::{
+    App, HealthCheck, PathId, Pod, PodContainer, PodMount, PodVolume, PodVolumeSource,
+    UnreachableStrategy, UpgradeStrategy,
+};
+use tepui_workload::{Container, ContainerKind, PersistentVolume, Volume, VolumeSource};
+
+const PATH: &str = "data";
+const CRASHES: &str = "sleep 0.3; exit 1";
+
+/// Whether an app that is no pod has a broken build.
+pub(super) fn is_broken(app: &App) -> bool {
+    app.cmd.as_deref() == Some(CRASHES)
+}
+
+pub(super) fn path(workload: Workload) -> PathId {
+    PathId::parse(workload.id()).expect("the ids of workloads are valid")
+}
+
+pub(super) fn definition(build: &Build) -> App {
+    let mut app = App::new(path(build.workload));
+    app.instances = build.instances;
+    app.mem = Scalar::from_units(build.memory);
+    app.backoff.max = Duration::from_secs(10);
+    app.env.insert("BUILD".into(), build.number.to_string());
+    app.cmd = Some(match build.is_broken {
+        true => CRASHES.into(),
+        false => "sleep infinity".into(),
+    });
+    match build.workload {
+        Workload::Web => {
+            app.health_checks = vec![health_check()];
+            app.dependencies = vec![path(Workload::Database)];
+            app.rollout.canaries = 1;
+        }
+        Workload::Daemon => app.every_agent = true,
+        Workload::Database => {
+            add_volume(&mut app, build);
+            app.health_checks = vec![health_check()];
+            app.rollout.deadline = Some(Duration::from_secs(15));
+            app.rollout.auto_revert = true;
+        }
+        Workload::Pair => add_volume(&mut app, build),
+        Workload::Pod => {
+            add_volume(&mut app, build);
+            make_pod(&mut app);
+        }
+    }
+    app
+}
+
+fn health_check() -> HealthCheck {
+    HealthCheck {
+        grace_period: Duration::from_secs(5),
+        interval: Duration::from_secs(2),
+        timeout: Duration::from_secs(1),
+        ..HealthCheck::default()
+    }
+}
+
+fn add_volume(app: &mut App, build: &Build) {
+    let space = PersistentVolume {
+        size_mib: build.volume_size.into(),
+        ..PersistentVolume::default()
+    };
+    app.container = Some(Container {
+        kind: ContainerKind::Mesos,
+        volumes: vec![Volume {
+            container_path: PATH.into(),
+            read_only: false,
+            source: VolumeSource::Persistent(space),
+        }],
+        ..Container::default()
+    });
+    app.upgrade = UpgradeStrategy::RESIDENT;
+    app.unreachable = UnreachableStrategy::Disabled;
+}
+
+fn make_pod(app: &mut App) {
+    let mut main = PodContainer::new("main");
+    main.cmd = app.cmd.take();
+    main.amounts.mem = app.mem;
+    main.port_count = 1;
+    main.mounts.push(PodMount {
+        volume: PATH.into(),
+        path: PATH.into(),
+        read_only: false,
+    });
+    let mut side = PodContainer::new("side");
+    side.cmd = Some("sleep infinity".into());
+    let mut pod = Pod::new(vec![main, side]);
+    for container in &mut pod.containers {
+        container.amounts.cpus = pod.executor.cpus;
+    }
+    pod.volumes.push(PodVolume {
+        name: PATH.into(),
+        source: PodVolumeSource::Persistent,
+    });
+    app.ports[0].name = Some("www".into());
+    app.pod = Some(Box::new(pod));
+}

@@ -1,0 +1,111 @@
+//! Compares what the leader shows with what the hosts really have.
+
+use super::observe::{has_only_volume, has_volume};
+use super::{Context, SimulatedOperator};
+use crate::operator::model::{Launch, Overview, Verdict, Workload};
+use std::time::Duration;
+use tepui_core::model::TaskState;
+use tepui_services::{PathId, Services, Task};
+
+/// A subscribed scheduler learns within this time that a host is lost. The masters of the scenarios
+/// need 9 s, or 15 s after an election.
+const NOTICED_WITHIN: Duration = Duration::from_secs(25);
+
+pub(super) fn has_processes(cx: &Context<'_>, task: &Task) -> bool {
+    let ids = task.members().map(|(_, id)| id);
+    let mut ids = ids.chain(task.containers.is_empty().then(|| task.id.clone()));
+    ids.all(|id| cx.processes().contains_key(&id))
+}
+
+impl SimulatedOperator {
+    /// Judges the launches that the leader has decided in its last step.
+    pub(super) fn check_launches(&mut self, cx: &mut Context<'_>, leader: &Services) -> Verdict {
+        let launched = leader.statistics().launched;
+        if std::mem::replace(&mut self.launched, launched) == launched {
+            return Ok(());
+        }
+        let overview = self.overview(leader);
+        for view in leader.apps(&PathId::root()) {
+            for task in view.tasks.values() {
+                let Some(volume) = &task.reservation else {
+                    continue;
+                };
+                if !self.judged.insert(task.id.clone()) {
+                    continue;
+                }
+                let launch = Launch {
+                    workload: Workload::of(task.app_id().as_str()).expect("it is the operator's"),
+                    volume: volume.to_string(),
+                    instances: view.instances.max(task.definition.app.instances),
+                    looks_replaced: has_only_volume(cx, &task.agent.hostname, volume),
+                };
+                self.ledger.launch(&launch, &overview, cx.now())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Judges the volumes that have left their disks.
+    pub(super) fn check_deletions(&mut self, cx: &mut Context<'_>) -> Verdict {
+        for (volume, host) in self.ledger.contents().clone() {
+            if has_volume(cx, &host, &volume) != Some(false) {
+                continue;
+            }
+            cx.probe("operator.volume-deleted");
+            self.ledger.delete(&volume, cx.now())?;
+            if !self.reported.contains(&volume) {
+                let found = format!("{volume} is deleted without an event");
+                return Err(("operator.deletions-are-reported", found));
+            }
+        }
+        Ok(())
+    }
+
+    /// Tells the ledger which volumes the apps use.
+    pub(super) fn confirm_volumes(&mut self, leader: &Services, overview: &Overview) {
+        for view in leader.apps(&PathId::root()) {
+            for task in view.tasks.values() {
+                if let Some(volume) = &task.reservation
+                    && task.state() == TaskState::Running
+                    && self.started.contains(&task.id)
+                {
+                    self.ledger.confirm(volume, overview);
+                }
+            }
+        }
+    }
+
+    /// Checks what makes `tepui status` say that all is well.
+    pub(super) fn check_status(&mut self, cx: &mut Context<'_>, leader: &Services) -> Verdict {
+        let now = cx.now();
+        let is_overdue = |since: Duration| since.max(self.informed_since) + NOTICED_WITHIN < now;
+        let views = leader.apps(&PathId::root());
+        for task in views.iter().flat_map(|view| view.tasks.values()) {
+            if task.is_serving()
+                && let Some(ended_at) = self.ended_at.get(&task.id)
+                && is_overdue(*ended_at)
+            {
+                let found = format!("{} serves, but has ended at {ended_at:?}", task.id);
+                return Err(("operator.nothing-dead-counts-as-running", found));
+            }
+        }
+        let warnings = leader.data_warnings();
+        for view in &views {
+            let id = &view.definition.app.id;
+            let mut hosts = (view.tasks.values())
+                .filter(|task| task.reservation.is_some() && task.kill.is_none())
+                .map(|task| &task.agent.hostname);
+            let is_lost =
+                |host: &&String| self.off_since.get(*host).is_some_and(|at| is_overdue(*at));
+            let Some(host) = hosts.find(is_lost) else {
+                continue;
+            };
+            cx.probe("operator.app-waits-for-host");
+            if !warnings.iter().any(|one| one.app == *id) {
+                let found = format!("{id} has its data on {host}, and no warning says so");
+                return Err(("operator.waits-name-their-host", found));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,144 @@
+//! After the healing, the operator follows the warnings until all apps serve, and then removes
+//! everything.
+
+use super::checks::has_processes;
+use super::observe::{has_volume, volume_id};
+use super::{Context, SimulatedOperator};
+use crate::operator::model::{Order, Overview, Steering, VolumeRow, Workload};
+use tepui_services::{PathId, Services};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Random,
+    /// This many apps have got a build that works.
+    Deploying(usize),
+    Repairing,
+    Removing,
+}
+
+impl SimulatedOperator {
+    pub(super) fn next_order(
+        &mut self,
+        cx: &mut Context<'_>,
+        leader: &Services,
+        overview: &Overview,
+    ) -> Option<Order> {
+        if self.phase == Phase::Random {
+            return self.operator.draw(overview);
+        }
+        if let Some(order) = self.operator.undo(overview) {
+            return Some(order);
+        }
+        if let Phase::Deploying(count) = self.phase {
+            let Some(workload) = Workload::ALL.get(count) else {
+                self.phase = Phase::Repairing;
+                return None;
+            };
+            let build = self.operator.good_build(*workload);
+            self.final_deploy = Some(Order::Deploy { build, force: true });
+            return self.final_deploy.clone();
+        }
+        if self.phase == Phase::Repairing {
+            if self.trouble(cx, leader).is_some() {
+                return self.repair(cx, leader, overview);
+            }
+            self.phase = Phase::Removing;
+        }
+        if let Some(app) = overview.apps.first() {
+            let workload = app.workload;
+            return Some(Order::Destroy {
+                workload,
+                wipe: false,
+            });
+        }
+        let volume = overview.volumes.iter().find(|one| !one.is_attached)?;
+        Some(Order::Wipe(volume.id.clone()))
+    }
+
+    /// Does what the warnings advise, and promotes canaries.
+    fn repair(
+        &mut self,
+        cx: &mut Context<'_>,
+        leader: &Services,
+        overview: &Overview,
+    ) -> Option<Order> {
+        let is_missing = |one: &VolumeRow| {
+            (one.host.as_ref()).is_some_and(|host| has_volume(cx, host, &one.id) == Some(false))
+        };
+        if let Some(volume) = overview.volumes.iter().find(|one| one.is_disputed) {
+            let is_wanted = self.ledger.is_required(&volume.id) && !is_missing(volume);
+            cx.probe("operator.dispute-decided");
+            return Some(match is_wanted {
+                true => overview.take_back(volume),
+                false => Order::SetAside(volume.id.clone()),
+            });
+        }
+        // The operator gives a volume up only if its data is really gone, and `why` names it.
+        let now = cx.leader_now()?;
+        for volume in &overview.volumes {
+            let id = super::apps::path(volume.workload);
+            let advice = format!("tepui volumes set-aside {}", volume.id);
+            let is_named = leader
+                .why(now, &id)
+                .is_some_and(|why| why.contains(&advice));
+            if is_named && (!volume.is_attached || is_missing(volume)) {
+                return Some(Order::SetAside(volume.id.clone()));
+            }
+        }
+        // A good build can miss its deadline while the app waits for its data.
+        for view in leader.apps(&PathId::root()) {
+            if view.setback.is_some() && super::apps::is_broken(&view.definition.app) {
+                let workload = Workload::of(view.definition.app.id.as_str())?;
+                let build = self.operator.good_build(workload);
+                return Some(Order::Deploy { build, force: true });
+            }
+        }
+        self.repairs += 1;
+        let deployments = &overview.deployments;
+        let deployment = deployments.get(self.repairs % deployments.len().max(1))?;
+        Some(Order::Steer(deployment.id.clone(), Steering::Promote))
+    }
+
+    /// Why not all is well, or why the leader is wrong to say so.
+    pub(super) fn trouble(&self, cx: &Context<'_>, leader: &Services) -> Option<String> {
+        if let Some(warning) = leader.data_warnings().first() {
+            return Some(format!("{}: {}", warning.app, warning.text));
+        }
+        for view in leader.apps(&PathId::root()) {
+            let app = &view.definition.app;
+            let wanted = match app.every_agent {
+                true => self.hosts.len(),
+                false => view.instances as usize,
+            };
+            let serving = view.tasks.values().filter(|task| task.is_serving());
+            let serving = serving.filter(|task| has_processes(cx, task)).count();
+            if serving != wanted || view.deployment.is_some() {
+                let why = leader.why(cx.leader_now()?, &app.id).unwrap_or_default();
+                return Some(format!("{}: {serving} of {wanted} serve. {why}", app.id));
+            }
+        }
+        let overview = self.overview(leader);
+        let deleting = leader.pending_deletions();
+        let mut contents = self.ledger.contents().keys();
+        let unlisted = contents.find(|id| {
+            overview.volume(id).is_none() && deleting.iter().all(|one| *one.key != ***id)
+        });
+        unlisted.map(|id| format!("{id} has data, and is not listed"))
+    }
+
+    /// What is left after the operator has removed everything.
+    pub(super) fn remains(&self, cx: &Context<'_>) -> Option<String> {
+        if let Some(task_id) = cx.processes().keys().next() {
+            return Some(format!("{task_id} outlives its app"));
+        }
+        for host in &self.hosts {
+            let Some(reserved) = cx.reserved_on(&host.name) else {
+                return Some(format!("{} does not run", host.name));
+            };
+            if let Some(volume) = reserved.iter().find_map(volume_id) {
+                return Some(format!("{} still reserves for {volume}", host.name));
+            }
+        }
+        None
+    }
+}

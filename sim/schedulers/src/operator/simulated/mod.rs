@@ -1,0 +1,325 @@
+//! Carries the operator's orders out in the simulator.
+
+mod apps;
+mod checks;
+mod copy;
+mod ending;
+mod observe;
+mod orders;
+mod rescuable;
+
+use super::model::{HostRow, Ledger, Operator, Order, Overview, Verdict, VolumeId};
+use ending::Phase;
+use rescuable::{Input, Rescuable};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_core::ids::TaskId;
+use tepui_core::model::FrameworkInfo;
+use tepui_core::resources::Role;
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::replicated::{Entries, Failure, RESCUED};
+use tepui_services::{
+    Answer, Config, Event, Output, ProbeOutcome, ProbeResult, Reclaim, Reply, Request, Response,
+    Services, Task,
+};
+use tepui_sim::replicated::{Intervention, Process, Users};
+
+type Context<'a> = tepui_sim::replicated::Context<'a, Rescuable>;
+
+/// In two of three runs, the volumes of destroyed apps are kept for this long.
+const KEEP_VOLUMES: Duration = Duration::from_secs(30);
+
+/// How often the hosts are compared with the ledger, and a move takes its next step.
+const LOOK_EVERY: Duration = Duration::from_millis(400);
+
+/// What a scenario may set.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    /// The mean time between two orders.
+    every: Duration,
+    /// How many agents the cluster has; at least three.
+    agents: usize,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            every: Duration::from_secs(1),
+            agents: 3,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct SimulatedOperator {
+    every: Duration,
+    keep_volumes: Duration,
+    rng: Rng,
+    operator: Operator,
+    ledger: Ledger,
+    phase: Phase,
+    next_order_at: Duration,
+    is_order_due: bool,
+    /// The last order that deploys a build that works, after the healing.
+    final_deploy: Option<Order>,
+    repairs: usize,
+    hosts: Vec<HostRow>,
+    backup: Option<Arc<Entries>>,
+    /// The request without an answer. The operator gives one order at a time.
+    open: Option<(u64, Option<Order>)>,
+    copy: Option<copy::Copy>,
+    /// The leader's count of launches after its last step, and the launches that were judged.
+    launched: u64,
+    judged: BTreeSet<TaskId>,
+    /// The instances of which a process has started, and when one has first ended.
+    started: BTreeSet<TaskId>,
+    ended_at: BTreeMap<TaskId, Duration>,
+    off_since: BTreeMap<String, Duration>,
+    /// Since when the leader has been subscribed without a break.
+    informed_since: Duration,
+    /// The volumes whose deletion has had an event, or may have lost it with a leader.
+    reported: BTreeSet<VolumeId>,
+}
+
+fn enforce(cx: &mut Context<'_>, verdict: Verdict) {
+    if let Err((promise, found)) = verdict {
+        cx.violate(promise, found);
+    }
+}
+
+impl SimulatedOperator {
+    fn overview(&self, leader: &Services) -> Overview {
+        observe::overview(leader, &self.hosts)
+    }
+
+    fn look_at_hosts(&mut self, cx: &Context<'_>) {
+        for host in &mut self.hosts {
+            observe::update_host(cx, host);
+            if host.is_running {
+                self.off_since.remove(&host.name);
+            } else {
+                self.off_since.entry(host.name.clone()).or_insert(cx.now());
+            }
+        }
+    }
+
+    fn check(&mut self, cx: &mut Context<'_>, leader: &Services) -> Verdict {
+        self.check_status(cx, leader)?;
+        let unstored = (cx.leader().zip(cx.leader_now())).and_then(|(one, now)| one.unstored(now));
+        unstored.map_or(Ok(()), |found| {
+            Err(("operator.a-new-leader-continues", found))
+        })
+    }
+}
+
+impl Users for SimulatedOperator {
+    type Logic = Rescuable;
+    type Settings = Settings;
+
+    fn new(settings: &Settings, mut rng: Rng) -> SimulatedOperator {
+        let keep_volumes = match rng.chance(2, 3) {
+            true => KEEP_VOLUMES,
+            false => Duration::ZERO,
+        };
+        let host = |number| HostRow {
+            name: format!("agent-{number}"),
+            agent_id: None,
+            is_running: false,
+        };
+        SimulatedOperator {
+            every: settings.every,
+            keep_volumes,
+            operator: Operator::new(rng.fork("orders")),
+            rng,
+            ledger: Ledger::new(keep_volumes),
+            phase: Phase::Random,
+            next_order_at: Duration::ZERO,
+            is_order_due: false,
+            final_deploy: None,
+            repairs: 0,
+            hosts: (1..=settings.agents).map(host).collect(),
+            backup: None,
+            open: None,
+            copy: None,
+            launched: 0,
+            judged: BTreeSet::new(),
+            started: BTreeSet::new(),
+            ended_at: BTreeMap::new(),
+            off_since: BTreeMap::new(),
+            informed_since: Duration::ZERO,
+            reported: BTreeSet::new(),
+        }
+    }
+
+    fn config(&self) -> Config {
+        Config {
+            role: Role::new("services").expect("it is a role"),
+            launch_timeout: Duration::from_secs(30),
+            min_uptime: Duration::from_secs(1),
+            keep_volumes: self.keep_volumes,
+            reclaim: Reclaim::Never,
+            ..Config::default()
+        }
+    }
+
+    fn describe(&self, info: &mut FrameworkInfo) {
+        info.roles = vec![self.config().role];
+        info.capabilities.task_killing_state = true;
+    }
+
+    fn on_wake(&mut self, cx: &mut Context<'_>, _token: u64) {
+        // Now and then the operator is away for long enough that timeouts pass.
+        let longest = match self.phase == Phase::Random && self.rng.chance(1, 30) {
+            true => 60 * self.every,
+            false => 2 * self.every,
+        };
+        if cx.now() >= self.next_order_at {
+            self.next_order_at = cx.now() + self.rng.between(Duration::ZERO, longest);
+            self.is_order_due = true;
+        }
+        cx.wake_after(LOOK_EVERY, 0);
+        self.look_at_hosts(cx);
+        let verdict = self.check_deletions(cx);
+        enforce(cx, verdict);
+        if !cx.is_subscribed() {
+            self.informed_since = cx.now();
+        }
+        let Some(leader) = cx.leader().filter(|_| self.open.is_none()) else {
+            return;
+        };
+        let Some(leader) = leader.services() else {
+            return cx.abdicate();
+        };
+        let overview = self.overview(leader);
+        if cx.is_stored() {
+            self.confirm_volumes(leader, &overview);
+        }
+        if let Some(copy) = self.copy.take() {
+            return self.continue_copy(cx, copy, &overview);
+        }
+        if !std::mem::take(&mut self.is_order_due) {
+            return;
+        }
+        let verdict = self.check(cx, leader);
+        enforce(cx, verdict);
+        if let Some(order) = self.next_order(cx, leader, &overview) {
+            self.give(cx, order, &overview);
+        }
+    }
+
+    fn on_answer(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: u64,
+        result: Result<Option<Answer>, Failure>,
+    ) {
+        let Some((_, order)) = self.open.take_if(|(open, _)| *open == id) else {
+            return;
+        };
+        let Ok(Some(Ok(reply))) = result else {
+            return;
+        };
+        if let (Reply::Spare(key), Some(copy)) = (&reply, &mut self.copy) {
+            copy.spare = Some(key.to_string());
+        }
+        let Some(order) = order else { return };
+        if let Some(leader) = cx.leader().and_then(Rescuable::services) {
+            let overview = self.overview(leader);
+            self.ledger.acknowledge(&order, &overview);
+        }
+        if let Phase::Deploying(count) = self.phase
+            && self.final_deploy.as_ref() == Some(&order)
+        {
+            self.phase = Phase::Deploying(count + 1);
+        }
+        if let Reply::Changed(changed) = &reply
+            && let Some(request) = orders::follow_up(&order, changed)
+        {
+            self.send(cx, None, Input::Request(request));
+        }
+    }
+
+    fn on_output(&mut self, cx: &mut Context<'_>, term: u64, output: Output) {
+        match output {
+            Output::Probe(probe) => {
+                let outcome = match cx.reaches(&probe.id.task_id) {
+                    true => ProbeOutcome::Response(Response {
+                        status: 200,
+                        ..Response::default()
+                    }),
+                    false => ProbeOutcome::Failed("The connection was refused.".into()),
+                };
+                let id = probe.id;
+                let request = Request::Probed(ProbeResult { id, outcome });
+                cx.request_in(term, Input::Request(request));
+            }
+            Output::Event(_, Event::VolumeDeleted(deletion)) => {
+                self.reported.insert(deletion.key.to_string());
+            }
+            Output::Event(_, Event::Registered { .. }) => self.informed_since = cx.now(),
+            Output::Event(..) => {}
+        }
+    }
+
+    fn on_leader(&mut self, cx: &mut Context<'_>, _term: u64) {
+        self.informed_since = cx.now();
+        self.launched = 0;
+        if cx
+            .leader()
+            .is_some_and(|one| one.entries().contains_key(RESCUED))
+            && let Some(framework_id) = cx.framework_id()
+        {
+            cx.intervene(Intervention::RestoredFromBackup(framework_id.clone()));
+        }
+        // The previous leader may have stored an order to delete, and ended before its event.
+        let keys = cx.leader().into_iter().flat_map(|one| one.entries().keys());
+        let ordered = keys.filter_map(|key| key.strip_prefix("deletion:"));
+        self.reported.extend(ordered.map(String::from));
+    }
+
+    fn on_handled(&mut self, cx: &mut Context<'_>) {
+        let Some(leader) = cx.leader().and_then(Rescuable::services) else {
+            return;
+        };
+        if let Some((_, Some(order))) = &self.open {
+            let overview = self.overview(leader);
+            self.ledger.allow(order, &overview, cx.now());
+        }
+        let verdict = self.check_launches(cx, leader);
+        enforce(cx, verdict);
+    }
+
+    fn on_process_start(&mut self, _cx: &mut Context<'_>, process: &Process) {
+        let task = &process.task;
+        self.started.insert(Task::instance_of(&task.task_id));
+        // The executor of a pod has its volumes.
+        let executor = task.executor.iter().map(|one| &one.resources);
+        for volume in executor
+            .chain([&task.resources])
+            .flat_map(observe::volume_ids)
+        {
+            self.ledger.write(volume, &process.hostname);
+        }
+    }
+
+    fn on_process_end(&mut self, cx: &mut Context<'_>, process: &Process, _status: Option<i32>) {
+        let instance = Task::instance_of(&process.task.task_id);
+        self.ended_at.entry(instance).or_insert(cx.now());
+    }
+
+    fn on_healed(&mut self, cx: &mut Context<'_>) {
+        self.phase = Phase::Deploying(0);
+        self.next_order_at = cx.now();
+    }
+
+    fn missing(&self, cx: &Context<'_>) -> Option<String> {
+        if self.phase == Phase::Removing {
+            return self.remains(cx);
+        }
+        let leader = cx.leader().and_then(Rescuable::services);
+        let trouble = leader.and_then(|leader| self.trouble(cx, leader));
+        trouble.or_else(|| Some(format!("the operator is in the phase {:?}", self.phase)))
+    }
+}

@@ -1,0 +1,152 @@
+//! Turns orders into requests to the scheduler, and into actions on the cluster.
+
+use super::apps::{definition, path};
+use super::copy::Copy;
+use super::rescuable::{Input, Rescuable};
+use super::{Context, SimulatedOperator};
+use crate::operator::model::{Order, Overview, Steering};
+use std::sync::Arc;
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::message::operator::Request as MasterRequest;
+use tepui_core::model::DrainConfig;
+use tepui_services::{AppChange, Change, Changed, Control, DeploymentId, Mode, Request, Selection};
+use tepui_sim::replicated::Intervention;
+
+fn forced(change: Change) -> Request {
+    Request::Change {
+        change,
+        force: true,
+        dry_run: false,
+    }
+}
+
+fn task_id(text: &str) -> TaskId {
+    TaskId::new(text).expect("the scheduler has made it")
+}
+
+pub(super) fn agent_id(text: &str) -> AgentId {
+    AgentId::new(text).expect("a master has made it")
+}
+
+/// The request for an order that the scheduler carries out in one step.
+fn request(order: &Order) -> Option<Request> {
+    Some(match order {
+        Order::Deploy { build, force } => {
+            let app = Arc::new(definition(build));
+            Request::Change {
+                change: Change::Apps {
+                    apps: vec![(app.id.clone(), AppChange::Replace(app))],
+                    mode: Mode::Put,
+                },
+                force: *force,
+                dry_run: false,
+            }
+        }
+        Order::Scale {
+            workload,
+            instances,
+        } => forced(Change::Apps {
+            apps: vec![(path(*workload), AppChange::Scale(*instances))],
+            mode: Mode::Update,
+        }),
+        Order::Restart(workload) => forced(Change::Restart(path(*workload))),
+        Order::Destroy { workload, .. } => forced(Change::DeleteApp(path(*workload))),
+        Order::Steer(id, steering) => steer(DeploymentId::new(id), *steering),
+        Order::Kill { task, wipe } => Request::Kill {
+            tasks: Selection::Tasks(vec![task_id(task)]),
+            wipe: *wipe,
+        },
+        Order::KillAndScale(task) => {
+            forced(Change::KillAndScale(Selection::Tasks(vec![task_id(task)])))
+        }
+        Order::MoveTask(task) => Request::Move(vec![(task_id(task), None)]),
+        Order::ResetDelay(workload) => Request::ResetDelay(path(*workload)),
+        Order::TakeBack { volume, replace } => forced(Change::Attach {
+            volumes: [volume.as_str().into()].into(),
+            replace: replace.iter().map(|one| one.as_str().into()).collect(),
+        }),
+        Order::SetAside(volume) => Request::SetAside(volume.as_str().into()),
+        Order::Wipe(volume) => Request::Wipe(volume.as_str().into()),
+        _ => return None,
+    })
+}
+
+fn steer(id: DeploymentId, steering: Steering) -> Request {
+    match steering {
+        Steering::Pause => Request::Control(id, Control::Pause),
+        Steering::Resume => Request::Control(id, Control::Resume),
+        Steering::Promote => Request::Control(id, Control::Promote { force: false }),
+        Steering::Cancel => Request::Cancel(id),
+        Steering::Rollback => forced(Change::Rollback(id)),
+    }
+}
+
+/// The second request of an order, if it has one.
+pub(super) fn follow_up(order: &Order, changed: &Changed) -> Option<Request> {
+    let wipes = matches!(order, Order::Destroy { wipe: true, .. });
+    let has_removed = !changed.deployment.steps.is_empty();
+    (wipes && has_removed).then(|| Request::WipeRemoved(changed.deployment.version))
+}
+
+/// The action for an order that the masters or a host carry out. Maintenance stands for
+/// MasterRequest::UpdateMaintenanceSchedule, MasterRequest::StartMaintenance and
+/// MasterRequest::StopMaintenance.
+fn intervention(order: &Order, cx: &Context<'_>) -> Option<Intervention> {
+    let ask = Intervention::Ask;
+    Some(match order {
+        Order::Drain { agent_id: id } => ask(MasterRequest::DrainAgent {
+            agent_id: agent_id(id),
+            config: DrainConfig::default(),
+        }),
+        Order::Deactivate { agent_id: id } => ask(MasterRequest::DeactivateAgent {
+            agent_id: agent_id(id),
+        }),
+        Order::Reactivate { agent_id: id } => ask(MasterRequest::ReactivateAgent {
+            agent_id: agent_id(id),
+        }),
+        Order::MarkGone { agent_id: id } => ask(MasterRequest::MarkAgentGone {
+            agent_id: agent_id(id),
+        }),
+        Order::Teardown => ask(MasterRequest::Teardown {
+            framework_id: cx.framework_id()?.clone(),
+        }),
+        Order::BeginMaintenance(host) => Intervention::BeginMaintenance(host.clone()),
+        Order::EndMaintenance(host) => Intervention::EndMaintenance(host.clone()),
+        Order::PowerOff(host) => Intervention::PowerOff(host.clone()),
+        Order::PowerOn(host) => Intervention::PowerOn(host.clone()),
+        Order::ReplaceDisk(host) => Intervention::ReplaceDisk(host.clone()),
+        _ => return None,
+    })
+}
+
+impl SimulatedOperator {
+    pub(super) fn give(&mut self, cx: &mut Context<'_>, order: Order, overview: &Overview) {
+        // A backup has only what the masters have stored.
+        if order == Order::Backup && !cx.is_stored() {
+            return;
+        }
+        cx.note(|| format!("{order:?}"));
+        self.ledger.allow(&order, overview, cx.now());
+        if let Some(request) = request(&order) {
+            self.send(cx, Some(order), Input::Request(request));
+        } else if let Some(intervention) = intervention(&order, cx) {
+            cx.intervene(intervention);
+        } else if order == Order::Backup {
+            self.backup = cx.leader().map(Rescuable::entries).cloned().map(Arc::new);
+        } else if order == Order::Rescue {
+            if let Some(backup) = self.backup.clone() {
+                cx.probe("operator.rescued");
+                self.send(cx, Some(order), Input::Rescue(backup));
+            }
+        } else {
+            self.copy = Copy::begin(&order, overview, cx.now());
+        }
+    }
+
+    /// Sends a request to the latest leader, which has all acknowledged changes.
+    pub(super) fn send(&mut self, cx: &mut Context<'_>, order: Option<Order>, input: Input) {
+        if let Some(term) = cx.term() {
+            self.open = Some((cx.request_in(term, input), order));
+        }
+    }
+}

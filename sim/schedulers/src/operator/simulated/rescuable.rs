@@ -1,0 +1,122 @@
+//! The services scheduler, with a copy of its stored entries.
+//!
+//! A rescue replaces the entries by those of a backup, and the next leader starts from them. That
+//! is all that the scheduler sees of a rescue. The masters' own records are not turned back.
+
+use crate::successor;
+use std::sync::Arc;
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::invariant::{self, Cost, Invariant};
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::Event;
+use tepui_core::scheduler::replicated::{Entries, RESCUED, Replicated, Step};
+use tepui_core::time::{Now, Time};
+use tepui_core::wire::{self, DecodeError};
+use tepui_services::{Answer, Config, Output, Request, Services};
+
+#[derive(Clone, Debug)]
+pub(crate) enum Input {
+    Request(Request),
+    Rescue(Arc<Entries>),
+}
+
+#[derive(Debug)]
+pub(crate) struct Rescuable {
+    /// `None` from a rescue until this leader has stepped down.
+    services: Option<Services>,
+    entries: Entries,
+    config: Config,
+}
+
+impl Rescuable {
+    pub fn services(&self) -> Option<&Services> {
+        self.services.as_ref()
+    }
+
+    pub fn entries(&self) -> &Entries {
+        &self.entries
+    }
+
+    /// What a new leader would show differently, if it started from the entries now.
+    pub fn unstored(&self, now: Now) -> Option<String> {
+        let live = self.services.as_ref()?;
+        let next = successor::restore(&self.config, now, &self.entries);
+        next.and_then(|next| successor::compare_services(live, &next, now))
+            .err()
+    }
+}
+
+impl Replicated for Rescuable {
+    type Config = Config;
+    type Request = Input;
+    /// `None` for a rescue, and for a request that arrives after it.
+    type Answer = Option<Answer>;
+    type Output = Output;
+
+    fn restore(
+        config: &Config,
+        now: Now,
+        term: u64,
+        rng: Rng,
+        entries: &Entries,
+    ) -> Result<Rescuable, DecodeError> {
+        Ok(Rescuable {
+            services: Some(Services::restore(config, now, term, rng, entries)?),
+            entries: entries.clone(),
+            config: config.clone(),
+        })
+    }
+
+    fn on_event(&mut self, now: Now, event: &Event, step: &mut Step<Output>) {
+        if let Some(services) = &mut self.services {
+            services.on_event(now, event, step);
+        }
+        successor::store(&mut self.entries, step);
+    }
+
+    fn on_request(&mut self, now: Now, input: Input, step: &mut Step<Output>) -> Option<Answer> {
+        let answer = match input {
+            Input::Request(request) => Some(self.services.as_mut()?.on_request(now, request, step)),
+            Input::Rescue(backup) => {
+                self.services = None;
+                (self.entries.keys()).for_each(|key| step.delete(key.clone()));
+                for (key, value) in backup.iter() {
+                    step.put(key.clone(), value.to_vec());
+                }
+                step.put(RESCUED.into(), wire::encode(&now.wall));
+                None
+            }
+        };
+        successor::store(&mut self.entries, step);
+        answer
+    }
+
+    fn on_tick(&mut self, now: Now, step: &mut Step<Output>) {
+        if let Some(services) = &mut self.services {
+            services.on_tick(now, step);
+        }
+        successor::store(&mut self.entries, step);
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        self.services.as_ref()?.deadline()
+    }
+
+    fn tasks(&self) -> Vec<(TaskId, Option<AgentId>)> {
+        self.services.iter().flat_map(Services::tasks).collect()
+    }
+
+    const INVARIANTS: &'static [Invariant<Rescuable>] = &[Invariant {
+        id: "operator.services-keep-their-invariants",
+        why: "All invariants of the services scheduler hold.",
+        cost: Cost::Linear,
+        holds: |state| {
+            let all = state.services.iter();
+            let mut found =
+                all.flat_map(|one| invariant::check(Services::INVARIANTS, one, Cost::Linear));
+            found
+                .next()
+                .map_or(Ok(()), |first| Err(format!("{first:?}")))
+        },
+    }];
+}

@@ -1,0 +1,76 @@
+//! Autoscaling reacts in time: it adds instances at once, and removes them after its delays.
+
+use super::super::Verdict;
+use super::super::timeouts::not_late;
+use super::load::{DOWN_AFTER, SLEEP_AFTER};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tepui_services::{AppView, PathId, Version};
+
+/// Reports with a longer gap between them may have had another one in between.
+const GAP_MAX: Duration = Duration::from_secs(3);
+
+/// A report of requests that the leader has accepted.
+#[derive(Clone, Copy, Debug)]
+pub struct Accepted {
+    pub term: u64,
+    pub sent_at: Duration,
+    pub answered_at: Duration,
+    /// How many instances the load needs.
+    pub level: u32,
+}
+
+/// Reports in a row that all allow the same step down.
+#[derive(Debug)]
+struct Lull {
+    /// The term, the app's version, its instances, and whether the reports allow it to sleep.
+    setting: (u64, Version, u32, bool),
+    since: Duration,
+    latest: Duration,
+}
+
+#[derive(Debug, Default)]
+pub struct Reactions(BTreeMap<PathId, Lull>);
+
+impl Reactions {
+    /// `view` is an app without a deployment, after the report. The leader must have reconciled its
+    /// tasks.
+    pub fn on_report(&mut self, view: &AppView, report: Accepted) -> Verdict {
+        let (app, count, level) = (&view.definition.app, view.instances, report.level);
+        let earlier = self.0.remove(&app.id);
+        let Some(rules) = app.autoscale.filter(|_| app.instances > 0) else {
+            return Ok(());
+        };
+        let least = match rules.requests {
+            Some(_) => level.min(rules.max),
+            // A request wakes every app.
+            None => level.min(1),
+        };
+        if count < least {
+            let found = format!("{} stays at {count} instances, and needs {least}", app.id);
+            return Err(("services.nothing-is-late", found));
+        }
+        let may_shrink = count > level.max(rules.min).max(1);
+        let may_sleep = count == 1 && level == 0 && rules.min == 0;
+        // The use of CPUs is unknown while a task does not serve.
+        if rules.cpu.is_some() || !(may_shrink || may_sleep) {
+            return Ok(());
+        }
+        let setting = (report.term, view.definition.version, count, may_sleep);
+        let since = match earlier {
+            Some(lull) if lull.setting == setting && report.sent_at < lull.latest + GAP_MAX => {
+                lull.since
+            }
+            _ => report.answered_at,
+        };
+        let lull = Lull {
+            setting,
+            since,
+            latest: report.sent_at,
+        };
+        self.0.insert(app.id.clone(), lull);
+        let wait = if may_sleep { SLEEP_AFTER } else { DOWN_AFTER };
+        let what = || format!("{} keeps {count} instances", app.id);
+        not_late(what, report.sent_at.saturating_sub(since), wait)
+    }
+}

@@ -1,0 +1,64 @@
+//! A subscriber that follows the events has the same picture as a client that reads the state.
+//! This needs a leader without faults, because the events of an ending term may be lost.
+
+use super::Verdict;
+use std::collections::{BTreeMap, BTreeSet};
+use tepui_core::ids::TaskId;
+use tepui_core::model::TaskState;
+use tepui_services::{AppView, DeploymentId, Event, Services};
+
+const PROMISE: &str = "services.events-tell-the-state";
+
+#[derive(Debug, Default)]
+pub(super) struct Subscriber {
+    states: BTreeMap<TaskId, TaskState>,
+    health: BTreeMap<TaskId, bool>,
+    /// Those that have begun and have not ended.
+    deployments: BTreeSet<DeploymentId>,
+}
+
+impl Subscriber {
+    pub fn on_event(&mut self, event: &Event) {
+        match event {
+            Event::Status { task, .. } => {
+                self.states.insert(task.id.clone(), task.state());
+            }
+            Event::HealthChanged { task, alive } => {
+                self.health.insert(task.id.clone(), *alive);
+            }
+            Event::StepStarted(deployment, _) => {
+                self.deployments.insert(deployment.id.clone());
+            }
+            Event::DeploymentSucceeded(deployment) | Event::DeploymentFailed(deployment, _) => {
+                self.deployments.remove(&deployment.id);
+            }
+            _ => {}
+        }
+    }
+
+    /// Call this only while the leader has released all its outputs.
+    pub fn compare(&mut self, leader: &Services, views: &[AppView]) -> Verdict {
+        for task in views.iter().flat_map(|view| view.tasks.values()) {
+            let told = (self.states.get(&task.id), self.health.get(&task.id));
+            let shown = (Some(&task.state()), task.is_healthy());
+            if (told.0, told.1.copied()) != shown {
+                let found = format!("{} is {shown:?}, but its events say {told:?}", task.id);
+                return Err((PROMISE, found));
+            }
+        }
+        self.states.retain(|_, state| !state.is_over());
+        for (id, state) in &self.states {
+            // A task that is given up is unreachable in its last event.
+            if *state != TaskState::Unreachable && leader.task(id).is_none() {
+                return Err((PROMISE, format!("{id} has ended without an event")));
+            }
+        }
+        let open = leader.deployments().into_iter();
+        let open: BTreeSet<_> = open.map(|view| view.deployment.id.clone()).collect();
+        if open != self.deployments {
+            let found = format!("{open:?} are open, but events say {:?}", self.deployments);
+            return Err((PROMISE, found));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,289 @@
+//! The timeouts of tasks pass at their times, and no sooner, by the leader's own clocks.
+//!
+//! A new leader begins each wait again, apart from those of the unreachable strategy.
+
+use super::Verdict;
+use super::outages::limits;
+use super::scene::is_alive;
+use crate::tenure::Tenure;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tepui_core::ids::TaskId;
+use tepui_core::model::TaskState;
+use tepui_core::time::{Now, Time};
+use tepui_services::{AppView, CheckId, Config, KillCause, Task, Tasks};
+
+const EARLY: &str = "services.nothing-is-early";
+const LATE: &str = "services.nothing-is-late";
+
+/// For the time between a step and the release of its outputs, and for rounding.
+pub(super) const SLACK: Duration = Duration::from_millis(200);
+/// A new subscription postpones timeouts for at most this long, until tasks are reconciled.
+pub(super) const RECONCILED_AFTER: Duration = Duration::from_secs(11);
+/// A probe without a result is repeated this long after its timeout.
+const PROBE_LOST_AFTER: Duration = Duration::from_secs(5);
+/// The longest wait for a load balancer's confirmation.
+const CONFIRMED_AFTER: Duration = Duration::from_secs(30);
+/// The longest time between two kills of one task.
+const KILL_REPEATED_AFTER: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+struct Watch {
+    /// When the task entered its state. `Staging` and `Starting` count as one.
+    since: Time,
+    /// Since when it has run and passed its health checks.
+    up_since: Option<Time>,
+    /// Whether clients may have used it when its kill was announced.
+    must_drain: bool,
+    /// Whether a load balancer was registered then.
+    is_balanced: bool,
+    /// The latest probes in this state.
+    probed_at: BTreeMap<CheckId, Time>,
+}
+
+/// What one leader has shown and done. Create a new value for each leader.
+#[derive(Debug, Default)]
+pub(super) struct Timeouts {
+    config: Config,
+    /// Whether the results of probes always reach the leader at once.
+    is_steady: bool,
+    pub tenure: Tenure,
+    /// Whether a load balancer is registered.
+    pub has_balancer: bool,
+    watches: BTreeMap<TaskId, Watch>,
+    /// The latest kill that was sent for each task.
+    signalled_at: BTreeMap<TaskId, Time>,
+}
+
+fn is_launching(task: &Task) -> bool {
+    matches!(task.state(), TaskState::Staging | TaskState::Starting)
+}
+
+fn is_up(task: &Task) -> bool {
+    let is_healthy = task.health.is_empty() || task.is_healthy() == Some(true);
+    task.state() == TaskState::Running && is_healthy
+}
+
+fn unreachable_for(task: &Task, now: Now) -> Option<Duration> {
+    let millis = now.wall.0 - task.unreachable_since?.0;
+    u64::try_from(millis).ok().map(Duration::from_millis)
+}
+
+fn not_early(task: &Task, what: &str, waited: Duration, wait: Duration) -> Verdict {
+    if waited + SLACK < wait {
+        let found = format!("{} {what} after {waited:?}, not {wait:?}", task.id);
+        return Err((EARLY, found));
+    }
+    Ok(())
+}
+
+pub(super) fn not_late(what: impl Fn() -> String, waited: Duration, wait: Duration) -> Verdict {
+    if waited.saturating_sub(SLACK) > wait {
+        let found = format!("{} after {waited:?}; its time is {wait:?}", what());
+        return Err((LATE, found));
+    }
+    Ok(())
+}
+
+impl Timeouts {
+    pub fn new(config: Config, is_steady: bool) -> Timeouts {
+        Timeouts {
+            config,
+            is_steady,
+            ..Timeouts::default()
+        }
+    }
+
+    fn min_uptime(&self, task: &Task) -> Duration {
+        let own = task.definition.app.rollout.min_uptime;
+        own.unwrap_or(self.config.min_uptime)
+    }
+
+    /// Call this when the tasks of an app have changed. `earlier` is empty for a new leader.
+    pub fn on_tasks(&mut self, now: Now, view: &AppView, earlier: &Tasks) -> Verdict {
+        for id in earlier.keys().filter(|id| !view.tasks.contains_key(*id)) {
+            self.watches.remove(id);
+        }
+        for task in view.tasks.values() {
+            let before = earlier.get(&task.id).map(|before| &**before);
+            if let Some(before) = before {
+                self.none_is_early(now, view, task, before)?;
+            }
+            let is_same = before.is_some_and(|before| {
+                let is_killed_alike = before.kill.is_some() == task.kill.is_some();
+                (before.reported == task.reported && is_killed_alike)
+                    || (is_launching(before) && is_launching(task))
+            });
+            if !is_same {
+                let is_running = |one: &Task| one.reported == TaskState::Running;
+                let watch = Watch {
+                    since: now.mono,
+                    up_since: None,
+                    must_drain: is_running(task) && before.is_some_and(is_running),
+                    is_balanced: self.has_balancer,
+                    probed_at: BTreeMap::new(),
+                };
+                self.watches.insert(task.id.clone(), watch);
+            }
+            let watch = self.watches.get_mut(&task.id).expect("it was added");
+            if is_up(task) {
+                watch.up_since.get_or_insert(now.mono);
+            } else {
+                watch.up_since = None;
+            }
+        }
+        Ok(())
+    }
+
+    fn none_is_early(&self, now: Now, view: &AppView, task: &Task, before: &Task) -> Verdict {
+        let watch = &self.watches[&task.id];
+        if before.kill.is_none() && task.kill == Some(KillCause::LaunchTimeout) {
+            let waited = now.mono.since(watch.since);
+            not_early(task, "is given up", waited, self.config.launch_timeout)?;
+        }
+        if before.is_on_trial && !task.is_on_trial {
+            let uptime = now.mono.since(watch.up_since.unwrap_or(now.mono));
+            not_early(task, "ends its trial", uptime, self.min_uptime(task))?;
+        }
+        // An app that waits for its step still follows an earlier strategy.
+        if task.is_inactive
+            && !before.is_inactive
+            && view.deployment.is_none()
+            && self.tenure.jumped_at.is_none()
+            && task.unreachable_since.is_some_and(|at| at <= now.wall)
+            && let Some(waited) = unreachable_for(task, now)
+        {
+            // The time may have been taken by an earlier leader whose clock was ahead.
+            let waited = waited.max(now.mono.since(watch.since));
+            not_early(task, "is replaced", waited, limits(&view.definition.app).0)?;
+        }
+        Ok(())
+    }
+
+    pub fn on_probe(&mut self, now: Now, task: &Task, check: CheckId) -> Verdict {
+        let Some(watch) = self.watches.get_mut(&task.id) else {
+            return Ok(());
+        };
+        let previous = watch.probed_at.insert(check, now.mono);
+        // A task is probed more often until its first result counts.
+        if self.is_steady
+            && let Some(previous) = previous
+            && let CheckId::Health(index) = check
+            && task.health[index].alive.is_some()
+        {
+            let interval = task.definition.app.health_checks[index].interval;
+            not_early(task, "is probed again", now.mono.since(previous), interval)?;
+        }
+        Ok(())
+    }
+
+    /// The leader has sent a kill. `task` is `None` for one that it does not list.
+    /// `confirmed_for` is the time since the load balancer has confirmed the task's removal.
+    pub fn on_kill(
+        &mut self,
+        now: Now,
+        task_id: &TaskId,
+        task: Option<&Task>,
+        confirmed_for: Duration,
+    ) -> Verdict {
+        self.signalled_at.insert(task_id.clone(), now.mono);
+        let Some(task) = task else {
+            return Ok(());
+        };
+        if task.kill.is_none() {
+            let found = format!("{task_id} is signalled, but is not shown as being killed");
+            return Err(("services.tasks-are-drained", found));
+        }
+        match self.watches.get(task_id) {
+            Some(watch) if watch.must_drain => {
+                let mut drained = now.mono.since(watch.since);
+                if watch.is_balanced && self.has_balancer && drained + SLACK < CONFIRMED_AFTER {
+                    drained = drained.min(confirmed_for);
+                }
+                not_early(task, "is signalled", drained, self.config.drain)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Call this when [`Tenure::on_step`] allows it.
+    pub fn none_is_late(&self, now: Now, view: &AppView) -> Verdict {
+        let is_reconciled = self.tenure.subscribed_for(now) > RECONCILED_AFTER;
+        for task in view.tasks.values() {
+            let watch = &self.watches[&task.id];
+            if task.reported != TaskState::Unreachable && task.kill.is_some() {
+                self.kill_is_sent(now, task, watch)?;
+            }
+            if task.state() == TaskState::Running {
+                self.probes_are_made(now, task, watch)?;
+            }
+            if is_reconciled {
+                self.timeout_passes(now, view, task, watch)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn timeout_passes(&self, now: Now, view: &AppView, task: &Task, watch: &Watch) -> Verdict {
+        let id = &task.id;
+        if is_launching(task) {
+            let waited = now.mono.since(watch.since);
+            let what = || format!("{id} has not started");
+            not_late(what, waited, self.config.launch_timeout)?;
+        }
+        if task.is_on_trial
+            && let Some(since) = watch.up_since
+        {
+            let what = || format!("{id} is on trial");
+            not_late(what, now.mono.since(since), self.min_uptime(task))?;
+        }
+        if view.deployment.is_none()
+            && self.tenure.jumped_at.is_none()
+            && let Some(waited) = unreachable_for(task, now)
+        {
+            let (inactive_after, expunge_after) = limits(&view.definition.app);
+            let what = || format!("{id} is unreachable, and is still awaited");
+            if is_alive(task) {
+                not_late(what, waited, inactive_after)?;
+            } else if task.is_inactive {
+                not_late(what, waited, expunge_after)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn kill_is_sent(&self, now: Now, task: &Task, watch: &Watch) -> Verdict {
+        let (since, wait) = match self.signalled_at.get(&task.id) {
+            Some(at) => (watch.since.max(*at), KILL_REPEATED_AFTER),
+            None if watch.is_balanced => (watch.since, CONFIRMED_AFTER + 2 * self.config.drain),
+            None => (watch.since, self.config.drain),
+        };
+        let waited = now.mono.since(since).min(self.tenure.subscribed_for(now));
+        not_late(|| format!("{} is not signalled", task.id), waited, wait)
+    }
+
+    fn probes_are_made(&self, now: Now, task: &Task, watch: &Watch) -> Verdict {
+        let app = &task.definition.app;
+        let mut checks = Vec::new();
+        for (index, check) in app.health_checks.iter().enumerate() {
+            if !check.protocol.is_by_agent() {
+                checks.push((CheckId::Health(index), check.interval, check.timeout));
+            }
+        }
+        if !task.is_ready
+            && let Some(check) = app.readiness_checks.first()
+        {
+            checks.push((CheckId::Readiness, check.interval, check.timeout));
+        }
+        for (check, interval, timeout) in checks {
+            let since = watch.probed_at.get(&check).unwrap_or(&watch.since);
+            let wait = match self.is_steady {
+                true => interval,
+                false => interval.max(timeout + PROBE_LOST_AFTER),
+            };
+            let what = || format!("{} has no probe of {check:?}", task.id);
+            not_late(what, now.mono.since(*since), wait)?;
+        }
+        Ok(())
+    }
+}

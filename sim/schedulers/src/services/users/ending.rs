@@ -1,0 +1,97 @@
+//! What the users request after the healing, and what they wait for.
+
+use super::Deployers;
+use crate::services::apps::{path, pick};
+use crate::services::requests::forced;
+use crate::services::{Context, goal, volumes};
+use std::ops::ControlFlow;
+use std::time::Duration;
+use tepui_core::ids::TaskId;
+use tepui_services::{AppChange, AppView, Change, Mode, PathId, Request, Selection, Services};
+
+/// After the healing, users wait this long for an unreachable task before they kill it.
+const PATIENCE: Duration = Duration::from_secs(45);
+
+impl Deployers {
+    pub(super) fn next_request(
+        &mut self,
+        cx: &mut Context<'_>,
+        leader: &Services,
+    ) -> Option<Request> {
+        let Some(healed_at) = self.healed_at else {
+            return self.random_request(cx, leader);
+        };
+        if let Some(key) = volumes::left_over(cx, leader) {
+            return Some(Request::Wipe(key));
+        }
+        if let Some(adaptive) = &self.decisions.adaptive
+            && let ControlFlow::Break(request) = adaptive.settle(cx, leader, self.has_converged)
+        {
+            return request;
+        }
+        if self.has_converged {
+            let is_empty = leader.statistics().apps == 0;
+            return (!is_empty).then(|| forced(Change::DeleteGroup(PathId::root())));
+        }
+        if let Some(repair) = self.requests.repair(leader) {
+            return Some(repair);
+        }
+        self.has_converged = self.difference(cx, leader).is_none();
+        if self.settings.calm || cx.now() < healed_at + PATIENCE {
+            return None;
+        }
+        // Agents that were cut off during their maintenance shut down for good after the healing.
+        // Then an app with one instance on each host may want more hosts than are left.
+        let left = cx.connected_agents().len() as u32;
+        let is_too_large = |id: &PathId| {
+            leader
+                .app(id)
+                .is_some_and(|view| view.definition.app.instances > left)
+        };
+        if let Some(id) = ["/shop/db", "/shop/front"]
+            .map(path)
+            .into_iter()
+            .find(is_too_large)
+        {
+            let (apps, mode) = (vec![(id, AppChange::Scale(left))], Mode::Update);
+            return Some(forced(Change::Apps { apps, mode }));
+        }
+        // `/shop/db` waits for ever for such an agent.
+        let hosts = (1..=self.settings.agents).map(|number| format!("agent-{number}"));
+        let lost = hosts.filter(|host| !cx.connected_agents().contains(&host.as_str()));
+        let lost: Vec<String> = lost.collect();
+        // Two of them may be the whole rack that the constraints of `/batch/worker` ask for.
+        let worker = path("/batch/worker");
+        let is_wanted = |view: AppView| view.definition.app.instances > 0;
+        if lost.len() >= 2 && leader.app(&worker).is_some_and(is_wanted) {
+            let (apps, mode) = (vec![(worker, AppChange::Scale(0))], Mode::Update);
+            return Some(forced(Change::Apps { apps, mode }));
+        }
+        if !lost.is_empty() && self.rng.chance(1, 2) {
+            let (id, host) = (path("/shop/db"), Some(pick(&mut self.rng, &lost)));
+            let tasks = Selection::App { id, host };
+            return Some(Request::Kill { tasks, wipe: true });
+        }
+        // `/solo` waits for ever for an agent that has come back under another id.
+        let solo = leader.app(&path("/solo"))?;
+        let lost = solo
+            .tasks
+            .values()
+            .find(|t| t.unreachable_since.is_some())?;
+        cx.probe("services.agent-given-up");
+        let tasks = Selection::Tasks(vec![lost.id.clone()]);
+        Some(Request::Kill { tasks, wipe: false })
+    }
+
+    pub(super) fn difference(&self, cx: &Context<'_>, leader: &Services) -> Option<String> {
+        let adaptive = || self.decisions.adaptive.as_ref()?.difference(cx, leader);
+        let stuck = || {
+            let is_stuck = |id: &&TaskId| self.truth.lives.get(*id).is_some_and(|l| l.is_stuck);
+            let id = cx.processes().keys().find(is_stuck)?;
+            Some(format!("{id} does not answer, and is not replaced"))
+        };
+        goal::difference(cx, leader)
+            .or_else(stuck)
+            .or_else(adaptive)
+    }
+}

@@ -1,0 +1,58 @@
+//! Tells when the leader can be held to its timeouts, also in runs with faults.
+//!
+//! All times are those of the leader's own clocks, so drift needs no tolerance.
+
+use std::time::Duration;
+use tepui_core::scheduler::replicated::Replicated;
+use tepui_core::time::{Now, Time};
+use tepui_sim::replicated::Context;
+
+/// How often timeouts are examined.
+const EXAMINED_EVERY: Duration = Duration::from_millis(250);
+/// A larger difference between the two clocks in one step is a jump of the wall clock.
+const JUMP_MIN_MILLIS: i64 = 50;
+
+/// One leader's term. Replace it by the default for each new leader.
+#[derive(Debug, Default)]
+pub(crate) struct Tenure {
+    /// Since when the leader has been subscribed without an interruption.
+    pub subscribed_at: Option<Time>,
+    /// When its wall clock was last set.
+    pub jumped_at: Option<Time>,
+    previous: Option<Now>,
+    examined_at: Time,
+}
+
+impl Tenure {
+    /// Call this after each step. Returns whether timeouts should be examined now: the leader
+    /// claims that nothing is due, and has released all its calls and outputs.
+    pub fn on_step<L: Replicated>(&mut self, cx: &Context<'_, L>, leader: &L, now: Now) -> bool {
+        if let Some(previous) = self.previous.replace(now) {
+            let passed = now.mono.since(previous.mono).as_millis() as i64;
+            if (now.wall.0 - previous.wall.0 - passed).abs() > JUMP_MIN_MILLIS {
+                self.jumped_at = Some(now.mono);
+            }
+        }
+        if !cx.is_subscribed() {
+            self.subscribed_at = None;
+            return false;
+        }
+        self.subscribed_at.get_or_insert(now.mono);
+        if now.mono.since(self.examined_at) < EXAMINED_EVERY || !cx.is_stored() {
+            return false;
+        }
+        if leader.deadline().is_some_and(|at| at <= now.mono) {
+            return false;
+        }
+        self.examined_at = now.mono;
+        true
+    }
+
+    /// For how long the leader has been subscribed.
+    pub fn subscribed_for(&self, now: Now) -> Duration {
+        match self.subscribed_at {
+            Some(at) => now.mono.since(at),
+            None => Duration::ZERO,
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! What simulated users do to the cluster itself, as its operators.
+
+use super::{Action, Context};
+use tepui_core::ids::FrameworkId;
+use tepui_core::message::operator::Request;
+use tepui_core::scheduler::replicated::Replicated;
+
+/// An action on the masters or on a host. Hosts are named as agents are, such as `agent-2`.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub enum Intervention {
+    /// Sends a request to the leading master, until it has a final answer.
+    Ask(Request),
+    /// Schedules a maintenance of the host, and begins it.
+    BeginMaintenance(String),
+    /// Ends the maintenance of the host, and starts its agent.
+    EndMaintenance(String),
+    /// Cuts the power of the host.
+    PowerOff(String),
+    /// Starts the host's agent, also one that the masters have shut down.
+    PowerOn(String),
+    /// Cuts the power of the host, and replaces its disk by an empty one.
+    ReplaceDisk(String),
+    /// Reports that the scheduler of this framework has started from a backup.
+    RestoredFromBackup(FrameworkId),
+}
+
+impl<L: Replicated> Context<'_, L> {
+    /// Acts as an operator of the cluster.
+    #[doc(hidden)]
+    pub fn intervene(&mut self, intervention: Intervention) {
+        self.actions.push(Action::Intervene(intervention));
+    }
+}

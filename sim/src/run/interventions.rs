@@ -1,0 +1,45 @@
+//! Executes what simulated users order as operators of the cluster.
+
+use super::Run;
+use super::operators::{MAINTENANCE_LASTS, Want};
+use crate::node::NodeIndex;
+use crate::replicated::Intervention;
+use crate::world::Death;
+
+impl Run<'_> {
+    pub(super) fn intervene(&mut self, intervention: Intervention) {
+        match intervention {
+            Intervention::Ask(request) => self.order(Want::Ask(request)),
+            Intervention::BeginMaintenance(host) => {
+                let nodes = [self.host_named(&host)];
+                self.schedule(&nodes, self.world.now, MAINTENANCE_LASTS);
+                self.take_down(&nodes);
+            }
+            Intervention::EndMaintenance(host) => self.take_up(&[self.host_named(&host)]),
+            Intervention::PowerOff(host) => {
+                self.announce(&format!("power cut: {host}"));
+                self.world.crash(self.host_named(&host), Death::PowerCut);
+            }
+            Intervention::PowerOn(host) => {
+                self.announce(&format!("started: {host}"));
+                let node = self.host_named(&host);
+                self.world.nodes[node.slot()].left = false;
+                self.world.start(node);
+            }
+            Intervention::ReplaceDisk(host) => {
+                self.announce(&format!("disk lost: {host}"));
+                let node = self.host_named(&host);
+                self.world.crash(node, Death::PowerCut);
+                self.world.wipe(node);
+            }
+            Intervention::RestoredFromBackup(framework_id) => {
+                (self.world.observer.tasks).on_restored_from_backup(&framework_id);
+            }
+        }
+    }
+
+    fn host_named(&self, host: &str) -> NodeIndex {
+        let first = self.world.named(host).first().copied();
+        first.expect("users name hosts of the scenario")
+    }
+}
