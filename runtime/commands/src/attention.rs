@@ -31,6 +31,7 @@ pub fn complete(
     let (apps, jobs) = (("apps", TROUBLED_APPS), ("jobs", TROUBLED_JOBS));
     for list in lists::<AppsWithAlerts>(session, apps, |list| &list.rows.scheduler, &mut unchecked)
     {
+        list.rows.report_data(&list.data_warnings, view);
         list.rows.report_volumes(&list.volume_alerts, view);
         list.rows.report(view, session.now());
     }

@@ -15,6 +15,7 @@ use serde_json::{Map, Value, json};
 use std::time::Duration;
 use tepui_page::faults::{Fault, Severity, meanings, merge};
 use tepui_page::model::{AgentState, TaskState};
+use tepui_page::schedulers::{DATA_IN_DOUBT, DATA_UNAVAILABLE};
 use tepui_page::time::Moment;
 use tepui_page::view::Overview;
 
@@ -174,6 +175,16 @@ pub fn load(view: &Overview) -> String {
 /// Monitoring tools read only a few thousand bytes.
 const SENTENCE_MAX: usize = 300;
 
+/// A fault about data ends with the commands that resolve it.
+const DATA_SENTENCE_MAX: usize = 1_000;
+
+fn text_max(fault: &Fault) -> usize {
+    match [DATA_UNAVAILABLE, DATA_IN_DOUBT].contains(&&*fault.id) {
+        true => DATA_SENTENCE_MAX,
+        false => SENTENCE_MAX,
+    }
+}
+
 /// Since when there is a fault, if that is known.
 fn since(fault: &Fault) -> Option<Moment> {
     fault.since.filter(|since| since.0 > 0)
@@ -181,7 +192,7 @@ fn since(fault: &Fault) -> Option<Moment> {
 
 /// A fault as one sentence, with the time.
 pub fn sentence(fault: &Fault, now: Moment) -> String {
-    let text = plain(&first_line(&fault.text, SENTENCE_MAX)).into_owned();
+    let text = plain(&first_line(&fault.text, text_max(fault))).into_owned();
     match since(fault) {
         Some(since) => format!("{text} (for {})", age(now.since(since))),
         None => text,
@@ -205,7 +216,7 @@ fn faults(
         (
             *sign,
             since,
-            session.shown(&first_line(&fault.text, SENTENCE_MAX)),
+            session.shown(&first_line(&fault.text, text_max(fault))),
             command(&fault.command),
         )
     });
@@ -221,7 +232,7 @@ fn faults(
         .max()
         .unwrap_or(0);
     // Sign, time, and the spaces between.
-    let is_beside = widest + commands + 10 <= columns;
+    let is_beside = widest <= SENTENCE_MAX && widest + commands + 10 <= columns;
     let has_colour = session.around.has_colour;
     for ((sign, tone), since, text, command) in &lines {
         let sign = toned(sign, *tone, has_colour);

@@ -162,15 +162,17 @@ async fn set(State(master): State<MasterHttp>, caller: Caller, head: Parts, body
     let stored = stored.and_then(|one| security.unseal(&context, &one.value).ok());
     if stored.is_none_or(|stored| stored != value.0) {
         let sealed = security.seal(&context, &value.0).await;
-        let change = set_secret(&master, name, sealed.map_err(IntoAnswer::into_answer)?);
+        let sealed = sealed.map_err(IntoAnswer::into_answer)?;
+        let change = set_secret(&master, name, sealed).await;
         store(&master, &head, change, &format!("Set the secret {name}.")).await?;
     }
     Ok(json(&listing(&security.access(), |one| one == name), None))
 }
 
-fn set_secret(master: &MasterHttp, name: &str, value: Sealed) -> Change {
+async fn set_secret(master: &MasterHttp, name: &str, value: Sealed) -> Change {
+    let keep = master.security.secret_history().await;
     let (name, at) = (name.to_owned(), master.clock.now().wall);
-    match master.security.secret_history() {
+    match keep {
         // Masters of the previous release can read only this change.
         0 => Change::SetSecret { name, value, at },
         keep => Change::ReplaceSecret {

@@ -61,7 +61,7 @@ impl<L: HostedRecordable> InstanceLoop<L> {
             reads: HashMap::new(),
             to_publish: Vec::new(),
             is_subscribed: false,
-            has_older_nodes: false,
+            oldest_version: None,
         };
         InstanceLoop {
             node: NodeLoop::new(machine, Tapped::new(ports, recording)),
@@ -175,7 +175,7 @@ struct InstancePorts<L: Hosted> {
     /// These wait for [`Ports::observe`], which can read the term.
     to_publish: Vec<Publication<L::Output>>,
     is_subscribed: bool,
-    has_older_nodes: bool,
+    oldest_version: Option<u16>,
 }
 
 impl<L: Hosted> Ports<ReplicatedNode<L>> for InstancePorts<L> {
@@ -231,10 +231,12 @@ impl<L: Hosted> Ports<ReplicatedNode<L>> for InstancePorts<L> {
             self.is_subscribed = driver.is_subscribed();
             self.owner.update(describe);
         }
-        if self.has_older_nodes != node.has_older_nodes() {
-            self.has_older_nodes = node.has_older_nodes();
-            self.owner
-                .update(|status| status.has_older_nodes = node.has_older_nodes());
+        if self.oldest_version != node.oldest_version() {
+            self.oldest_version = node.oldest_version();
+            self.owner.update(|status| {
+                status.has_older_nodes = node.has_older_nodes();
+                status.oldest_version = node.oldest_version();
+            });
         }
         for publication in self.to_publish.drain(..) {
             match publication {

@@ -6,6 +6,7 @@ mod agent_api;
 mod agent_outcomes;
 mod browser;
 mod damage;
+mod data;
 mod frameworks;
 mod golden;
 mod guides;

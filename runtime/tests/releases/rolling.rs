@@ -52,6 +52,8 @@ status 200 GET <cron-1|cron-2> /scheduler/job/step => /successCount=@steps@ /err
 /// Makes masters, agents and both schedulers store something while the releases are mixed.
 const STEP: &str = r#"
 status 0 tepui weights set step-@steps@ 2 --yes
+status 200 POST service-1 /v2/deployments/@deployment@/pause
+status 200 POST service-1 /v2/deployments/@deployment@/resume
 status 201 POST service-1 /v2/apps {"id": "/step-@steps@", "cmd": "sleep 900", "cpus": 0.01,
   "mem": 32}
 change 0 tepui run --job step --yes

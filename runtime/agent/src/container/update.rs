@@ -90,13 +90,7 @@ impl Containers {
             return with_volumes.try_for_each(|task| are_mounted(&sandbox, task));
         }
         let user = settings.isolation.user(Some(&running.user))?;
-<<<<<<< HEAD
-        let root = settings.work_dir.root();
         let needed = [running.needed.requested.clone()];
-=======
-        let needed = running.needed.iter().map(|share| share.requested.clone());
-        let needed: Vec<Resources> = needed.collect();
->>>>>>> ffc66969 (Never replace a missing volume by an empty one)
         with_volumes.try_for_each(|task| {
             volumes::add(&settings.volumes, &sandbox, &task.resources, &needed, &user)?;
             self.show_volumes(&running.container_id, &task.resources)

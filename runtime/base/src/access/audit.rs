@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -67,6 +67,22 @@ impl Audit {
             folder: folder.map(Arc::from),
             recent: Arc::default(),
         }
+    }
+
+    /// Records what this server has done by itself, and not in answer to a request.
+    pub fn record(&self, server: &str, action: &str, object: String) {
+        self.write(AuditLine {
+            time: tepui_security::token::now().0,
+            principal: server.to_owned(),
+            how: How::Certificate,
+            token: None,
+            address: Ipv4Addr::UNSPECIFIED.into(),
+            request: String::new(),
+            action: action.to_owned(),
+            object,
+            status: 200,
+            refusal: None,
+        });
     }
 
     pub(super) fn write(&self, mut line: AuditLine) {

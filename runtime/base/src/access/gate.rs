@@ -112,6 +112,12 @@ impl Gate {
         self
     }
 
+    /// The audit log of this server.
+    #[must_use]
+    pub fn audit_log(&self) -> Audit {
+        self.audit.clone()
+    }
+
     /// The mode of this server now.
     #[must_use]
     pub fn mode(&self) -> Mode {

@@ -44,7 +44,7 @@ pub struct Drain {
     /// How long each task may take to end. Without it, the task's own limit holds.
     #[arg(long, value_name = "TIME", value_parser = span)]
     grace: Option<Duration>,
-    /// Mark the agents gone once they are drained: they can never return.
+    /// Mark the agents gone once they are drained. Their hosts can join again only as new agents.
     #[arg(long)]
     mark_gone: bool,
     /// Wait until the agents are drained.

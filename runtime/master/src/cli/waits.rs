@@ -5,6 +5,9 @@ use std::time::Duration;
 use tepui_core::master::leading::Config;
 use tepui_mesos::duration;
 
+/// With very short pings, running agents would not find a new leader in time.
+const AUTO_MIN: Duration = Duration::from_secs(10);
+
 #[derive(Clone, Copy, Debug)]
 enum FailoverTimeout {
     Auto,
@@ -32,7 +35,9 @@ impl Waits {
     pub(super) fn apply(&self, config: &mut Config, has_reregister_timeout: bool) {
         config.agent_failover_timeout = match self.agent_failover_timeout {
             Some(FailoverTimeout::Fixed(timeout)) => Some(timeout),
-            Some(FailoverTimeout::Auto) if !has_reregister_timeout => Some(config.agent_timeout()),
+            Some(FailoverTimeout::Auto) if !has_reregister_timeout => {
+                Some(config.agent_timeout().max(AUTO_MIN))
+            }
             Some(FailoverTimeout::Auto) | None => None,
         };
         config.mass_failure_timeout = self.mass_failure_timeout;

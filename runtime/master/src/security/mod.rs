@@ -17,6 +17,7 @@ pub(crate) use tokens::setting;
 
 use crate::http::leader::Leader;
 use crate::http::operator::Requests;
+use crate::http::ui::releases;
 use directory::Registered;
 use keys::Keyring;
 use parking_lot::Mutex;
@@ -31,6 +32,12 @@ use tepui_core::message::operator::{Refusal, Request};
 use tepui_core::model::MasterInfo;
 use tepui_security::folder::Folder;
 use tokio::sync::watch;
+
+/// The releases that cannot read previous values of secrets.
+const WITHOUT_HISTORY: [&str; 2] = ["0.1.0", "0.2.0"];
+
+/// How long another master may take to name its release.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// This master's replica of [`Access`], which handlers read without asking the node.
 #[derive(Clone, Debug, Default)]
@@ -116,14 +123,22 @@ impl Keeper {
         self.parts.replica.0.subscribe()
     }
 
-    /// How many previous values of a secret are kept.
-    #[must_use]
-    pub fn secret_history(&self) -> u8 {
-        // A master that writes as an earlier release cannot store them.
-        if tepui_base::format::get().version() < tepui_core::wire::VERSION {
+    /// How many previous values of a secret are kept. It is zero while a master of an earlier
+    /// release answers, because that master could not read the change.
+    pub async fn secret_history(&self) -> u8 {
+        let writes_as_earlier = tepui_base::format::get().version() < tepui_core::wire::VERSION;
+        if self.parts.secret_history == 0 || writes_as_earlier {
             return 0;
         }
-        self.parts.secret_history
+        let members = self.members().await.unwrap_or_default();
+        let others = members.iter().filter(|one| one.id != self.parts.me.id);
+        let addresses = others.map(|one| one.address.as_str().into()).collect();
+        let answers = releases::of_all(addresses, RELEASE_TIMEOUT).await;
+        let has_earlier = (answers.iter()).any(|(_, one)| WITHOUT_HISTORY.contains(&&*one.version));
+        match has_earlier {
+            true => 0,
+            false => self.parts.secret_history,
+        }
     }
 
     /// The gate of this master.

@@ -1,10 +1,12 @@
 //! What operators can change: the request to the leader, and what it will do.
 
+mod data;
 pub(crate) mod fit;
 mod form;
 mod preview;
 mod room;
 
+pub(crate) use data::add_effects;
 pub use form::read;
 pub use preview::{Preview, preview};
 

@@ -4,6 +4,7 @@ use super::{Act, MachineName, TaskName};
 use crate::html::{link, mib, of_cpus};
 use crate::model::{Agent, Amounts, Cluster, Framework, host_alone};
 use crate::query::start;
+use crate::schedulers::Api;
 use crate::text::counted;
 use crate::time::span;
 use serde::{Deserialize, Serialize};
@@ -235,8 +236,9 @@ fn load(agents: &[&Agent], cluster: &Cluster) -> (usize, String, Amounts) {
 }
 
 /// The warning about tasks that cannot start elsewhere.
-fn bound(agents: &[&Agent], cluster: &Cluster) -> Option<String> {
+fn bound(agents: &[&Agent], cluster: &Cluster, is_meant: fn(&Framework) -> bool) -> Option<String> {
     let tasks = cluster.tasks().iter();
+    let tasks = tasks.filter(|task| cluster.framework(&task.framework_id).is_none_or(is_meant));
     let tasks = tasks.filter(|task| task.has_volume && task.state.is_live());
     let tasks = tasks.filter(|task| agents.iter().any(|agent| agent.id == task.agent_id));
     let mut ids: Vec<&str> = tasks.map(|task| &*task.id).collect();
@@ -267,7 +269,7 @@ fn drain(
             format!("{tasks} tasks end")
         };
         let ends = format!("{end}: {of}. Their schedulers may start them elsewhere.");
-        let bound = Vec::from_iter(bound(agents, cluster));
+        let bound = Vec::from_iter(bound(agents, cluster, |_| true));
         [
             vec![ends],
             bound,
@@ -300,7 +302,7 @@ fn drain(
     if mark_gone {
         preview
             .effects
-            .push("Then it is marked gone, and can never return.".to_string());
+            .push("Then it is marked gone. Its host can join again as a new agent.".to_string());
     }
     Ok(preview)
 }
@@ -321,7 +323,10 @@ fn typed(name: &str, id: &str) -> Option<String> {
 fn mark_gone(ids: &[String], cluster: &Cluster) -> Result<Preview, String> {
     let mut preview = of_agents("Mark gone", ids, cluster, |agents| {
         let (tasks, of, _) = load(agents, cluster);
-        let mut effects = vec!["This cannot be taken back: it can never return.".to_string()];
+        let mut effects = vec![
+            "This cannot be taken back. Its host can join again, but only as a new agent."
+                .to_string(),
+        ];
         if tasks > 0 {
             effects.push(format!(
                 "{} will count as lost: {of}.",
@@ -329,7 +334,8 @@ fn mark_gone(ids: &[String], cluster: &Cluster) -> Result<Preview, String> {
             ));
             effects.push("If its machine still runs, they may run twice. Turn it off.".to_string());
         }
-        effects.extend(bound(agents, cluster));
+        // The services scheduler is asked what it will do.
+        effects.extend(bound(agents, cluster, |one| one.api != Some(Api::Marathon)));
         effects
     })?;
     let agents = agents_of(ids, cluster)?;
@@ -348,13 +354,17 @@ fn teardown(framework: &Framework, cluster: &Cluster) -> Preview {
         1 => "Its task ends.".to_string(),
         tasks => format!("Its {tasks} tasks end."),
     };
+    let mut effects = vec![
+        end,
+        "This cannot be taken back: its id can never be used again.".to_string(),
+    ];
+    if framework.api == Some(Api::Marathon) {
+        effects.push("Its apps and volumes stay. It starts them again under a new id.".to_string());
+    }
     Preview {
         title: format!("Tear down {}?", short(name)),
         button: "Tear down".to_string(),
-        effects: vec![
-            end,
-            "This cannot be taken back: its id can never be used again.".to_string(),
-        ],
+        effects,
         ends: tasks,
         typed: typed(name, &framework.id),
         page: link::to(&["frameworks"]).0,
@@ -472,7 +482,7 @@ fn maintenance(act: &Act, cluster: &Cluster) -> Preview {
             tasks => format!("{tasks} tasks end: {of}."),
         };
         effects.insert(0, text);
-        effects.extend(bound(&agents_on(machines, cluster), cluster));
+        effects.extend(bound(&agents_on(machines, cluster), cluster, |_| true));
     }
     Preview {
         ends,

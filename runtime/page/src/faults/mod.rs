@@ -7,7 +7,9 @@ pub mod notes;
 
 use crate::html::link;
 use crate::model::Cluster;
-use crate::schedulers::{Api, with_query};
+use crate::schedulers::{
+    Api, DATA_IN_DOUBT, DATA_UNAVAILABLE, VOLUME_FULL, VOLUME_MISSING, with_query,
+};
 use crate::text::shortened;
 use crate::time::Moment;
 use crate::view::arguments;
@@ -23,7 +25,23 @@ pub const JOB_FAILED: &str = "job_failed";
 
 /// The id and the meaning of the conditions that only schedulers can report. The masters' metrics
 /// lack them.
-pub const SCHEDULED: [(&str, &str); 3] = [
+pub const SCHEDULED: [(&str, &str); 7] = [
+    (
+        DATA_UNAVAILABLE,
+        "An app waits for the host that has its volume, or for a choice among its volumes.",
+    ),
+    (
+        DATA_IN_DOUBT,
+        "An app has an unknown volume, a lost one that has returned, or a copy on a cloned host.",
+    ),
+    (
+        VOLUME_MISSING,
+        "The data of an app's volume is missing on its agent, as when a disk is not mounted.",
+    ),
+    (
+        VOLUME_FULL,
+        "An app's volume is at least 90% full. A task that exceeds its size is killed.",
+    ),
     (
         APP_SHORT,
         "An app has too few instances that serve, or its deployment takes over 2 minutes.",
@@ -44,8 +62,16 @@ pub fn meanings() -> impl Iterator<Item = (&'static str, &'static str)> {
     own.chain(SCHEDULED)
 }
 
-/// Leaves one fault for each app or job that both a master and its scheduler report.
+/// Follows the page of an app in faults about its volumes.
+pub(crate) const VOLUMES_ANCHOR: &str = "#volumes";
+
+/// Leaves one fault for each app or job that both a master and its scheduler report, and for each
+/// app that is short because it waits for its data.
 pub fn merge(faults: &mut Vec<Fault>) {
+    let waiting = faults.iter().filter(|fault| fault.id == DATA_UNAVAILABLE);
+    let waiting = waiting.filter_map(|fault| fault.page.strip_suffix(VOLUMES_ANCHOR));
+    let pages: Vec<String> = waiting.map(String::from).collect();
+    faults.retain(|fault| fault.id != APP_SHORT || !pages.contains(&fault.page));
     let failing = faults.iter().filter(|fault| fault.id == APP_FAILS);
     let pages: Vec<String> = failing.map(|fault| fault.page.clone()).collect();
     faults.retain(|fault| fault.id == APP_FAILS || !pages.contains(&fault.page));

@@ -110,7 +110,10 @@ pub fn form(context: &Context<'_>) -> Result<Answer, Refusal> {
     }
     let act = act::read(&context.parameters, context.cluster).map_err(Refusal::Invalid)?;
     allowed(context, &act)?;
-    let preview = act::preview(&act, context.cluster).map_err(Refusal::Invalid)?;
+    let mut preview = act::preview(&act, context.cluster).map_err(Refusal::Invalid)?;
+    if let Err(calls) = act::add_effects(context, &act, &mut preview) {
+        return Ok(Answer::Needs(Need::Calls(calls)));
+    }
     if context.is_json {
         return Ok(Answer::Done(json(200, &preview)));
     }
@@ -178,7 +181,7 @@ pub fn act(context: &Context<'_>) -> Result<Answer, Refusal> {
         Some(Given::Acted(Err(error))) => return Err(Refusal::Rejected(error.clone())),
         _ => {}
     }
-    let preview = act::preview(&act, context.cluster).map_err(Refusal::Invalid)?;
+    let mut preview = act::preview(&act, context.cluster).map_err(Refusal::Invalid)?;
     let is_same = sent.expect.is_empty() || sent.expect == preview.expect;
     let is_typed = sent.typed.is_none() || preview.typed.is_none() || sent.typed == preview.typed;
     let (status, problem) = match () {
@@ -190,6 +193,9 @@ pub fn act(context: &Context<'_>) -> Result<Answer, Refusal> {
         () if !is_typed => (400, Some("The name that you typed is not the same.")),
         () => return Ok(Answer::Needs(Need::Act(act))),
     };
+    if let Err(calls) = act::add_effects(context, &act, &mut preview) {
+        return Ok(Answer::Needs(Need::Calls(calls)));
+    }
     if context.is_json {
         return Ok(Answer::Done(json(status, &preview)));
     }

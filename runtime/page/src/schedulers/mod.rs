@@ -36,7 +36,10 @@ pub use pods::Container;
 pub use rollout::{Autoscale, Rollout, Setback};
 pub use settings::Setting;
 pub use survey::{TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX};
-pub use volumes::{AppsWithAlerts, VOLUME_FULL, VOLUME_MISSING, Volume, VolumeAlert, VolumePath};
+pub use volumes::{
+    AppsWithAlerts, DATA_IN_DOUBT, DATA_UNAVAILABLE, DataWarning, VOLUME_FULL, VOLUME_MISSING,
+    Volume, VolumeAlert, VolumePath,
+};
 pub use yaml::read_yaml;
 
 pub(crate) use crate::text::counted;

@@ -1,6 +1,9 @@
 //! Apps and jobs on pages about the whole cluster. These pages must work without the schedulers.
 
-use super::volumes::{VOLUME_FULL, VOLUME_MISSING, VolumeAlert, apps_with_alerts};
+use super::volumes::{
+    DATA_IN_DOUBT, DATA_UNAVAILABLE, DataWarning, VOLUME_FULL, VOLUME_MISSING, VolumeAlert,
+    apps_with_alerts,
+};
 use super::{Api, App, Calls, Connection, Job, Rollout, Rows, Stop, Wanted};
 use super::{counted, instant, jobs};
 use crate::answer::{Context, Refusal};
@@ -27,6 +30,9 @@ const LISTED: usize = 5;
 /// The most of a scheduler's reason in a fault.
 const REASON_BYTES_MAX: usize = 220;
 
+/// The longest text of a fault about data, in bytes.
+const DATA_TEXT_BYTES_MAX: usize = 1_000;
+
 /// A deployment that has taken longer is named.
 const DEPLOYING_MAX: u64 = 2 * MINUTE;
 
@@ -35,6 +41,7 @@ const DEPLOYING_MAX: u64 = 2 * MINUTE;
 pub(crate) struct Survey {
     pub apps: Option<Rows<App>>,
     pub volume_alerts: Vec<VolumeAlert>,
+    pub data_warnings: Vec<DataWarning>,
     pub jobs: Option<Rows<Job>>,
     /// Why a scheduler that is connected has given no list.
     pub problems: Vec<String>,
@@ -78,6 +85,7 @@ impl Survey {
             if let Some(list) = survey.keep(Api::Marathon, apps_with_alerts(&mut to, of_apps))? {
                 survey.apps = Some(list.rows);
                 survey.volume_alerts = list.volume_alerts;
+                survey.data_warnings = list.data_warnings;
             }
         }
         if let Some(mut to) = open(Api::Chronos, Verb::ViewJobs) {
@@ -110,6 +118,7 @@ impl Survey {
     /// Adds what needs an operator to an overview.
     pub fn report(&self, view: &mut Overview, now: Moment) {
         if let Some(rows) = &self.apps {
+            rows.report_data(&self.data_warnings, view);
             rows.report_volumes(&self.volume_alerts, view);
             rows.report(view, now);
         }
@@ -186,6 +195,31 @@ impl Rows<App> {
         ));
     }
 
+    /// Adds the faults for the warnings about data that came with this list to an overview.
+    pub fn report_data(&self, warnings: &[DataWarning], view: &mut Overview) {
+        for (id, severity, which) in [
+            (DATA_UNAVAILABLE, Severity::Critical, "waiting for data"),
+            (DATA_IN_DOUBT, Severity::Warning, "with a volume in doubt"),
+        ] {
+            let is_critical = severity == Severity::Critical;
+            let warnings = warnings.iter().filter(|one| one.critical == is_critical);
+            let found = warnings.map(|warning| {
+                let fault = Fault::warning(id, "", &["apps"]);
+                let mut fault = fault.about(Api::Marathon, &self.scheduler.name, &warning.app);
+                let text = format!("App {}: {}", start(&warning.app, 100), warning.text);
+                // The commands at its end must not be cut off, as those of other faults may be.
+                fault.text = shortened(&text.replace(['\n', '\r'], " "), DATA_TEXT_BYTES_MAX);
+                fault.text.truncate(fault.text.trim_end_matches('.').len());
+                fault.page += faults::VOLUMES_ANCHOR;
+                fault.since = Some(warning.since);
+                fault
+            });
+            for fault in listed(found.collect(), 0, (id, "apps", which)) {
+                view.faults.push(Fault { severity, ..fault });
+            }
+        }
+    }
+
     /// Adds the faults for the alerts that came with this list to an overview.
     pub fn report_volumes(&self, alerts: &[VolumeAlert], view: &mut Overview) {
         for (id, severity, which) in [
@@ -198,7 +232,7 @@ impl Rows<App> {
                 let fault = Fault::warning(id, alert.text.trim_end_matches('.'), &["apps"]);
                 let mut fault = fault.about(Api::Marathon, &self.scheduler.name, &alert.app);
                 // With the app's own page, `faults::merge` would keep only the app's failures.
-                fault.page += "#volumes";
+                fault.page += faults::VOLUMES_ANCHOR;
                 fault
             });
             for fault in listed(found.collect(), 0, (id, "apps", which)) {

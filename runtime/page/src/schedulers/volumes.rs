@@ -14,6 +14,8 @@ const ALERTS_MAX: usize = 1_000;
 /// The ids of the faults that alerts become.
 pub const VOLUME_MISSING: &str = "volume_missing";
 pub const VOLUME_FULL: &str = "volume_full";
+pub const DATA_UNAVAILABLE: &str = "data_unavailable";
+pub const DATA_IN_DOUBT: &str = "data_in_doubt";
 
 /// The volumes of a scheduler.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -21,6 +23,8 @@ pub const VOLUME_FULL: &str = "volume_full";
 pub(crate) struct Volumes {
     /// How long those of a destroyed app are kept.
     pub keep_seconds: f64,
+    /// `None` for a scheduler of 0.2.0, which always does.
+    pub reclaims_early: Option<bool>,
     pub volumes: Vec<Volume>,
 }
 
@@ -31,8 +35,10 @@ pub struct Volume {
     pub id: String,
     #[serde(alias = "appId")]
     pub app: String,
-    /// `used`, `idle`, `kept`, `replaced`, `creating` or `spare`.
+    /// `used`, `idle`, `kept`, `replaced`, `lost`, `unknown`, `creating` or `spare`.
     pub state: String,
+    #[serde(alias = "agentId")]
+    pub agent_id: String,
     pub host: Option<String>,
     #[serde(alias = "keptSince")]
     pub kept_since: Option<Moment>,
@@ -76,6 +82,16 @@ pub struct VolumeAlert {
     pub text: String,
 }
 
+/// Something about an app's data that an operator must decide or repair.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DataWarning {
+    pub app: String,
+    /// Whether an instance is down because of it.
+    pub critical: bool,
+    pub since: Moment,
+    pub text: String,
+}
+
 /// A list of apps, with the alerts that the scheduler adds to a list by status.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AppsWithAlerts {
@@ -84,6 +100,9 @@ pub struct AppsWithAlerts {
     /// About any of the scheduler's apps.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volume_alerts: Vec<VolumeAlert>,
+    /// The same, and about volumes whose app does not exist.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub data_warnings: Vec<DataWarning>,
 }
 
 pub(crate) fn apps_with_alerts(
@@ -99,17 +118,20 @@ pub(crate) fn apps_with_alerts(
     #[serde(default, rename_all = "camelCase")]
     struct Additions {
         volume_alerts: Vec<VolumeAlert>,
+        data_warnings: Vec<DataWarning>,
     }
     let reply = to.peek();
     let rows = super::apps(to, wanted)?;
-    let mut volume_alerts = Vec::new();
+    let mut additions = Additions::default();
     if let Some(reply) = reply.filter(|_| !wanted.status.is_empty()) {
-        volume_alerts = reply.read::<Listed>()?.tepui.volume_alerts;
-        volume_alerts.truncate(ALERTS_MAX);
+        additions = reply.read::<Listed>()?.tepui;
+        additions.volume_alerts.truncate(ALERTS_MAX);
+        additions.data_warnings.truncate(ALERTS_MAX);
     }
     Ok(AppsWithAlerts {
         rows,
-        volume_alerts,
+        volume_alerts: additions.volume_alerts,
+        data_warnings: additions.data_warnings,
     })
 }
 

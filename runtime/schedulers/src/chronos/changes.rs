@@ -116,7 +116,7 @@ async fn check_secrets(api: &Api, posts: &[Post], hints: &Hints) -> Result<(), R
         jobs.into_iter().find(is_new)
     });
     match first_new.await? {
-        Some(job) if api.instance.status().has_older_nodes => Err(format!(
+        Some(job) if api.instance.status().has_nodes_before_0_2() => Err(format!(
             "job '{}' cannot have secrets until the masters and all instances of `tepui cron` are \
              upgraded, because an earlier release would drop them",
             job.name

@@ -113,7 +113,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         history_limit: flags.job_history_limit,
         receivers: flags.receivers()?,
     };
-    let router = |instance| {
+    let router = |instance, _| {
         crate::secrets::follow(&instance, tepui_jobs::Request::Secrets);
         crate::chronos::start(&instance, settings)
     };

@@ -15,6 +15,7 @@ use flags::InstanceFlags;
 use std::num::NonZero;
 use std::process::ExitCode;
 use std::time::Duration;
+use tepui_base::access::Audit;
 use tepui_base::cli::process::{self, Signals};
 use tepui_base::cli::{Failure, logging};
 use tepui_base::driver::{Clock, Ended};
@@ -56,7 +57,7 @@ fn run<L: HostedRecordable>(
     kind: Kind,
     config: impl FnOnce(&FrameworkInfo) -> L::Config,
     refuse: Refuse,
-    router: impl FnOnce(Instance<L>) -> Router,
+    router: impl FnOnce(Instance<L>, Audit) -> Router,
 ) -> Result<ExitCode, Failure> {
     logging::start(&flags.logging, kind.command)?;
     let failed = |error: std::io::Error| Failure::run(format!("cannot serve the API: {error}"));
@@ -87,7 +88,8 @@ fn run<L: HostedRecordable>(
         {
             let _entered = serving.enter();
             let recorded = recording.as_ref().map(|one| one.folder.clone());
-            let api = (router(instance.clone()), security.gate(), recorded);
+            let gate = security.gate();
+            let api = (router(instance.clone(), gate.audit_log()), gate, recorded);
             let served = api::served(flags, kind, &instance, api, refuse);
             let listener = TcpListener::from_std(listener).map_err(failed)?;
             serving.spawn(api::accept(listener, served));

@@ -13,7 +13,7 @@ use std::time::Duration;
 use tepui_base::cli::Failure;
 use tepui_base::net::address;
 use tepui_core::resources::Role;
-use tepui_services::{Config, Services};
+use tepui_services::{Config, Reclaim, Services};
 
 /// Flags of `tepui service`.
 #[derive(Clone, Debug, Args)]
@@ -70,10 +70,16 @@ pub struct Flags {
           value_parser = clap::value_parser!(u32).range(1..))]
     max_running_deployments: u32,
     /// For how long the persistent volumes of a removed application can be taken back, such as
-    /// 7days. They are destroyed earlier if their space is needed.
-    #[arg(long, env = "TEPUI_KEEP_VOLUMES", default_value = "0secs", 
+    /// 7days. With 0secs they are deleted with the application, and an instance whose agent is
+    /// marked gone starts anew on an empty volume.
+    #[arg(long, env = "TEPUI_KEEP_VOLUMES", default_value = "0secs",
           value_parser = tepui_mesos::duration::parse)]
     keep_volumes: Duration,
+    /// Whether kept volumes are deleted early for an application that needs their disk space, if
+    /// its author has the permission to wipe them.
+    #[arg(long, env = "TEPUI_RECLAIM_VOLUMES", default_value_t = true, num_args = 0..=1,
+          default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
+    reclaim_volumes: bool,
     /// With top, the apps in each new top-level group get the role with the group's name.
     #[arg(long, env = "TEPUI_NEW_GROUP_ENFORCE_ROLE", default_value = "off",
           value_parser = ["off", "top"], ignore_case = true)]
@@ -111,6 +117,10 @@ impl Flags {
             deployments_max: self.max_running_deployments as usize,
             user: self.instance.default_user()?,
             keep_volumes: self.keep_volumes,
+            reclaim: match self.reclaim_volumes {
+                true => Reclaim::ByPermission,
+                false => Reclaim::Never,
+            },
             new_groups_enforce_roles: self.new_group_enforce_role.eq_ignore_ascii_case("top"),
             ..Config::default()
         })
@@ -149,7 +159,8 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         webui_url: None,
         config: config.clone(),
     };
-    let router = |instance| {
+    let router = |instance, audit| {
+        crate::marathon::audit_deletions(&instance, audit);
         crate::secrets::follow(&instance, tepui_services::Request::Secrets);
         let marathon = crate::marathon::start(instance, settings);
         flags.to_cron().fallback_service(marathon)
@@ -159,6 +170,11 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         SERVICE,
         |info| Config {
             framework: Some(info.clone()),
+            // Whether the cluster is secure is known only now.
+            reclaim: match config.reclaim {
+                Reclaim::ByPermission if !tepui_http::secure::is_on() => Reclaim::Always,
+                other => other,
+            },
             ..config
         },
         crate::marathon::refuse,

@@ -84,6 +84,17 @@ pub struct Status {
     pub master: Option<String>,
     /// Whether the leading master or another instance runs an earlier release.
     pub has_older_nodes: bool,
+    /// The oldest wire version among them and this instance, once a master has reported it.
+    pub oldest_version: Option<u16>,
+}
+
+impl Status {
+    /// Whether the leading master or another instance is older than the release 0.2.0.
+    #[must_use]
+    pub fn has_nodes_before_0_2(&self) -> bool {
+        const WIRE_VERSION_OF_0_2: u16 = 6;
+        (self.oldest_version).is_some_and(|version| version < WIRE_VERSION_OF_0_2)
+    }
 }
 
 /// Asks and reads one instance. Clones are cheap.

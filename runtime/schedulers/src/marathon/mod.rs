@@ -11,11 +11,13 @@
 //! | `routes` | what each request does |
 //! | `write` | snapshots of the scheduler to JSON |
 //! | `events` | events as streams and as callbacks |
+//! | `deletions` | the audit log of deleted volumes |
 //! | `probes` | health and readiness checks over the network |
 //! | `load` | the use of CPUs, for apps that are scaled by it |
 //! | `volumes` | how full volumes are, and whether their data is missing |
 //! | [`import`] | the command that copies definitions from Marathon and Chronos |
 
+mod deletions;
 mod error;
 mod events;
 pub mod import;
@@ -27,6 +29,7 @@ mod routes;
 mod volumes;
 mod write;
 
+pub use deletions::audit_deletions;
 pub(crate) use read::{group_change, new_app, new_pod};
 pub use routes::{PATHS, need};
 

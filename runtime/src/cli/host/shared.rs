@@ -12,6 +12,8 @@ use tepui_mesos::duration;
 const NEW_CLUSTER: &[(Role, &str, &str)] = &[
     (Role::Master, "agent_ping_timeout", "3secs"),
     (Role::Master, "mass_failure_timeout", "10mins"),
+    (Role::Master, "secret_history", "5"),
+    (Role::Service, "reclaim_volumes", "false"),
 ];
 
 /// Further flags that a joining host copies.

@@ -85,7 +85,7 @@ pub(super) fn rescue(from: &Path, to: &Path, master: &Member) -> Result<ExitCode
         true => read_work_dir(from)?,
         false => from_snapshot(read_saved(replaced::read(from).map_err(disk)?, from)?),
     };
-    let rescued = registry_of(recovered)?;
+    let mut rescued = registry_of(recovered)?;
     let used = fs::read_dir(to).is_ok_and(|mut entries| entries.next().is_some());
     if used {
         return Err(Failure::usage(format!(
@@ -102,6 +102,7 @@ pub(super) fn rescue(from: &Path, to: &Path, master: &Member) -> Result<ExitCode
     let (history, incarnation) = (rng.next_u64().max(1), Incarnation(rng.next_u64().max(1)));
     let at = (rescued.through, rescued.ballot);
     let now = Clock::start().now().wall;
+    rescued.registry.mark_rescued(now);
     let (snapshot, journal) = rescue::found(info, history, incarnation, at, now, rescued.state())
         .map_err(|error| Failure::run(error.to_string()))?;
     let _lock = WorkDirLock::take(to)?;

@@ -175,6 +175,16 @@ fn a_volume_that_fills_up_is_shown_before_its_task_is_killed() {
     let page = site.operator().get(site.master(), "/ui/apps/db");
     let page = page.text();
     assert!(page.contains("data (19 of 20 MiB used)"), "{page}");
+    until("the task's page counts its volume", || {
+        let tasks = site.operator().get(site.master(), "/tepui/v1/tasks").json();
+        let framework = tasks["items"][0]["framework_id"].as_str()?;
+        let path = format!(
+            "/tepui/v1/tasks/{framework}/{}",
+            volume["task_id"].as_str()?
+        );
+        let task = site.operator().get(site.master(), &path).json();
+        (task["used"]["disk"].as_f64()? >= 18.0).then_some(())
+    });
     let rights = json!({ "may": ["view"], "apps": ["/other/%"] });
     let other = site.bearer(&site.principal("other", &rights));
     assert_eq!(other.get(site.agent(), "/volumes").json(), json!([]));

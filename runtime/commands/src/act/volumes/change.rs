@@ -1,14 +1,15 @@
-//! Changes of volumes: `take-back` and `wipe`, and what they share with `restore` and `move`.
+//! What the commands that change volumes share.
 
 mod checks;
 mod cleanup;
 mod copy;
+mod decide;
 mod record;
 mod waiter;
 
-use super::{Steps, Volume, attached, missing, read, several};
+use super::{Steps, Volume, attached, read, several};
 use crate::act::Consent;
-use crate::act::service::{Service, absolute, advised, app_path, consents, done, failed};
+use crate::act::service::{Service, advised, app_path, consents, failed};
 use crate::failure::Failure;
 use crate::session::{Session, encoded};
 use crate::text::counted;
@@ -115,15 +116,20 @@ impl<'c> Changer<'c, '_, '_> {
 
     /// The lines of a confirmation about the volumes that are replaced.
     fn replacing(&mut self, volumes: &[&Volume]) -> Result<Vec<String>, Failure> {
-        let kept = self.how_it_is_kept()?;
+        let for_a_time = self.how_it_is_kept()?;
         let mut effects = Vec::new();
         for volume in volumes {
             let (id, place) = (&volume.id, volume.place());
+            let is_unknown = |one: &Volume| one.app_id == volume.app_id && one.state == "unknown";
+            let agent = self.agent(&volume.agent_id)?;
+            let kept = match self.all.iter().any(is_unknown) || is_absent(agent.as_ref()) {
+                true => "is kept until you wipe it.",
+                false => &for_a_time,
+            };
             effects.push(format!("The volume {id} on {place} is replaced. It {kept}"));
             if volume.task_id.is_none() {
                 continue;
             }
-            let agent = self.agent(&volume.agent_id)?;
             if is_absent(agent.as_ref()) {
                 effects.push(format!(
                     "{place} is {}. The new task starts once that agent counts as unreachable. If \
@@ -219,59 +225,6 @@ impl<'c> Changer<'c, '_, '_> {
         });
         let advice = format!("{id} has the volume, and the scheduler goes on");
         served.map_err(|why| advised(&why, &self.session.shown(&advice)))
-    }
-
-    pub fn take_back(&mut self, name: &str, named: &[String], steps: Steps) -> Result<(), Failure> {
-        let is_meant = |one: &&Volume| one.id == name || one.app_id == absolute(name);
-        let mut taken = Vec::from_iter(self.all.iter().filter(is_meant));
-        let app = &taken.first().ok_or_else(|| missing(name))?.app_id;
-        taken.retain(|one| one.is_kept());
-        let Some(latest) = taken.iter().map(|one| one.kept_since).max() else {
-            return Err(failed(format!("{name} has no kept or replaced volume")));
-        };
-        taken.retain(|one| one.kept_since == latest);
-        let replaced = self.replaced(app, named, taken.len())?;
-        let returns = |one: &&Volume| format!("{} on {} returns.", one.id, one.place());
-        let mut effects = Vec::from_iter(taken.iter().map(returns));
-        if let Some(latest) = latest {
-            let since = latest.near(self.session.now());
-            effects.push(format!("The data is as it was at {since} UTC."));
-        }
-        effects.extend(self.replacing(&replaced)?);
-        if replaced.is_empty() {
-            effects.push(format!("If {app} does not exist, it is created as it was."));
-        }
-        let count = counted(taken.len(), "volumes");
-        if !self.agrees(
-            format!("Take back {count} of {app}?"),
-            effects,
-            steps.consent,
-        )? {
-            return Ok(());
-        }
-        self.attach(&ids(&taken), &replaced, steps.force)?;
-        self.until_serving(app, &mut Waiter::new(steps.timeout))?;
-        let text = format!("Took back {count} of {app}.");
-        done(self.session, steps.consent, &text)
-    }
-
-    pub fn wipe(&mut self, volume: &Volume, consent: Consent) -> Result<(), Failure> {
-        let (id, app) = (&volume.id, &volume.app_id);
-        if volume.task_id.is_some() {
-            return Err(failed(format!("a task uses {id}: scale {app} down first")));
-        }
-        let (state, place) = (&volume.state, volume.place());
-        let preview = Preview {
-            title: format!("Wipe the {state} volume of {app} on {place}?"),
-            effects: vec!["Its data is deleted. This cannot be taken back.".into()],
-            typed: Some(app.clone()),
-            ..Preview::default()
-        };
-        if consents(self.session, &preview, consent)? {
-            self.destroy(id)?;
-            done(self.session, consent, &format!("Wiped {id}."))?;
-        }
-        Ok(())
     }
 }
 

@@ -80,6 +80,13 @@ enum Verb {
         #[command(flatten)]
         steps: Steps,
     },
+    /// Let an app continue without a volume, which is kept. Its instance starts on an empty one.
+    SetAside {
+        /// The volume's whole id.
+        id: String,
+        #[command(flatten)]
+        consent: Consent,
+    },
     /// Destroy a volume that no task uses, with its data.
     Wipe {
         /// The volume's whole id.
@@ -108,7 +115,7 @@ struct Steps {
 struct Volume {
     id: String,
     app_id: String,
-    /// `used`, `idle`, `kept`, `replaced`, `creating` or `spare`.
+    /// `used`, `idle`, `kept`, `replaced`, `lost`, `unknown`, `creating` or `spare`.
     state: String,
     agent_id: String,
     host: Option<String>,
@@ -140,10 +147,6 @@ impl Volume {
         matches!(&*self.state, "used" | "idle")
     }
 
-    fn can_be_taken_back(&self) -> bool {
-        matches!(&*self.state, "kept" | "replaced")
-    }
-
     /// The use of all its paths, and the share of the fullest one, as in `39M (8%)`.
     fn used(&self) -> String {
         if self.paths.iter().any(|path| path.missing.is_some()) {
@@ -172,11 +175,38 @@ impl Volume {
     }
 }
 
-fn read(session: &mut Session<'_, '_>, service: &mut Service) -> Result<Vec<Volume>, Failure> {
-    #[derive(Deserialize)]
-    struct Listed {
-        volumes: Vec<Volume>,
+/// A volume that its agent has yet to delete.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Deletion {
+    id: String,
+    app_id: String,
+    host: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Listed {
+    volumes: Vec<Volume>,
+    #[serde(default)]
+    deleting: Vec<Deletion>,
+}
+
+/// Whether an app is the one that the flags name, or is in that group.
+fn is_chosen(app: &str, flags: &Flags) -> bool {
+    let group = absolute(flags.app.as_deref().unwrap_or_default());
+    format!("{app}/").starts_with(&format!("{}/", group.trim_end_matches('/')))
+}
+
+fn name_deletions(session: &mut Session<'_, '_>, all: &[Deletion], flags: &Flags) {
+    let chosen = all.iter().filter(|one| is_chosen(&one.app_id, flags));
+    for one in chosen.filter(|_| !flags.json) {
+        let host = one.host.as_deref().unwrap_or("its host");
+        let text = format!("{} is deleted as soon as {host} offers it.", one.id);
+        session.hint(format_args!("{}", session.shown(&text)));
     }
+}
+
+fn read(session: &mut Session<'_, '_>, service: &mut Service) -> Result<Vec<Volume>, Failure> {
     Ok(service.get::<Listed>(session, "/v2/volumes")?.volumes)
 }
 
@@ -236,9 +266,14 @@ fn several(app: &str, advice: &str) -> Failure {
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
     let mut service = Service::named(session, flags.framework.as_deref())?;
-    let all = read(session, &mut service)?;
+    let Listed {
+        volumes: all,
+        deleting,
+    } = service.get(session, "/v2/volumes")?;
     let Some(verb) = &flags.verb else {
-        return list(session, all, flags);
+        list(session, all, flags)?;
+        name_deletions(session, &deleting, flags);
+        return Ok(());
     };
     let mut at = change::Changer {
         session,
@@ -269,6 +304,10 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
                 volume.id, volume.state
             ))),
         },
+        Verb::SetAside { id, consent } => {
+            let volume = all.iter().find(|one| one.id == *id);
+            at.set_aside(volume.ok_or_else(|| missing(id))?, *consent)
+        }
         Verb::Wipe { id, consent } => {
             let volume = all.iter().find(|one| one.id == *id);
             at.wipe(volume.ok_or_else(|| missing(id))?, *consent)
@@ -277,9 +316,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
 }
 
 fn list(session: &mut Session<'_, '_>, mut all: Vec<Volume>, flags: &Flags) -> Result<(), Failure> {
-    let group = absolute(flags.app.as_deref().unwrap_or_default());
-    let group = format!("{}/", group.trim_end_matches('/'));
-    all.retain(|one| format!("{}/", one.app_id).starts_with(&group));
+    all.retain(|one| is_chosen(&one.app_id, flags));
     all.sort_by(|one, other| one.app_id.cmp(&other.app_id));
     if flags.json {
         return all.iter().try_for_each(|one| {

@@ -234,6 +234,7 @@ fn event_of(notice: &Notice, me: impl Fn() -> u32) -> Option<Event> {
                     ..event(EventKind::Framework, text.to_owned())
                 })
             })
+            .or_else(|| of_volume(notice, event))
             .or_else(|| of_task(notice, event)),
         _ => None,
     }
@@ -308,6 +309,32 @@ fn of_framework(notice: &Of) -> Option<(&str, &'static str)> {
         _ => return None,
     };
     Some((id.as_str(), text))
+}
+
+/// The volumes of an app's instance are named like a task of that app, so the event is visible to
+/// the same callers. The id of the operation begins with the cause.
+fn of_volume(notice: &Of, event: impl Fn(EventKind, String) -> Event) -> Option<Event> {
+    let Of::VolumeDeleted {
+        agent_id,
+        framework_id: Some(framework_id),
+        volume,
+        operation_id,
+    } = notice
+    else {
+        return None;
+    };
+    let name = match volume.rsplit_once('.') {
+        Some((name, index)) if index.parse::<u8>().is_ok() => name,
+        _ => volume,
+    };
+    let operation = operation_id.as_ref().map_or("DESTROY", |id| id.as_str());
+    let text = format!("(persistent volume) was deleted: operation {operation}");
+    Some(Event {
+        framework_id: Some(Arc::from(framework_id.as_str())),
+        task_id: Some(Arc::from(name)),
+        agent_id: Some(Arc::from(agent_id.as_str())),
+        ..event(EventKind::Task, text)
+    })
 }
 
 fn of_task(notice: &Of, event: impl Fn(EventKind, String) -> Event) -> Option<Event> {

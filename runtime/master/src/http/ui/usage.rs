@@ -2,6 +2,7 @@
 
 use parking_lot::Mutex;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use std::collections::HashMap;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -35,14 +36,45 @@ struct Sample {
     statistics: Option<Statistics>,
 }
 
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Statistics {
     timestamp: f64,
     cpus_user_time_secs: f64,
     cpus_system_time_secs: f64,
     mem_rss_bytes: f64,
+    /// All that counts for the limit, with shared memory and cached files. It needs a cgroup.
+    mem_total_bytes: Option<f64>,
+    /// Of the sandbox.
     disk_used_bytes: f64,
+    disk_statistics: Vec<Disk>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Disk {
+    /// Only a persistent volume has it.
+    persistence: Option<IgnoredAny>,
+    used_bytes: f64,
+}
+
+impl Statistics {
+    fn memory_bytes(&self) -> f64 {
+        self.mem_total_bytes.unwrap_or(self.mem_rss_bytes)
+    }
+
+    /// With the volumes, because the amount that a task has requested includes them too.
+    fn disk_bytes(&self) -> f64 {
+        let disks = self.disk_statistics.iter();
+        let volumes = disks.filter(|disk| disk.persistence.is_some());
+        self.disk_used_bytes + volumes.map(|disk| disk.used_bytes).sum::<f64>()
+    }
+}
+
+impl Sample {
+    fn ids(&self) -> (Arc<str>, Arc<str>) {
+        (self.framework_id.clone(), self.executor_id.clone())
+    }
 }
 
 /// An agent's id, and what its executors use. `None` if it did not answer.
@@ -106,19 +138,17 @@ async fn measure(address: &str) -> Option<Measured> {
 
 /// What the executors use that are in both samples.
 fn between(before: &[Sample], after: &[Sample]) -> Measured {
-    let entry = |sample: &Sample| {
-        let ids = (sample.framework_id.clone(), sample.executor_id.clone());
-        Some((ids, sample.statistics?))
-    };
-    let before: HashMap<_, _> = before.iter().filter_map(entry).collect();
-    let used = after.iter().filter_map(entry).filter_map(|(ids, now)| {
-        let then = before.get(&ids)?;
+    let before: HashMap<_, _> = before.iter().map(|one| (one.ids(), one)).collect();
+    let used = after.iter().filter_map(|sample| {
+        let ids = sample.ids();
+        let then = before.get(&ids)?.statistics.as_ref()?;
+        let now = sample.statistics.as_ref()?;
         let seconds = |of: &Statistics| of.cpus_user_time_secs + of.cpus_system_time_secs;
         let span = (now.timestamp - then.timestamp).max(SPAN.as_secs_f64());
         // An agent's numbers are not trusted, and their sum must not overflow.
         let sane = |amount: f64| amount.clamp(0.0, 1e9);
-        let cpus = sane((seconds(&now) - seconds(then)) / span);
-        let [mem, disk] = [now.mem_rss_bytes, now.disk_used_bytes].map(|bytes| sane(bytes / MIB));
+        let cpus = sane((seconds(now) - seconds(then)) / span);
+        let [mem, disk] = [now.memory_bytes(), now.disk_bytes()].map(|bytes| sane(bytes / MIB));
         Some((ids, Amounts::new(cpus, mem, disk, 0.0)))
     });
     used.collect()

@@ -72,15 +72,20 @@ pub(super) fn plan(change: &Change, ids: &str, to: &mut Connection<'_>) -> Resul
 
 /// Says what becomes of the volumes of an app that is destroyed.
 pub(super) fn say_fate(plan: &mut Plan, to: &mut Connection<'_>, wipe: bool) -> Result<(), Stop> {
-    let keep = match wipe {
-        true => 0.0,
-        false => Volumes::read(to)?.keep_seconds,
+    let volumes = match wipe {
+        true => Volumes::default(),
+        false => Volumes::read(to)?,
+    };
+    let keep = volumes.keep_seconds;
+    let exception = match volumes.reclaims_early {
+        Some(false) => "",
+        Some(true) | None => ", unless another app needs their disk space",
     };
     let until = Moment(to.now().0.saturating_add((keep * 1e3) as u64));
     plan.say(match () {
         () if keep > 0.0 => format!(
-            "Its persistent volumes are kept for {}, until {} UTC, unless another app needs their \
-             disk space. Until then you can take them back.",
+            "Its persistent volumes are kept for {}, until {} UTC{exception}. Until then you can \
+             take them back.",
             seconds(keep),
             until.near(to.now()),
         ),

@@ -17,6 +17,9 @@ use tokio::task::AbortHandle;
 /// The most streams that may be open at once.
 pub const STREAMS_MAX: usize = 256;
 
+/// Marathon has no such type, so only a stream that names it receives it.
+pub const VOLUME_DELETED: &str = "volume_deleted_event";
+
 /// Which events a stream asked for.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
@@ -34,7 +37,7 @@ impl Filter {
                 |id: &&PathId| rights.allows(Action::ViewApps, &access::Object::app(id.as_str()));
             !apps.is_empty() && apps.iter().all(sees)
         };
-        (self.types.is_empty() || self.types.contains(kind))
+        (self.types.contains(kind) || (self.types.is_empty() && kind != VOLUME_DELETED))
             && self.limited.as_ref().is_none_or(sees_them)
     }
 }
@@ -170,6 +173,9 @@ impl Hub {
             }
             fits
         });
+        if kind == VOLUME_DELETED {
+            return;
+        }
         for (mailbox, _) in callbacks.values() {
             let json = full.get_or_init(|| render(PlanFormat::Full));
             // Receivers read the state again at each event, so the newest one must arrive.

@@ -1,9 +1,9 @@
 //! The scheduler's events as Marathon's. marathon-python fails on a type that it does not know, so
-//! there are no types of our own.
+//! our own type is sent only to streams that name it.
 
-use super::hub::{Hub, PlanFormat};
+use super::hub::{Hub, PlanFormat, VOLUME_DELETED};
 use crate::marathon::write::task::condition;
-use crate::marathon::write::{Object, Timestamp, app, deployment, task};
+use crate::marathon::write::{Object, Timestamp, app, deployment, task, volume};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use tepui_core::ids::TaskId;
@@ -31,6 +31,7 @@ fn apps_of(event: &Event) -> Vec<&PathId> {
         | Event::DeploymentSucceeded(plan)
         | Event::DeploymentFailed(plan, _) => plan.apps.iter().map(|app| &app.id).collect(),
         Event::AppTerminated(id) => vec![id],
+        Event::VolumeDeleted(deletion) => vec![&deletion.app],
         _ => Vec::new(),
     }
 }
@@ -91,6 +92,7 @@ pub fn publish(hub: &Hub, at: Wall, event: &Event) {
                 json.put("master", &master.address);
             });
         }
+        Event::VolumeDeleted(one) => to.send(VOLUME_DELETED, |json| volume::deletion(json, one)),
         Event::Disconnected => to.send("scheduler_disconnected_event", |_| {}),
         Event::Message {
             agent_id,

@@ -31,6 +31,7 @@ pub enum Route {
     Volumes,
     Volume(String),
     Attach,
+    SetAside(String),
     Queue,
     Delay(String),
     Events,
@@ -92,6 +93,7 @@ impl Route {
             ["v2", "volumes"] => Route::Volumes,
             ["v2", "volumes", "attach"] => Route::Attach,
             ["v2", "volumes", id] => Route::Volume((*id).to_owned()),
+            ["v2", "volumes", id, "set-aside"] => Route::SetAside((*id).to_owned()),
             ["v2", "queue"] => Route::Queue,
             ["v2", "queue", id @ .., "delay"] => Route::Delay(joined(id)),
             ["v2", "events"] => Route::Events,
@@ -177,6 +179,7 @@ impl Route {
             | Route::DeleteTasks
             | Route::Control(..)
             | Route::Moves
+            | Route::SetAside(_)
             | Route::Attach => "POST",
             Route::AppTask(..) | Route::Delay(_) | Route::Volume(_) => "DELETE",
             Route::AppTasks(_) | Route::Deployment(_) | Route::Leader => "GET, HEAD, DELETE",

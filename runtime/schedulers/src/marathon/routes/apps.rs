@@ -13,7 +13,7 @@ use crate::marathon::write::status::Context;
 use crate::marathon::write::{self, Timestamp};
 use std::collections::BTreeMap;
 use tepui_core::access::Action;
-use tepui_services::{App, Change, Mode, Request, Version};
+use tepui_services::{App, AppView, Change, Mode, Request, Version};
 
 /// The parameters that choose apps from a list.
 struct Filter {
@@ -56,27 +56,31 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
     // A list by status is read by those who look for what needs an operator.
     let (caller, sees_all) = (call.caller.clone(), call.caller.sees_all());
     let advises = status.is_some() && group.is_root() && sees_all;
+    let warns = status.is_some() && group.is_root();
     let read = call.read(move |services, now| {
+        let mut warnings = Vec::new();
+        if warns {
+            warnings = services.data_warnings();
+            warnings.retain(|warning| sees_all || sees(&caller, &warning.app));
+        }
         let root = advises.then(|| services.group(&group)).flatten();
         let mut apps = services.apps(&group);
         apps.retain(|view| sees_all || sees(&caller, &view.definition.app.id));
         if apps.is_empty() && services.group(&group).is_none() {
             return Err(Error::unknown("Group", &group));
         }
-        Ok((Context::read(services, now, embed, &apps), apps, root))
+        let context = Context::read(services, now, embed, &apps);
+        Ok((context, apps, root, warnings))
     });
-<<<<<<< HEAD
-    let (context, mut apps, root) = read.await??;
+    let (mut context, mut apps, root, warnings) = read.await??;
+    let measured = call.api.volumes.latest();
     let silent = SilentAgents::of(&call.query);
     aside(context.size(&apps), move || {
-        apps.iter_mut().for_each(|view| silent.mark(view));
-=======
-    let (mut context, mut apps, root) = read.await??;
-    let measured = call.api.volumes.latest();
-    aside(context.size(&apps), move || {
         context.add_alerts(&measured, &apps);
-        let alerts = status.is_some().then(|| Alerts::of(&measured, &apps));
->>>>>>> ab518e50 (Report volumes that are missing or nearly full)
+        let alerts = status
+            .is_some()
+            .then(|| Alerts::of(&measured, &apps, warnings));
+        apps.iter_mut().for_each(|view| silent.mark(view));
         let advice = root.map(|root| Advice::of(&root, &apps, &context));
         apps.retain(|view| embed.shows(view) && filter.matches(&view.definition.app));
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
@@ -84,12 +88,7 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
             apps.retain(|view| {
                 let own = context.status(view);
                 *counts.entry(own).or_default() += 1;
-                // There are seven words. The bound limits the work for a very long parameter.
-                let has = |words: &String| {
-                    let mut words = words.split(',').take(7);
-                    words.any(|word| word == own || word == "setback" && has_setback(view))
-                };
-                status.as_ref().is_none_or(has)
+                (status.as_ref()).is_none_or(|words| has_status(view, own, words))
             });
         }
         let page = apps.iter().skip(offset).take(limit);
@@ -114,6 +113,13 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
     .await
 }
 
+/// Whether an app with the status `own` matches one of the comma-separated `words`.
+fn has_status(view: &AppView, own: &str, words: &str) -> bool {
+    // There are seven words. The bound limits the work for a very long parameter.
+    let mut words = words.split(',').take(7);
+    words.any(|word| word == own || word == "setback" && has_setback(view))
+}
+
 pub async fn show(call: &Call, id: &str) -> Answer {
     let (id, embed) = (existing("App", id)?, Embed::of_one().with(&call.query));
     call.require(Action::ViewApps, &id)?;
@@ -124,13 +130,9 @@ pub async fn show(call: &Call, id: &str) -> Answer {
             .ok_or_else(|| Error::unknown("App", &id))?];
         Ok::<_, Error>((Context::read(services, now, embed, &apps), apps))
     });
-<<<<<<< HEAD
-    let (context, mut apps) = read.await??;
-    let silent = SilentAgents::of(&call.query);
-=======
-    let (mut context, apps) = read.await??;
+    let (mut context, mut apps) = read.await??;
     context.add_alerts(&call.api.volumes.latest(), &apps);
->>>>>>> ab518e50 (Report volumes that are missing or nearly full)
+    let silent = SilentAgents::of(&call.query);
     aside(context.size(&apps), move || {
         silent.mark(&mut apps[0]);
         json(write::object(|json| {

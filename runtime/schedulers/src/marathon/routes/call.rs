@@ -121,6 +121,7 @@ impl Call {
                 force,
                 dry_run,
                 guard,
+                rights: Arc::clone(&self.caller.known().rights),
             },
         };
         let Reply::Changed(changed) = self.ask(request).await? else {
@@ -186,10 +187,16 @@ impl Call {
         let Reply::Changed(changed) = self.ask(request).await? else {
             unreachable!("the answer to a change is Reply::Changed");
         };
+        let is_before_0_2 = self.api.instance.status().has_nodes_before_0_2();
         let apps = changed.deployment.apps.iter();
         let mut added = apps.filter_map(|app| {
             let before = app.before.as_ref().map(|one| &*one.app);
-            Some((&app.id, added_setting(before, &app.after.as_ref()?.app)?))
+            let after = &app.after.as_ref()?.app;
+            let name = match is_before_0_2 {
+                true => added_setting(before, after),
+                false => setting_added_in_0_3(before, after),
+            };
+            Some((&app.id, name?))
         });
         let Some((id, name)) = added.next() else {
             return Ok(());
@@ -201,13 +208,14 @@ impl Call {
         Err(Error::invalid_at("/", text))
     }
 
-    /// Refuses a request whose result an instance of the former release would ignore.
+    /// Refuses a request whose result an instance of the previous release would ignore.
     pub fn require_upgraded(&self) -> Result<(), Error> {
-        let text = "This needs the masters and all instances of `tepui service` to be upgraded.";
-        match self.api.instance.status().has_older_nodes {
-            true => Err(Error::invalid_at("/", text)),
-            false => Ok(()),
-        }
+        refuse_if_older(self.api.instance.status().has_older_nodes)
+    }
+
+    /// Refuses a request whose result an instance of a release before 0.2.0 would ignore.
+    pub fn require_release_0_2(&self) -> Result<(), Error> {
+        refuse_if_older(self.api.instance.status().has_nodes_before_0_2())
     }
 
     /// Makes a change, and answers with its deployment.
@@ -268,6 +276,14 @@ impl Call {
     }
 }
 
+fn refuse_if_older(has_older_nodes: bool) -> Result<(), Error> {
+    let text = "This needs the masters and all instances of `tepui service` to be upgraded.";
+    match has_older_nodes {
+        true => Err(Error::invalid_at("/", text)),
+        false => Ok(()),
+    }
+}
+
 /// The id of an app or a group that must exist. An invalid id names nothing.
 pub fn existing(kind: &str, id: &str) -> Result<PathId, Error> {
     PathId::parse(id).map_err(|_| Error::unknown(kind, tepui_http::excerpt(id)))
@@ -299,7 +315,14 @@ pub async fn aside<T: Send + 'static>(
     done.map_err(|_| Error::new(StatusCode::SERVICE_UNAVAILABLE, "This instance is ending."))
 }
 
-/// The first setting that a change adds, and that the former release cannot follow.
+/// The setting that a change adds, and that the release 0.2.0 cannot follow.
+fn setting_added_in_0_3(before: Option<&App>, after: &App) -> Option<&'static str> {
+    let has_min_uptime = |app: &App| app.rollout.min_uptime.is_some();
+    let is_added = has_min_uptime(after) && !before.is_some_and(has_min_uptime);
+    is_added.then_some("minUptimeSeconds")
+}
+
+/// The first setting that a change adds, and that a release before 0.2.0 cannot follow.
 fn added_setting(before: Option<&App>, after: &App) -> Option<&'static str> {
     let sizes = |app: &App| (app.cpus, app.mem, app.disk, app.persistent_volumes());
     // The former release would kill the task, and never find room in its reservation.
@@ -327,6 +350,9 @@ mod tests {
         assert_eq!(added_setting(Some(&before), &after), None);
         after.rollout.canaries = 1;
         assert_eq!(added_setting(Some(&before), &after), Some("rollout"));
+        assert_eq!(setting_added_in_0_3(Some(&before), &after), None);
+        after.rollout.min_uptime = Some(std::time::Duration::ZERO);
+        assert!(setting_added_in_0_3(Some(&before), &after).is_some());
         let volume = Volume {
             container_path: "data".into(),
             source: VolumeSource::Persistent(PersistentVolume::default()),

@@ -89,7 +89,7 @@ pub async fn control(call: &Call, id: &str, verb: &str) -> Answer {
     let (id, force) = (DeploymentId::new(id), call.query.flag("force", false)?);
     call.check_deployment(&id).await?;
     let control = match verb {
-        "pause" => call.require_upgraded().map(|()| Control::Pause)?,
+        "pause" => call.require_release_0_2().map(|()| Control::Pause)?,
         "resume" => Control::Resume,
         _ => Control::Promote { force },
     };

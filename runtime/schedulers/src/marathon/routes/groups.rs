@@ -45,7 +45,7 @@ pub async fn change(call: &Call, id: &str, mode: Mode) -> Answer {
         .body(move |body| read::group_change(body, &path, mode, &hints))
         .await?;
     if let Change::Group { group, .. } = &change
-        && call.api.instance.status().has_older_nodes
+        && call.api.instance.status().has_nodes_before_0_2()
         && (group.groups.iter().flatten().chain([group])).any(|one| one.enforce_role == Some(true))
     {
         let text = "needs the masters and all instances of `tepui service` to be upgraded";

@@ -137,6 +137,7 @@ async fn on_leader(State(api): State<Arc<Api>>, head: Parts, body: Bytes) -> Ans
         ("POST", Route::Volumes) => volumes::create(call).await,
         ("POST", Route::Attach) => volumes::attach(call).await,
         ("DELETE", Route::Volume(id)) => volumes::wipe(call, id).await,
+        ("POST", Route::SetAside(id)) => volumes::set_aside(call, id).await,
         ("GET", Route::Queue) => deployments::queue(call).await,
         ("DELETE", Route::Delay(id)) => deployments::reset_delay(call, id).await,
         ("GET", Route::Events) => subscriptions::stream(call),

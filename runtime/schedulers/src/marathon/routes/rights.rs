@@ -13,7 +13,7 @@ use tepui_core::access::{Action, Object};
 use tepui_services::{Change, Group, Guard, PathId, Selection};
 
 /// A path for each [`Route`], for the list of a server's routes.
-pub const PATHS: [&str; 38] = [
+pub const PATHS: [&str; 39] = [
     "/v2/apps",
     "/v2/apps/{id}",
     "/v2/apps/{id}/*",
@@ -37,6 +37,7 @@ pub const PATHS: [&str; 38] = [
     "/v2/volumes",
     "/v2/volumes/attach",
     "/v2/volumes/{id}",
+    "/v2/volumes/{id}/set-aside",
     "/v2/queue",
     "/v2/queue/{id}/delay",
     "/v2/events",
@@ -73,7 +74,7 @@ pub fn need(head: &Parts) -> Option<Need> {
         // A balancer needs all apps, and can only delay kills, and scale within their bounds.
         Route::Balancers => Need::Whole(Action::ViewApps),
         // The right to kill tasks is not enough for these, so a refusal must not name it.
-        Route::Volumes | Route::Volume(_) | Route::Attach if !reads => {
+        Route::Volumes | Route::Volume(_) | Route::SetAside(_) | Route::Attach if !reads => {
             Need::Partly(Action::UpdateApps)
         }
         Route::Apps
@@ -96,6 +97,7 @@ pub fn need(head: &Parts) -> Option<Need> {
         | Route::Moves
         | Route::Volumes
         | Route::Volume(_)
+        | Route::SetAside(_)
         | Route::Attach
         | Route::Queue
         | Route::Delay(_)

@@ -13,23 +13,38 @@ use std::sync::Arc;
 use tepui_core::access::Action;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::resources::Role;
-use tepui_services::{Change, Reply, Request, VolumeState, VolumeView};
+use tepui_services::{
+    Change, Reclaim, Reply, Request, Retention, StrayView, VolumeState, VolumeView,
+};
 
 pub async fn list(call: &Call) -> Answer {
-    let mut views = call.read(|services, _| services.volumes()).await?;
+    let all = call.read(|all, _| (all.volumes(), all.strays(), all.pending_deletions()));
+    let (mut views, mut strays, mut deletions) = all.await?;
     views.retain(|view| sees(&call.caller, &view.definition.app.id));
-    let config = &call.api.settings.config;
-    let (keep, role) = (config.keep_volumes, config.role.clone());
+    strays.retain(|view| sees(&call.caller, &view.app));
+    deletions.retain(|deletion| sees(&call.caller, &deletion.app));
+    let config = call.api.settings.config.clone();
     let measured = call.api.volumes.latest();
-    aside(views.len() * 500, move || {
+    aside((views.len() + strays.len()) * 500, move || {
+        let rows = (views.iter().map(Row::Recorded)).chain(strays.iter().map(Row::Stray));
         json(write::object(|json| {
-            json.put("keepSeconds", keep.as_secs());
-            json.objects("volumes", &views, |json, view| {
-                volume(json, view, &role, &measured)
+            json.put("keepSeconds", config.keep_volumes.as_secs());
+            json.put("reclaimsEarly", config.reclaim != Reclaim::Never);
+            json.objects("volumes", rows, |json, row| match row {
+                Row::Recorded(view) => volume(json, view, &config.role, &measured),
+                Row::Stray(view) => write::volume::stray(json, view),
+            });
+            json.objects("deleting", &deletions, |json, deletion| {
+                write::volume::deletion(json, deletion);
             });
         }))
     })
     .await
+}
+
+enum Row<'a> {
+    Recorded(&'a VolumeView),
+    Stray(&'a StrayView),
 }
 
 fn volume(json: &mut Object<'_>, view: &VolumeView, role: &Role, measured: &Measurements) {
@@ -37,6 +52,8 @@ fn volume(json: &mut Object<'_>, view: &VolumeView, role: &Role, measured: &Meas
     let state = match view.state {
         VolumeState::Attached if view.task_id.is_some() => "used",
         VolumeState::Attached => "idle",
+        _ if view.retention == Retention::Disputed => "unknown",
+        _ if matches!(view.retention, Retention::Lost | Retention::Returned(_)) => "lost",
         VolumeState::Kept => "kept",
         VolumeState::Replaced => "replaced",
         VolumeState::Spare if agent.is_none() => "creating",
@@ -51,7 +68,13 @@ fn volume(json: &mut Object<'_>, view: &VolumeView, role: &Role, measured: &Meas
     json.put("role", app.role.as_ref().unwrap_or(role).as_str());
     json.put("taskId", view.task_id.as_ref().map(TaskId::as_str));
     json.put("keptSince", view.kept.map(|(since, _)| Timestamp(since)));
-    json.put("keptUntil", view.kept.map(|(_, until)| Timestamp(until)));
+    let until = match (view.kept, view.retention) {
+        (Some((_, until)), Retention::Timed) | (_, Retention::Unverified(Some(until))) => {
+            Some(Timestamp(until))
+        }
+        _ => None,
+    };
+    json.put("keptUntil", until);
     let paths = app.persistent_volumes().into_iter().enumerate();
     json.objects("paths", paths, |json, (index, (path, space))| {
         json.put("containerPath", path);
@@ -74,7 +97,7 @@ pub async fn create(call: &Call) -> Answer {
     let [app, agent] = names.await?;
     let id = existing("App", &app)?;
     call.require(Action::UpdateApps, &id)?;
-    call.require_upgraded()?;
+    call.require_release_0_2()?;
     let agent =
         AgentId::new(&agent).map_err(|why| Error::invalid_at("/agentId", why.to_string()))?;
     let Reply::Spare(key) = call.ask(Request::Spare(id, agent)).await? else {
@@ -92,7 +115,7 @@ pub async fn attach(call: &Call) -> Answer {
             .map(|list| list.strings().into_iter().map(Arc::from).collect());
         problems.or(Change::Attach { volumes, replace })
     });
-    call.require_upgraded()?;
+    call.require_release_0_2()?;
     call.deploy(change.await?).await
 }
 
@@ -100,5 +123,14 @@ pub async fn wipe(call: &Call, key: &str) -> Answer {
     call.refuse_dry_run()?;
     call.require_volume(key)?;
     call.ask(Request::Wipe(key.into())).await?;
+    Ok(json(b"{}".to_vec()))
+}
+
+pub async fn set_aside(call: &Call, key: &str) -> Answer {
+    call.refuse_dry_run()?;
+    call.require_volume(key)?;
+    // The previous release would let the volume expire.
+    call.require_upgraded()?;
+    call.ask(Request::SetAside(key.into())).await?;
     Ok(json(b"{}".to_vec()))
 }

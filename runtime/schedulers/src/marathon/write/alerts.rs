@@ -1,30 +1,39 @@
 //! The volumes that need an operator, for `tepui status`. Their apps may have any status.
 
-use super::Object;
+use super::{Object, volume};
 use crate::marathon::volumes::{Alert, Measurements};
-use tepui_services::{AppView, PathId};
+use tepui_services::{AppView, DataWarning, PathId};
 
 const ALERTS_MAX: usize = 1_000;
 
-/// At most one alert for each app, those about missing data first.
+/// At most one measured alert for each app, those about missing data first, and the scheduler's own
+/// warnings.
 #[derive(Debug)]
-pub struct Alerts(Vec<(PathId, Alert)>);
+pub struct Alerts {
+    measured: Vec<(PathId, Alert)>,
+    warnings: Vec<DataWarning>,
+}
 
 impl Alerts {
-    pub fn of(measured: &Measurements, apps: &[AppView]) -> Alerts {
+    pub fn of(measured: &Measurements, apps: &[AppView], mut warnings: Vec<DataWarning>) -> Alerts {
         let ids = apps.iter().map(|view| &view.definition.app.id);
         let alerts = ids.filter_map(|id| Some((id.clone(), measured.alert(id)?.clone())));
         let mut alerts: Vec<(PathId, Alert)> = alerts.collect();
         alerts.sort_by_key(|(_, alert)| !alert.is_missing);
         alerts.truncate(ALERTS_MAX);
-        Alerts(alerts)
+        warnings.truncate(ALERTS_MAX);
+        Alerts {
+            measured: alerts,
+            warnings,
+        }
     }
 
     pub fn write(&self, json: &mut Object<'_>) {
-        json.objects("volumeAlerts", &self.0, |json, (app, alert)| {
+        json.objects("volumeAlerts", &self.measured, |json, (app, alert)| {
             json.put("app", app.as_str());
             json.put("missing", alert.is_missing);
             json.put("text", &alert.text);
         });
+        json.objects("dataWarnings", &self.warnings, volume::warning);
     }
 }

@@ -17,5 +17,6 @@ pub mod queue;
 pub mod silent;
 pub mod status;
 pub mod task;
+pub mod volume;
 
 pub use object::{Number, Object, Timestamp, array, object};

@@ -14,7 +14,11 @@ tepui_addresses: >-
 # What `tepui init` and `tepui join` write into node.toml. A host keeps such a setting only if its
 # file has the flag, so a new default does not change a host that was set up earlier.
 tepui_init_settings:
+  - {part: master, key: agent_ping_timeout, value: 3secs}
+  - {part: master, key: mass_failure_timeout, value: 10mins}
+  - {part: master, key: secret_history, value: 5}
   - {part: service, key: keep_volumes, value: 7days}
+  - {part: service, key: reclaim_volumes, value: false}
 tepui_kept_settings: >-
   {% set kept = {'master': {}, 'agent': {}, 'service': {}, 'cron': {}} -%}
   {% for one in tepui_init_settings if one.part ~ '.' ~ one.key in tepui_stored_flags.stdout_lines -%}

@@ -1,0 +1,178 @@
+//! Decisions about a volume that copy nothing: `take-back`, `set-aside` and `wipe`.
+
+use super::super::{Listed, Steps, Volume, attached, missing, several};
+use super::checks::{is_absent, state_in_words};
+use super::waiter::Waiter;
+use super::{Changer, ids, read_app};
+use crate::act::Consent;
+use crate::act::service::{absolute, consents, done, failed};
+use crate::failure::Failure;
+use crate::session::encoded;
+use crate::text::counted;
+use serde_json::Value;
+use std::ops::ControlFlow::{Break, Continue};
+use std::time::Duration;
+use tepui_page::act::Preview;
+
+/// For how long `wipe` waits until a connected agent has deleted the volume.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(20);
+
+impl<'c> Changer<'c, '_, '_> {
+    /// The volumes that `take-back NAME` means: one by its id, or those that an app has lost last.
+    fn taken(&self, name: &str) -> Result<Vec<&'c Volume>, Failure> {
+        let is_meant = |one: &&Volume| one.id == name || one.app_id == absolute(name);
+        let mut taken = Vec::from_iter(self.all.iter().filter(is_meant));
+        let app = &taken.first().ok_or_else(|| missing(name))?.app_id;
+        taken.retain(|one| one.is_kept());
+        if taken.iter().any(|one| one.state == "unknown") {
+            // The time at which such a volume was found says nothing about its data.
+            taken.retain(|one| one.state == "unknown");
+            return match taken.len() {
+                1 => Ok(taken),
+                _ => Err(several(app, "name one by its id")),
+            };
+        }
+        let Some(latest) = taken.iter().map(|one| one.kept_since).max() else {
+            return Err(failed(format!("{name} has no kept or replaced volume")));
+        };
+        taken.retain(|one| one.kept_since == latest);
+        Ok(taken)
+    }
+
+    /// Whether the app has an instance without a volume.
+    fn lacks_volume(&mut self, app: &str) -> bool {
+        let own = attached(self.all, app).len();
+        let found = read_app(self.session, &mut self.service, app);
+        found.is_ok_and(|found| own < found.instances as usize)
+    }
+
+    /// Fails if no task could start on one of these volumes, because its agent is away.
+    fn require_agents_of(&mut self, volumes: &[&Volume]) -> Result<(), Failure> {
+        for volume in volumes {
+            let agent = self.agent(&volume.agent_id)?;
+            if is_absent(agent.as_ref()) {
+                let (id, app, place) = (&volume.id, &volume.app_id, volume.place());
+                let state = state_in_words(agent.as_ref());
+                return Err(failed(format!(
+                    "{id} is on {place}, which is {state}, so {app} would stop. Bring that host \
+                     back, or scale {app} to 0 first"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    pub fn take_back(&mut self, name: &str, named: &[String], steps: Steps) -> Result<(), Failure> {
+        let taken = self.taken(name)?;
+        let app = &taken[0].app_id;
+        let is_unknown = taken[0].state == "unknown";
+        // The other volumes of the app may belong to its other instances.
+        let replaced = match is_unknown && named.is_empty() && self.lacks_volume(app) {
+            true => Vec::new(),
+            false => self.replaced(app, named, taken.len())?,
+        };
+        if replaced.iter().any(|one| one.task_id.is_some()) {
+            self.require_agents_of(&taken)?;
+        }
+        let returns = |one: &&Volume| format!("{} on {} returns.", one.id, one.place());
+        let mut effects = Vec::from_iter(taken.iter().map(returns));
+        if is_unknown {
+            effects.push(format!("The other unknown volumes of {app} are kept."));
+        } else if let Some(latest) = taken[0].kept_since {
+            let since = latest.near(self.session.now());
+            effects.push(format!("The data is as it was at {since} UTC."));
+        }
+        effects.extend(self.replacing(&replaced)?);
+        if replaced.is_empty() && !is_unknown {
+            effects.push(format!("If {app} does not exist, it is created as it was."));
+        }
+        let count = counted(taken.len(), "volumes");
+        let title = format!("Take back {count} of {app}?");
+        if !self.agrees(title, effects, steps.consent)? {
+            return Ok(());
+        }
+        // An app that waits for this decision may never end its deployment without it.
+        self.attach(&ids(&taken), &replaced, steps.force || is_unknown)?;
+        let mut text = format!("Took back {count} of {app}.");
+        let all = super::read(self.session, &mut self.service)?;
+        if (all.iter()).any(|one| one.app_id == *app && one.state == "unknown") {
+            text.push_str(" It waits for your decision on its other unknown volumes.");
+        } else {
+            self.until_serving(app, &mut Waiter::new(steps.timeout))?;
+        }
+        done(self.session, steps.consent, &text)
+    }
+
+    pub fn set_aside(&mut self, volume: &Volume, consent: Consent) -> Result<(), Failure> {
+        let (id, app) = (&volume.id, &volume.app_id);
+        let mut effects = vec![format!(
+            "The volume is kept until you wipe it. `tepui volumes take-back {id}` returns to it."
+        )];
+        let mut typed = None;
+        if volume.is_attached() {
+            if volume.task_id.is_some() && !is_absent(self.agent(&volume.agent_id)?.as_ref()) {
+                return Err(failed(format!("a task uses {id}: scale {app} down first")));
+            }
+            effects.push("Its instance starts on a new, EMPTY volume.".into());
+            typed = Some(app.clone());
+        } else if volume.state == "unknown" && self.lacks_volume(app) {
+            effects.push(format!(
+                "Once no volume of {app} is unknown, it starts on a new, EMPTY volume."
+            ));
+            typed = Some(app.clone());
+        }
+        let preview = Preview {
+            title: format!("Set the volume of {app} on {} aside?", volume.place()),
+            effects,
+            typed,
+            ..Preview::default()
+        };
+        if consents(self.session, &preview, consent)? {
+            let path = format!("/v2/volumes/{}/set-aside", encoded(id));
+            self.call("POST", &path, &Value::Null)?;
+            done(self.session, consent, &format!("Set {id} aside."))?;
+        }
+        Ok(())
+    }
+
+    pub fn wipe(&mut self, volume: &Volume, consent: Consent) -> Result<(), Failure> {
+        let (id, app) = (&volume.id, &volume.app_id);
+        if volume.task_id.is_some() {
+            return Err(failed(format!("a task uses {id}: scale {app} down first")));
+        }
+        let (state, place) = (&volume.state, volume.place());
+        let preview = Preview {
+            title: format!("Wipe the {state} volume of {app} on {place}?"),
+            effects: vec!["Its data is deleted. This cannot be taken back.".into()],
+            typed: Some(app.clone()),
+            ..Preview::default()
+        };
+        if !consents(self.session, &preview, consent)? {
+            return Ok(());
+        }
+        self.destroy(id)?;
+        let text = match self.is_deleted(volume) {
+            true => format!("Wiped {id}."),
+            false => format!(
+                "{id} is not deleted yet: that happens when the agent on {place} is in use again."
+            ),
+        };
+        done(self.session, consent, &text)
+    }
+
+    /// Waits until the agent has deleted a volume, unless the agent is away.
+    fn is_deleted(&mut self, volume: &Volume) -> bool {
+        let agent = self.agent(&volume.agent_id);
+        let is_away = agent.is_ok_and(|agent| is_absent(agent.as_ref()));
+        let mut waiter = Waiter::new(DELETION_TIMEOUT);
+        let deleted = waiter.until(self.session, &mut self.service, |session, service| {
+            let listed: Listed = service.get(session, "/v2/volumes")?;
+            let is_pending = listed.deleting.iter().any(|one| one.id == volume.id);
+            Ok(match is_pending && !is_away {
+                true => Continue("the agent has not deleted the volume yet".into()),
+                false => Break(!is_pending),
+            })
+        });
+        deleted.unwrap_or(false)
+    }
+}

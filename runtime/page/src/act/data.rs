@@ -1,0 +1,128 @@
+//! What marking agents gone does to the apps that have volumes there. The masters may not have the
+//! tasks of a lost agent, so the schedulers are asked.
+
+use super::{Act, Preview};
+use crate::answer::Context;
+use crate::query::start;
+use crate::schedulers::volumes::{Volume, Volumes};
+use crate::schedulers::{Api, Calls, Connection, Stop};
+
+/// At most this many volumes of one scheduler are named.
+const NAMED: usize = 10;
+
+/// A handler can ask three times.
+const SCHEDULERS_MAX: usize = 3;
+
+/// Adds sentences about volumes to a preview. Fails with the calls that it needs.
+pub(crate) fn add_effects(
+    context: &Context<'_>,
+    act: &Act,
+    preview: &mut Preview,
+) -> Result<(), Calls> {
+    let Act::MarkGone { agents } = act else {
+        return Ok(());
+    };
+    let Some(first) = Connection::open(context, Api::Marathon, "") else {
+        return Ok(());
+    };
+    let others = first.scheduler().others.iter().map(|(id, _)| id.as_str());
+    let mut asked = 0;
+    for selector in [""].into_iter().chain(others) {
+        let Some(mut to) = Connection::open(context, Api::Marathon, selector) else {
+            continue;
+        };
+        let mut volumes = None;
+        if to.is_connected() && to.has_address() && asked < SCHEDULERS_MAX {
+            (0..asked).for_each(|_| to.skip_reply());
+            asked += 1;
+            match Volumes::read(&mut to) {
+                Ok(read) => volumes = Some(read),
+                Err(Stop::Needs(calls)) => {
+                    return Err(Calls {
+                        is_optional: true,
+                        ..calls
+                    });
+                }
+                Err(Stop::Refused(_)) => {}
+            }
+        }
+        match volumes {
+            Some(volumes) => preview.effects.extend(effects(&volumes, agents)),
+            None => preview.effects.push(format!(
+                "Warning: the scheduler {} has not listed its volumes. If it runs without \
+                 --keep_volumes, an instance with a volume there starts anew, on an empty volume.",
+                start(&to.scheduler().name, 80)
+            )),
+        }
+    }
+    Ok(())
+}
+
+fn effects(all: &Volumes, agents: &[String]) -> Vec<String> {
+    let is_affected = |one: &&Volume| {
+        agents.contains(&one.agent_id) && ["used", "idle"].contains(&one.state.as_str())
+    };
+    let affected: Vec<&Volume> = all.volumes.iter().filter(is_affected).collect();
+    let mut effects = Vec::new();
+    if all.reclaims_early.is_none() && !affected.is_empty() {
+        let apps = affected.iter().take(NAMED).map(|one| start(&one.app, 100));
+        return vec![format!(
+            "Warning: the scheduler runs an earlier release. It starts the instances of {} on \
+             EMPTY volumes, and DELETES their data if the host returns. Upgrade it first.",
+            Vec::from_iter(apps).join(", ")
+        )];
+    }
+    for volume in affected.iter().take(NAMED) {
+        let app = start(&volume.app, 100);
+        effects.push(if all.keep_seconds == 0.0 && volume.state == "used" {
+            format!(
+                "Warning: {app} starts anew on an EMPTY volume, because its scheduler runs without \
+                 --keep_volumes."
+            )
+        } else {
+            format!(
+                "Warning: {app} has its data there, and waits until the host returns, or until you \
+                 run `tepui volumes restore` or `tepui volumes set-aside`."
+            )
+        });
+    }
+    if affected.len() > NAMED {
+        let more = affected.len() - NAMED;
+        effects.push(format!(
+            "{more} more volumes are there: see `tepui volumes`."
+        ));
+    }
+    if !affected.is_empty() {
+        effects.push("No volume is deleted. If the host returns, it still has them.".to_string());
+    }
+    effects
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn only_a_running_instance_without_keep_volumes_starts_anew() {
+        let first_effect = |keep: u32, state: &str| {
+            let volume = json!({ "appId": "/db", "agentId": "S1", "state": state });
+            let all = json!({ "keepSeconds": keep, "reclaimsEarly": false, "volumes": [volume] });
+            let all: Volumes = serde_json::from_value(all).unwrap();
+            assert_eq!(effects(&all, &["S2".to_string()]), [""; 0]);
+            effects(&all, &["S1".to_string()]).remove(0)
+        };
+        assert!(first_effect(0, "used").contains("/db starts anew on an EMPTY volume"));
+        assert!(first_effect(0, "idle").contains("waits until the host returns"));
+        assert!(first_effect(60, "used").contains("waits until the host returns"));
+    }
+
+    #[test]
+    fn a_scheduler_of_the_former_release_is_not_said_to_keep_the_data() {
+        let volume = json!({ "appId": "/db", "agentId": "S1", "state": "used" });
+        let all = json!({ "keepSeconds": 60, "volumes": [volume] });
+        let effects = effects(&serde_json::from_value(all).unwrap(), &["S1".to_string()]);
+        assert_eq!(effects.len(), 1);
+        assert!(effects[0].contains("/db on EMPTY volumes, and DELETES"));
+    }
+}

@@ -1,0 +1,194 @@
+//! The steps of the guide "When a host is lost".
+
+use super::{RECORD_START, Site, volume};
+use crate::support::until;
+use serde_json::json;
+
+/// An app on one of the hosts 1 and 2, whose volume is `id` on `host`.
+struct Database {
+    id: String,
+    host: usize,
+}
+
+impl Site {
+    fn definition(&self, id: &str) -> String {
+        self.file(&json!({
+            "id": id,
+            "cmd": format!("{RECORD_START}; exec sleep 9999"),
+            "cpus": 0.1,
+            "mem": 32,
+            "constraints": [["hostname", "UNLIKE", self.cluster.hosts[0].ip]],
+            "container": { "type": "MESOS", "volumes": [volume(10)] },
+        }))
+    }
+
+    fn database(&self, id: &str) -> Database {
+        (self.cluster).says(&["run", &self.definition(id), "--yes"]);
+        self.until_used(id, 1)
+    }
+
+    /// Waits until the app runs on a volume on which this many tasks have started.
+    fn until_used(&self, app: &str, starts: usize) -> Database {
+        until(&format!("{app} has started {starts} times"), || {
+            let mut all = self.volumes().into_iter();
+            let used = all.find(|one| one["appId"] == app && one["state"] == "used")?;
+            let mut hosts = self.cluster.hosts.iter();
+            let host = hosts.position(|host| used["host"] == *host.ip)?;
+            let id = used["id"].as_str()?.to_owned();
+            let found = self.starts(host, &id);
+            let is_current = found.len() == starts && used["taskId"] == *found[starts - 1];
+            is_current.then_some(Database { id, host })
+        })
+    }
+
+    fn ip(&self, host: usize) -> String {
+        self.cluster.hosts[host].ip.clone()
+    }
+
+    /// An agent that was marked gone ends once, and then joins as a new one.
+    fn until_rejoined<T>(&mut self, host: usize, what: &str, found: impl Fn(&Site) -> Option<T>) {
+        self.power_on(host);
+        until(what, || {
+            let node = self.cluster.hosts[host].node.running.as_mut().unwrap();
+            if node.child.try_wait().unwrap().is_some() {
+                self.power_on(host);
+            }
+            found(self)
+        });
+    }
+
+    fn check_code(&self) -> Option<i32> {
+        self.cluster.run(&["check"]).status.code()
+    }
+}
+
+#[test]
+fn an_app_waits_for_its_host_also_after_mark_gone() {
+    let mut site = Site::start(2, &[]);
+    let db = site.database("/db");
+    let ip = site.ip(db.host);
+    site.power_off(db.host);
+    let waits = format!("Its data is on {ip}, which has been unreachable since 20");
+    site.until_output(&["why", "/db"], &waits);
+    let status = site.until_output(&["status"], "unreachable since");
+    assert!(status.contains(&format!("set-aside {}", db.id)), "{status}");
+    assert_eq!(site.check_code(), Some(2));
+
+    let preview = site.output(&["mark-gone", &ip, "--dry-run"]);
+    assert!(preview.contains("/db has its data there"), "{preview}");
+    site.cluster.says(&["mark-gone", &ip, "--yes"]);
+    site.until_output(&["why", "/db"], "was marked gone at 20");
+    assert_eq!(site.volumes().len(), 1);
+
+    site.until_rejoined(db.host, "the app starts again", |site| {
+        (site.starts(db.host, &db.id).len() == 2).then_some(())
+    });
+    assert_eq!(site.until_used("/db", 2).id, db.id);
+}
+
+#[test]
+fn a_saved_file_replaces_a_lost_host_whose_volume_stays() {
+    let mut site = Site::start(2, &[]);
+    let db = site.database("/db");
+    let file = site.cluster.path("db.tar").display().to_string();
+    (site.cluster).says(&["volumes", "save", "/db", &file, "--live"]);
+    site.cluster.says(&["restart", "/db", "--yes"]);
+    site.until_used("/db", 2);
+    let newest = site.starts(db.host, &db.id);
+
+    site.power_off(db.host);
+    site.until_output(&["why", "/db"], "unreachable since");
+    let other = format!("--agent={}", site.ip(3 - db.host));
+    (site.cluster).says(&["volumes", "restore", "/db", &file, &other, "--yes"]);
+    assert_eq!(site.until_used("/db", 2).host, 3 - db.host);
+    (site.cluster).says(&["mark-gone", &site.ip(db.host), "--yes"]);
+    assert!(site.output(&["volumes"]).contains(" lost "));
+    let refusal = site.output(&["volumes", "take-back", &db.id, "--yes"]);
+    assert!(refusal.contains("so /db would stop"), "{refusal}");
+
+    site.until_rejoined(db.host, "the volume has returned", |site| {
+        (site.output(&["status"]).contains("earlier volume returned")).then_some(())
+    });
+    (site.cluster).says(&["volumes", "take-back", &db.id, "--yes"]);
+    assert_eq!(site.until_used("/db", 3).id, db.id);
+    assert_eq!(site.starts(db.host, &db.id)[..2], newest);
+}
+
+#[test]
+fn without_keep_volumes_the_preview_of_mark_gone_says_that_the_app_starts_empty() {
+    let mut site = Site::start(2, &["--set=service.keep_volumes=0secs"]);
+    let db = site.database("/db");
+    site.power_off(db.host);
+    site.until_output(&["why", "/db"], "unreachable since");
+    let preview = site.output(&["mark-gone", &site.ip(db.host), "--dry-run"]);
+    assert!(preview.contains("starts anew on an EMPTY"), "{preview}");
+    (site.cluster).says(&["mark-gone", &site.ip(db.host), "--yes"]);
+    until("the app has a new volume", || {
+        (site.until_used("/db", 1).id != db.id).then_some(())
+    });
+
+    site.until_rejoined(db.host, "the volume has returned", |site| {
+        (site
+            .output(&["why", "/db"])
+            .contains("earlier volume returned"))
+        .then_some(())
+    });
+    (site.cluster).says(&["volumes", "set-aside", &db.id, "--yes"]);
+    assert!(!site.output(&["status"]).contains("earlier volume"));
+    assert_eq!(site.starts(db.host, &db.id).len(), 1);
+}
+
+#[test]
+fn a_rescue_keeps_the_volumes_that_are_newer_than_its_backup() {
+    let mut site = Site::start(2, &[]);
+    let stale = site.database("/moved");
+    site.save_masters();
+    let new = site.database("/new");
+    let to = format!("--to={}", site.ip(3 - stale.host));
+    (site.cluster).says(&["volumes", "move", "/moved", &to, "--yes"]);
+    let moved = site.until_used("/moved", 2);
+
+    site.rescue();
+    until("all three volumes are unknown", || {
+        let all = site.volumes().into_iter();
+        (all.filter(|one| one["state"] == "unknown").count() == 3).then_some(())
+    });
+    let status = site.until_output(&["status"], "/moved");
+    assert!(status.contains("choose its data") && status.contains(&new.id));
+    assert_eq!(site.check_code(), Some(2));
+    let unclear = site.output(&["volumes", "take-back", "/moved", "--yes"]);
+    assert!(unclear.contains("name one by its id"), "{unclear}");
+
+    (site.cluster).says(&["run", &site.definition("/new"), "--yes", "--no-wait"]);
+    (site.cluster).says(&["volumes", "take-back", &moved.id, "--yes"]);
+    (site.cluster).says(&["volumes", "take-back", "/new", "--yes"]);
+    assert_eq!(site.until_used("/moved", 3).id, moved.id);
+    assert_eq!(site.until_used("/new", 2).id, new.id);
+    assert_eq!(site.starts(stale.host, &stale.id).len(), 1);
+}
+
+#[test]
+fn a_volume_outlives_a_teardown_and_its_wipe_is_recorded() {
+    let site = Site::start(2, &[]);
+    let db = site.database("/db");
+    site.cluster.says(&["teardown", "marathon", "--yes"]);
+    assert_eq!(site.until_used("/db", 2).id, db.id);
+
+    site.until_scheduler_leads();
+    site.cluster.says(&["scale", "/db", "0", "--yes"]);
+    let wiped = site.cluster.says(&["volumes", "wipe", &db.id, "--yes"]);
+    assert!(wiped.contains("Wiped"), "{wiped}");
+    until("the directory is deleted", || {
+        (!site.directory(db.host, &db.id).exists()).then_some(())
+    });
+    let event = format!("{} (persistent volume) was deleted: operation wiped", db.id);
+    site.until_output(&["events"], &event);
+    let line = format!(
+        "volume {} of /db on {}, because a user wiped it",
+        db.id,
+        site.ip(db.host)
+    );
+    site.until_output(&["audit", "--json"], &line);
+    let listed = (site.cluster.operator()).get(site.cluster.service(), "/v2/volumes");
+    assert_eq!(listed.json()["reclaimsEarly"], false);
+}

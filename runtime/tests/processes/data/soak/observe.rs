@@ -1,0 +1,206 @@
+//! Reads the scheduler's lists and the hosts' disks, and lets the ledger judge them.
+
+use super::{AGENTS, Soak};
+use crate::support::until;
+use serde_json::Value;
+use std::fs;
+use std::time::{Duration, Instant};
+use tepui_sim_schedulers::operator::model::{
+    AppRow, DeploymentRow, HostRow, Launch, Overview, Verdict, VolumeId, VolumeRow, Workload,
+};
+
+/// With a ping every second, the masters have noticed a dead host after this time.
+const NOTICED_WITHIN: Duration = Duration::from_secs(20);
+
+fn text(value: &Value) -> Option<String> {
+    value.as_str().map(String::from)
+}
+
+fn list(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+fn workload(id: &Value) -> Workload {
+    Workload::of(id.as_str().unwrap()).unwrap()
+}
+
+pub(super) fn workload_of_volume(id: &str) -> Workload {
+    let (name, _) = id.rsplit_once('.').unwrap();
+    Workload::of(&format!("/{}", name.replace('_', "/"))).unwrap()
+}
+
+impl Soak {
+    fn get(&self, address: &str, path: &str) -> Value {
+        let operator = self.site.cluster.operator();
+        until(&format!("{path} is answered"), || {
+            let answer = operator.get(address, path);
+            (answer.status == 200).then(|| answer.json())
+        })
+    }
+
+    /// Apps and pods, with their tasks.
+    fn apps(&self) -> Value {
+        let path = "/v2/apps?embed=tepui&embed=apps.tasks";
+        self.get(self.site.cluster.service(), path)["apps"].take()
+    }
+
+    pub(super) fn read_overview(&mut self) -> Overview {
+        let mut overview = Overview::default();
+        for app in list(&self.apps()) {
+            overview.apps.push(AppRow {
+                workload: workload(&app["id"]),
+                instances: app["instances"].as_u64().unwrap() as u32,
+                tasks: list(&app["tasks"])
+                    .filter_map(|one| text(&one["id"]))
+                    .collect(),
+            });
+        }
+        for deployment in list(&self.get(self.site.cluster.service(), "/v2/deployments")) {
+            let actions = list(&deployment["steps"]).flat_map(|step| list(&step["actions"]));
+            let starts = actions.filter(|one| text(&one["action"]).unwrap().starts_with("Start"));
+            let name = |one: &Value| workload(one.get("app").unwrap_or(&one["pod"]));
+            overview.deployments.push(DeploymentRow {
+                id: text(&deployment["id"]).unwrap(),
+                creates: starts.map(name).collect(),
+            });
+        }
+        for volume in self.site.volumes() {
+            overview.volumes.push(VolumeRow {
+                id: text(&volume["id"]).unwrap(),
+                workload: workload(&volume["appId"]),
+                agent_id: text(&volume["agentId"]).unwrap(),
+                host: text(&volume["host"]),
+                is_attached: volume["state"] == "used" || volume["state"] == "idle",
+                is_disputed: volume["state"] == "unknown",
+                task: text(&volume["taskId"]),
+            });
+        }
+        let agents = self.get(self.site.cluster.master(), "/slaves");
+        for index in 1..=AGENTS {
+            let name = self.site.cluster.hosts[index].ip.clone();
+            let own = list(&agents["slaves"]).filter(|one| one["hostname"] == *name);
+            let newest = own.max_by_key(|one| one["registered_time"].as_f64().map(|at| at as u64));
+            (self.agent_ids).extend(newest.map(|one| (index, text(&one["id"]).unwrap())));
+            overview.hosts.push(HostRow {
+                name,
+                agent_id: self.agent_ids.get(&index).cloned(),
+                is_running: self.site.is_running(index),
+            });
+        }
+        overview
+    }
+
+    /// The volumes with data in the directories of the hosts.
+    pub(super) fn read_disks(&self) -> Vec<(usize, VolumeId, Vec<String>)> {
+        let mut found = Vec::new();
+        for host in 0..=AGENTS {
+            let directory = self.site.volumes_directory(host).join("roles/services");
+            for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+                let name = entry.file_name().into_string().unwrap();
+                let id = name.strip_suffix(".0").unwrap_or(&name).to_owned();
+                let starts = self.site.starts(host, &id);
+                if !starts.is_empty() {
+                    found.push((host, id, starts));
+                }
+            }
+        }
+        found
+    }
+
+    pub(super) fn observe(&mut self) {
+        let overview = self.read_overview();
+        let verdict = self.judge_launches(&overview);
+        self.enforce(verdict);
+        self.overview = overview;
+        let verdict = self.judge_disks();
+        self.enforce(verdict);
+        for volume in &self.overview.volumes {
+            let last_start = self.contents.get(&volume.id).and_then(|all| all.last());
+            let has_started = |task: &String| last_start.is_some_and(|id| id.starts_with(task));
+            // The scheduler may not have stored the start yet, but it has by the next reading.
+            if volume.task.as_ref().is_some_and(has_started)
+                && !self
+                    .judged
+                    .insert(format!("{} has started", last_start.unwrap()))
+            {
+                self.ledger.confirm(&volume.id, &self.overview);
+            }
+        }
+    }
+
+    fn judge_launches(&mut self, overview: &Overview) -> Verdict {
+        for volume in overview.volumes.iter().filter(|one| one.is_attached) {
+            if !(volume.task.clone()).is_some_and(|task| self.judged.insert(task)) {
+                continue;
+            }
+            // The launch was decided between the two readings.
+            let apps = [&self.overview, overview].map(|one| one.app(volume.workload));
+            let instances = apps.into_iter().flatten().map(|app| app.instances).max();
+            let launch = Launch {
+                workload: volume.workload,
+                volume: volume.id.clone(),
+                instances: instances.unwrap_or(0).max(1),
+                // The launch has reserved the CPUs again, so this cannot be seen afterwards.
+                looks_replaced: false,
+            };
+            (self.ledger).launch(&launch, overview, self.began.elapsed())?;
+        }
+        Ok(())
+    }
+
+    fn judge_disks(&mut self) -> Verdict {
+        let mut vanished = self.ledger.contents().clone();
+        for (host, id, starts) in self.read_disks() {
+            let before = self.contents.insert(id.clone(), starts.clone());
+            if before.is_some_and(|before| !starts.starts_with(&before)) {
+                let found = format!("{id} has lost its data, and has only {starts:?}");
+                return Err(("operator.apps-start-on-their-data", found));
+            }
+            vanished.remove(&id);
+            self.ledger.write(&id, &self.site.cluster.hosts[host].ip);
+        }
+        for (id, host) in vanished {
+            if !self.unmounted.contains(&self.index_of(&host)) {
+                self.ledger.delete(&id, self.began.elapsed())?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn index_of(&self, host: &str) -> usize {
+        let mut hosts = self.site.cluster.hosts.iter();
+        hosts.position(|one| one.ip == host).unwrap()
+    }
+
+    /// Checks that no task on a host without power counts as serving.
+    pub(super) fn check_status(&self) -> Verdict {
+        let is_noticed = |at: &Instant| at.elapsed() > NOTICED_WITHIN;
+        let dead = self.off_since.iter().filter(|(_, at)| is_noticed(at));
+        let dead: Vec<&str> = (dead.map(|(host, _)| &*self.site.cluster.hosts[*host].ip)).collect();
+        let needs_dead_host = |one: &&VolumeRow| {
+            one.is_attached && one.task.is_some() && dead.contains(&one.host.as_deref().unwrap())
+        };
+        if let Some(volume) = self.overview.volumes.iter().find(needs_dead_host)
+            && self.site.cluster.run(&["check"]).status.success()
+        {
+            let found = format!("all is well, but {} is on a dead host", volume.id);
+            return Err(("operator.nothing-dead-counts-as-running", found));
+        }
+        Ok(())
+    }
+
+    /// Why the cluster is not repaired yet.
+    pub(super) fn trouble(&self) -> Option<String> {
+        if let Some(volume) = self.overview.volumes.iter().find(|one| one.is_disputed) {
+            return Some(format!("{} is unknown", volume.id));
+        }
+        for app in list(&self.apps()) {
+            if app["tepui"]["status"] != "running" {
+                return Some(format!("{}: {}", app["id"], app["tepui"]["why"]));
+            }
+        }
+        let mut contents = self.ledger.contents().keys();
+        let unlisted = contents.find(|id| self.overview.volume(id).is_none());
+        unlisted.map(|id| format!("{id} has data, and is not listed"))
+    }
+}

@@ -1,0 +1,303 @@
+//! Carries orders out with the commands that an operator would use.
+
+use super::super::{RECORD_START, volume};
+use super::Soak;
+use super::observe::workload_of_volume;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::{Value, json};
+use std::fs;
+use std::process::Stdio;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+use tepui_sim_schedulers::operator::model::{Build, Order, Steering, VolumeRow, Workload};
+
+fn definition(build: &Build) -> Value {
+    let has_volume = !matches!(build.workload, Workload::Web | Workload::Daemon);
+    let first = if has_volume { RECORD_START } else { "true" };
+    let then = if build.is_broken {
+        "exit 1"
+    } else {
+        "exec sleep 9999"
+    };
+    let cmd = format!("{first}; : {}; {then}", build.number);
+    let id = build.workload.id();
+    if build.workload == Workload::Pod {
+        let container = |name: &str, cmd: &str| {
+            json!({
+                "name": name,
+                "exec": { "command": { "shell": cmd } },
+                "resources": { "cpus": 0.1, "mem": build.memory },
+                "volumeMounts": [{ "name": "data", "mountPath": "data" }],
+            })
+        };
+        return json!({
+            "id": id,
+            "scaling": { "kind": "fixed", "instances": build.instances },
+            "containers": [container("main", &cmd), container("side", "exec sleep 9999")],
+            "volumes": [{ "name": "data", "persistent": { "size": build.volume_size } }],
+        });
+    }
+    let mut app = json!({
+        "id": id, "cmd": cmd, "cpus": 0.1, "mem": build.memory, "instances": build.instances,
+        "maxLaunchDelaySeconds": 5,
+    });
+    match build.workload {
+        Workload::Web => app["rollout"] = json!({ "canaries": 1 }),
+        Workload::Daemon => app["labels"] = json!({ "TEPUI_EVERY_AGENT": "true" }),
+        _ => app["container"] = json!({ "type": "MESOS", "volumes": [volume(build.volume_size)] }),
+    }
+    app
+}
+
+impl Soak {
+    fn command(&self, words: &[&str]) -> bool {
+        let output = self.site.cluster.run(&[words, &["--yes"]].concat());
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_ne!(output.status.code(), Some(2), "{words:?}: {errors}");
+        if !output.status.success() {
+            eprintln!("    {}", errors.lines().last().unwrap_or_default());
+        }
+        output.status.success()
+    }
+
+    fn call(&self, method: &str, path: &str, body: &Value) -> bool {
+        let cluster = &self.site.cluster;
+        let answer = (cluster.operator()).call(cluster.service(), method, path, body);
+        (200..300).contains(&answer.status)
+    }
+
+    /// Returns whether the order was accepted.
+    pub(super) fn give(&mut self, order: &Order) -> bool {
+        eprintln!("{:>6.1} s  {order:?}", self.began.elapsed().as_secs_f64());
+        let sent_at = self.began.elapsed();
+        self.ledger.allow(order, &self.overview, sent_at);
+        let is_accepted = match order {
+            Order::MoveVolume { volume, .. } | Order::Restore { volume, .. } => {
+                return self.copy(order, volume);
+            }
+            _ => (self.change_apps(order)).unwrap_or_else(|| self.change_cluster(order)),
+        };
+        let after = self.read_overview();
+        // A volume that was made since the last reading is affected too.
+        let mut before = self.overview.clone();
+        let listed = after.volumes.iter().map(|one| one.id.clone());
+        for id in listed.chain(self.read_disks().into_iter().map(|(_, id, _)| id)) {
+            if before.volume(&id).is_none() && !self.contents.contains_key(&id) {
+                before.volumes.push(VolumeRow {
+                    workload: workload_of_volume(&id),
+                    id,
+                    agent_id: String::new(),
+                    host: None,
+                    is_attached: true,
+                    is_disputed: false,
+                    task: None,
+                });
+            }
+        }
+        if matches!(order, Order::Destroy { .. } | Order::Steer(..)) {
+            self.ledger.allow(order, &before, sent_at);
+        }
+        if is_accepted {
+            self.ledger.acknowledge(order, &after);
+        }
+        is_accepted
+    }
+
+    /// `None` if the order is not for the scheduler.
+    fn change_apps(&self, order: &Order) -> Option<bool> {
+        let at_once = |words: &[&str]| self.command(&[words, &["--no-wait", "--force"]].concat());
+        let end_task = |task: &str, query: &str| {
+            let path = format!("/v2/tasks/delete?force=true&{query}");
+            self.call("POST", &path, &json!({ "ids": [task] }))
+        };
+        Some(match order {
+            Order::Deploy { build, force } => {
+                let words = [
+                    "run",
+                    &self.site.file(&definition(build)),
+                    "--no-wait",
+                    "--force",
+                ];
+                self.command(&words[..3 + usize::from(*force)])
+            }
+            Order::Scale {
+                workload,
+                instances,
+            } => at_once(&["scale", workload.id(), &instances.to_string()]),
+            Order::Restart(workload) => at_once(&["restart", workload.id()]),
+            Order::Destroy { workload, wipe } => {
+                let words = ["destroy", workload.id(), "--no-wait", "--wipe"];
+                self.command(&words[..3 + usize::from(*wipe)])
+            }
+            Order::Steer(id, steering) => {
+                let (method, rest) = match steering {
+                    Steering::Pause => ("POST", "/pause"),
+                    Steering::Resume => ("POST", "/resume"),
+                    Steering::Promote => ("POST", "/promote"),
+                    Steering::Cancel => ("DELETE", "?force=true"),
+                    Steering::Rollback => ("DELETE", ""),
+                };
+                self.call(method, &format!("/v2/deployments/{id}{rest}"), &json!({}))
+            }
+            Order::Kill { task, wipe } => end_task(task, &format!("wipe={wipe}")),
+            Order::KillAndScale(task) => end_task(task, "scale=true"),
+            Order::MoveTask(task) => self.call(
+                "POST",
+                "/v2/moves",
+                &json!({ "moves": [{ "taskId": task }] }),
+            ),
+            Order::ResetDelay(workload) => {
+                let path = format!("/v2/queue{}/delay", workload.id());
+                self.call("DELETE", &path, &json!({}))
+            }
+            // The command would wait until the app serves, which a broken build never does.
+            Order::TakeBack { volume, replace } => {
+                let change = json!({ "volumes": [volume], "replace": Vec::from_iter(replace) });
+                self.call("POST", "/v2/volumes/attach?force=true", &change)
+            }
+            Order::SetAside(volume) => self.command(&["volumes", "set-aside", volume]),
+            Order::Wipe(volume) => self.command(&["volumes", "wipe", volume]),
+            _ => return None,
+        })
+    }
+
+    fn change_cluster(&mut self, order: &Order) -> bool {
+        match order {
+            Order::Drain { agent_id } => return self.command(&["drain", agent_id]),
+            Order::Deactivate { agent_id } => return self.command(&["deactivate", agent_id]),
+            Order::Reactivate { agent_id } => self.reactivate(agent_id),
+            Order::MarkGone { agent_id } => return self.command(&["mark-gone", agent_id]),
+            Order::Teardown => {
+                self.command(&["teardown", "marathon"]);
+                self.site.until_scheduler_leads();
+            }
+            Order::BeginMaintenance(host) => {
+                self.command(&["maintenance", "plan", "--from=now", host]);
+                return self.command(&["maintenance", "down", host]);
+            }
+            Order::EndMaintenance(host) => return self.command(&["maintenance", "up", host]),
+            Order::PowerOff(host) => self.power_off(host),
+            Order::PowerOn(host) => {
+                self.off_since.remove(&self.index_of(host));
+                self.site.power_on(self.index_of(host));
+            }
+            Order::ReplaceDisk(host) => {
+                self.power_off(host);
+                let index = self.index_of(host);
+                fs::remove_dir_all(self.site.cluster.hosts[index].path("agent")).ok();
+                self.unmounted.remove(&index);
+            }
+            Order::Unmount(host) | Order::Mount(host) => {
+                self.power_off(host);
+                self.set_mounted(self.index_of(host), matches!(order, Order::Mount(_)));
+                self.change_cluster(&Order::PowerOn(host.clone()));
+            }
+            Order::Backup => self.site.save_masters(),
+            Order::Rescue => self.site.rescue(),
+            other => unreachable!("{other:?} is for the scheduler"),
+        }
+        true
+    }
+
+    /// An agent cannot be reactivated before its drain has ended. One that stays away is given up.
+    fn reactivate(&self, agent_id: &str) {
+        let end = Instant::now() + Duration::from_secs(10);
+        while !self.command(&["reactivate", agent_id]) && Instant::now() < end {
+            sleep(Duration::from_secs(1));
+        }
+    }
+
+    fn power_off(&mut self, host: &str) {
+        let index = self.index_of(host);
+        self.site.power_off(index);
+        self.off_since.entry(index).or_insert_with(Instant::now);
+    }
+
+    /// Replaces the directory with all volumes by an empty one, or puts it back.
+    fn set_mounted(&mut self, host: usize, is_mounted: bool) {
+        let directory = self.site.volumes_directory(host);
+        let disk = directory.with_file_name("unmounted");
+        if !is_mounted && directory.exists() && self.unmounted.insert(host) {
+            fs::rename(&directory, &disk).unwrap();
+            fs::create_dir(&directory).unwrap();
+        } else if is_mounted && self.unmounted.remove(&host) {
+            // Volumes that were made meanwhile are moved onto the disk, as the guide advises.
+            let [from, to] = [&directory, &disk].map(|root| root.join("roles/services"));
+            fs::create_dir_all(&to).unwrap();
+            for entry in fs::read_dir(from).into_iter().flatten().flatten() {
+                fs::rename(entry.path(), to.join(entry.file_name())).unwrap();
+            }
+            fs::remove_dir_all(&directory).unwrap();
+            fs::rename(&disk, &directory).unwrap();
+        }
+    }
+
+    /// Runs `volumes move` or `volumes restore`. However it ends, the app keeps its instances, and
+    /// no spare is left.
+    fn copy(&mut self, order: &Order, source: &str) -> bool {
+        let workload = workload_of_volume(source);
+        let is_done = self.run_copy(order, source, workload);
+        let after = self.read_overview();
+        let instances = [&self.overview, &after].map(|one| one.app(workload).map(|a| a.instances));
+        let mut spares = self.site.volumes();
+        spares.retain(|one| one["state"] == "spare" || one["state"] == "creating");
+        if instances[0] != instances[1] || !spares.is_empty() {
+            let found = format!("the instances were {instances:?}, and the spares are {spares:?}");
+            self.enforce(Err(("operator.interrupted-orders-leave-the-app", found)));
+        }
+        let is_replaced = after.volume(source).is_some_and(|one| !one.is_attached);
+        let mut attached = after.attached(workload);
+        if is_replaced
+            && let Some(new) = attached.find(|one| self.overview.volume(&one.id).is_none())
+        {
+            let order = Order::TakeBack {
+                volume: new.id.clone(),
+                replace: Some(source.to_owned()),
+            };
+            self.ledger.allow(&order, &after, self.began.elapsed());
+            self.ledger.acknowledge(&order, &after);
+            // The copy must begin with all that its source had.
+            let copied = self.contents.get(source).cloned();
+            self.contents
+                .extend(copied.map(|all| (new.id.clone(), all)));
+        }
+        is_done
+    }
+
+    fn run_copy(&self, order: &Order, source: &str, workload: Workload) -> bool {
+        let file = self.site.cluster.path("volume.tar").display().to_string();
+        let mut command = self.site.cluster.command();
+        let mut interrupted = None;
+        match order {
+            Order::Restore { on, .. } => {
+                let save = ["volumes", "save", source, &file, "--live", "--force"];
+                if !self.site.cluster.run(&save).status.success() {
+                    return false;
+                }
+                command.args(["volumes", "restore", workload.id(), &file]);
+                command.args(["--agent", on, "--replace", source]);
+            }
+            Order::MoveVolume {
+                to,
+                interrupted_after,
+                ..
+            } => {
+                command.args(["volumes", "move", source, "--to", to]);
+                interrupted = *interrupted_after;
+            }
+            other => unreachable!("{other:?} copies nothing"),
+        }
+        command.args(["--yes", "--force", "--timeout=8s"]);
+        let child = command.stdout(Stdio::null()).stderr(Stdio::piped());
+        let child = child.spawn().unwrap();
+        if let Some(steps) = interrupted {
+            sleep(Duration::from_millis(300) * (1 + steps as u32));
+            kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGINT).unwrap();
+        }
+        let output = child.wait_with_output().unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        eprintln!("    {}", errors.lines().last().unwrap_or_default());
+        output.status.success()
+    }
+}
