@@ -89,6 +89,9 @@ impl Soak {
         loop {
             self.observe();
             if let Some(order) = self.operator.undo(&self.overview) {
+                if Instant::now() > end {
+                    self.enforce(Err(("operator.all-hosts-return", format!("{order:?}"))));
+                }
                 self.give(&order);
             } else if let Some(workload) = undeployed.last() {
                 let build = self.operator.good_build(*workload);
