@@ -223,9 +223,10 @@ impl Certificates {
     }
 }
 
-/// For each host name, the claim that decides its certificate. It stays with its application, or
-/// else with its secret, for as long as one of them claims it. If neither does, and applications
-/// name different secrets, there is none: any choice could give one team the requests of another.
+/// For each host name, the claim that decides its certificate. The application that had the host
+/// name keeps it. Failing that, an application with the same secret takes over. Otherwise a host
+/// name that is claimed with different secrets gets no certificate, because choosing one could send
+/// one team's requests to another team.
 fn owners<'a>(
     claims: &'a [Claim],
     served: &BTreeMap<String, Served>,

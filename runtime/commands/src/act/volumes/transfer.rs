@@ -48,8 +48,9 @@ const COMPRESSIONS: [(&[u8], &str); 5] = [
     (b"PK\x03\x04", "unzip"),
 ];
 
-/// The size of a header in a tar file, and where it has the word `ustar`.
+/// The size of a tar header.
 const HEADER_BYTES: u64 = 512;
+/// The position of the magic string `ustar` in a tar header.
 const USTAR: Range<usize> = 257..262;
 
 /// Flags of `tepui volumes save`.
