@@ -190,6 +190,12 @@ impl Leading {
                 return self.tell_end_for_the_agent(task, reason, out);
             }
             if !told {
+                if !record.reported.is_terminal() {
+                    // Only the agent has the terminal update, which waits behind an earlier one.
+                    // Without a status, the framework would count the task as running.
+                    let status = self.status_of(out.now, task, state, reason, message);
+                    self.tell(framework, Arc::new(status), out);
+                }
                 return self.remove_task(task, out);
             }
         } else if record.state != state {

@@ -13,6 +13,7 @@ mod identity;
 mod kills;
 mod launches;
 mod limits;
+mod lost_ends;
 mod maintenance;
 mod offers;
 mod operations;

@@ -15,12 +15,12 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-fn back(harness: &mut Harness, from: u64, agent: &AgentId, tasks: Vec<TaskReport>) {
+pub(super) fn back(harness: &mut Harness, from: u64, agent: &AgentId, tasks: Vec<TaskReport>) {
     let report = reregistration(agent.as_str(), 1, tasks);
     harness.agent(from, ToMaster::Reregister(Arc::new(report)));
 }
 
-fn running(framework: &FrameworkId, agent: &AgentId) -> TaskReport {
+pub(super) fn running(framework: &FrameworkId, agent: &AgentId) -> TaskReport {
     let task = task("t", agent);
     report(framework.as_str(), &task, TaskState::Running, None)
 }

@@ -1,0 +1,19 @@
+//! Tasks that end just before their agent is lost.
+
+use super::harness::*;
+use super::returning::{back, running};
+use crate::master::leading::Config;
+use crate::model::TaskState;
+use core::time::Duration;
+
+#[test]
+fn a_task_whose_end_waits_at_a_lost_agent_is_unreachable() {
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let mut task = running(&framework, &agent);
+    task.unacknowledged = Some(update_id(8));
+    task.latest_state = TaskState::Failed;
+    back(&mut harness, 5, &agent, [task].into());
+    harness.take();
+    harness.wait(Duration::from_secs(90));
+    assert_eq!(told_states(&harness.take()), [TaskState::Unreachable]);
+}
