@@ -43,6 +43,12 @@ pub struct Agent {
 }
 
 impl Agent {
+    /// Whether `resources` have a volume that this agent does not have in that size.
+    pub fn lacks_volume_of(&self, resources: &Resources) -> bool {
+        let volumes = resources.filter(|item| item.kind.volume().is_some() && !item.kind.shared);
+        !self.total.contains(&volumes.unallocated())
+    }
+
     /// Whether the agent is connected, and has missed no ping since its last answer.
     pub const fn is_answering(&self) -> bool {
         self.peer.is_some() && self.ping.missed == 0

@@ -46,6 +46,20 @@ impl Leading {
         self.agents.insert_executor(agent, framework, executor);
     }
 
+    /// As [`Leading::release_tasks_without_volumes`], for executors.
+    pub(super) fn release_executors_without_volumes(
+        &mut self,
+        agent: AgentIndex,
+        out: &mut Out<'_>,
+    ) {
+        for ((framework, id), executor) in self.agents[agent].executors.clone() {
+            if executor.charged && self.agents[agent].lacks_volume_of(&executor.info.resources) {
+                self.remove_executor(agent, framework, &id);
+                self.add_executor(agent, framework, executor.info, false, out);
+            }
+        }
+    }
+
     /// Removes an executor and frees its resources.
     pub(in super::super) fn remove_executor(
         &mut self,

@@ -51,7 +51,7 @@ impl Leading {
         let agent_id = self.agents[index].id.clone();
         self.duplicates
             .on_accepted(&agent_id, &report.info, report.work_dir.as_ref());
-        self.take_total(index, report);
+        self.take_total(index, report, out);
         self.recover_frameworks(report, out);
         self.merge_operations(index, &report.operations, out);
         let mut told = self.merge(index, report, was_marked, out);
@@ -99,7 +99,7 @@ impl Leading {
     }
 
     /// Replaces the agent's total resources by those that it reports.
-    fn take_total(&mut self, index: AgentIndex, report: &Reregistration) {
+    fn take_total(&mut self, index: AgentIndex, report: &Reregistration, out: &mut Out<'_>) {
         let agent = &self.agents[index];
         let total = total_of(&agent.info, &report.kept);
         if total == agent.total {
@@ -115,6 +115,8 @@ impl Leading {
         }
         if shrank {
             self.agents.on_shrunk(index);
+            self.release_tasks_without_volumes(index);
+            self.release_executors_without_volumes(index, out);
         }
     }
 

@@ -7,6 +7,7 @@ use super::statuses::role_of;
 use super::task::Arrival;
 use crate::master::arena::{AgentIndex, FrameworkIndex, TaskIndex};
 use crate::model::{Reason, TaskState};
+use alloc::vec::Vec;
 
 impl Leading {
     /// Starts to track a task on an agent.
@@ -72,22 +73,48 @@ impl Leading {
         self.update_charge(index, out);
     }
 
+    /// Stops counting the tasks that were launched on a volume which their agent does not have,
+    /// because an operation was lost. Otherwise one volume would be free and used in two sizes.
+    pub(in super::super) fn release_tasks_without_volumes(&mut self, agent: AgentIndex) {
+        for index in self
+            .tasks
+            .on_agent(agent)
+            .iter()
+            .copied()
+            .collect::<Vec<_>>()
+        {
+            let task = &self.tasks[index];
+            if task.charged && self.agents[agent].lacks_volume_of(&task.info.resources) {
+                self.release_task(index);
+            }
+        }
+    }
+
+    fn release_task(&mut self, index: TaskIndex) {
+        let task = &self.tasks[index];
+        let agent = task.agent.expect("only tasks on an agent have an account");
+        let role = role_of(&task.info.resources, &self.frameworks[task.framework].info);
+        let resources = task.info.resources.unallocated();
+        self.allocation.take_from_mix(&resources);
+        (self.allocation).recover(task.framework, agent, &role, resources, None);
+        self.tasks.set_charged(index, false);
+    }
+
     /// Makes the allocator count a task's resources as used or as free, depending on its state.
     fn update_charge(&mut self, index: TaskIndex, out: &mut Out<'_>) {
         let task = &self.tasks[index];
         if task.occupies() == task.charged {
             return;
         }
+        if task.charged {
+            return self.release_task(index);
+        }
         let (framework, info) = (task.framework, &task.info);
         let agent = task.agent.expect("only tasks on an agent have an account");
         let role = role_of(&info.resources, &self.frameworks[framework].info);
         let resources = info.resources.unallocated();
         let allocation = &mut self.allocation;
-        if task.charged {
-            allocation.take_from_mix(&resources);
-            allocation.recover(framework, agent, &role, resources, None);
-            self.tasks.set_charged(index, false);
-        } else if allocation.charge(framework, agent, &role, &resources) {
+        if allocation.charge(framework, agent, &role, &resources) {
             allocation.add_to_mix(&resources);
             self.tasks.set_charged(index, true);
         } else {

@@ -161,6 +161,27 @@ fn a_resized_volume_is_offered_anew() {
 }
 
 #[test]
+fn a_volume_whose_growth_was_lost_with_its_task_is_offered_in_its_old_size() {
+    let (mut harness, agent, _, offer) = begun();
+    let own = volume(40, "v", false);
+    let grow = ResourceOperation::Grow {
+        volume: own.clone(),
+        addition: reserved("disk:10", "web"),
+    };
+    let operations = [reserve(&reserved("disk:50", "web")), create(&own), grow];
+    accept(&mut harness, 2, &offer, operations.map(unnamed).into());
+    let grown = harness.offers().remove(0);
+    let used = volume(50, "v", false).checked_add(&resources("cpus:1;mem:32"));
+    let task = using("t", &agent, &used.unwrap());
+    accept(&mut harness, 2, &grown, [launch(&[task])].into());
+    harness.disconnect(1);
+    harness.take();
+    let back = returned(&agent, &own, 1);
+    harness.agent(4, ToMaster::Reregister(Arc::new(back)));
+    assert!(harness.offers()[0].resources.contains(&own));
+}
+
+#[test]
 fn an_agent_brings_its_volumes_with_it_and_cannot_invent_any() {
     let mut harness = Harness::new(&Config::default());
     let mut described = agent_info(None);
