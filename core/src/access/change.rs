@@ -392,5 +392,8 @@ impl Access {
 /// The sentence for a host that was revoked.
 #[must_use]
 pub fn why_revoked(id: HostId) -> String {
-    format!("host {id} was revoked. To bring it back, join it with an empty work directory")
+    format!(
+        "host {id} was revoked. To bring it back, move its work directory aside, which may have \
+         volumes, and join it with an empty work directory"
+    )
 }

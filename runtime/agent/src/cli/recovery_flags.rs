@@ -42,6 +42,10 @@ pub(crate) struct RecoveryFlags {
     /// still run: equal accepts none, additive accepts more of them.
     #[arg(long, env = "TEPUI_RECONFIGURATION_POLICY", default_value = "equal")]
     pub(super) reconfiguration_policy: Policy,
+    /// Join although a leader has refused this host as a clone, and offer its copies of volumes,
+    /// which may be older. The original must have been marked gone.
+    #[arg(long, env = "TEPUI_JOIN_WITH_CLONED_VOLUMES")]
+    join_with_cloned_volumes: bool,
 }
 
 impl RecoveryFlags {
@@ -73,6 +77,24 @@ impl RecoveryFlags {
             port: info.port,
             ..AgentInfo::clone(&before)
         })
+    }
+
+    /// Makes the agent forget its refusal as a clone, if the flag is set. The agent stores the
+    /// result once a leader has accepted it.
+    pub(super) fn without_refusal(&self, mut writes: Vec<Write>) -> Vec<Write> {
+        if !self.join_with_cloned_volumes {
+            return writes;
+        }
+        let former = Checkpoint::replay(&writes);
+        // With the original's id, it would take that agent's place, and apps would start on it.
+        if former.agent_id.is_none() {
+            writes.push(Write::OfCluster {
+                cluster: former.cluster,
+                used_at: former.used_at,
+                is_duplicate: false,
+            });
+        }
+        writes
     }
 
     /// The resources with which the agent starts; `None` if they are the former ones.

@@ -53,7 +53,7 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     };
     tracing::info!("Agent resources: {}", super::detect::text(&info.resources));
     let recovered = Recovered {
-        writes,
+        writes: flags.recovery.without_refusal(writes),
         live_containers: Vec::new(),
         boot_id: proc_fs::boot_id().map_err(failed)?,
     };

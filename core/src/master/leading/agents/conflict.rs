@@ -19,6 +19,8 @@ pub enum ConflictKind {
         /// When these volumes were last in use.
         used_at: Wall,
     },
+    /// It was refused as a copy before, and the agent has left the cluster since. It is refused.
+    OriginalLeft,
 }
 
 /// Two hosts with the identity of one agent.
@@ -28,7 +30,8 @@ pub struct Conflict {
     pub agent_id: AgentId,
     /// What was found.
     pub kind: ConflictKind,
-    /// The agent's description in the registry when the other host asked to register.
+    /// The agent's description in the registry when the other host asked to register. If the agent
+    /// has left, it is that of the other host.
     pub registered: Arc<AgentInfo>,
     /// The other host's description.
     pub other: Arc<AgentInfo>,
@@ -66,6 +69,14 @@ impl fmt::Display for Conflict {
                 "The host at {other} is refused: it has an older copy of the work directory of \
                  the agent at {registered}. Start that agent. If it is lost for good, run `tepui \
                  mark-gone {}`",
+                self.agent_id
+            ),
+            ConflictKind::OriginalLeft => write!(
+                f,
+                "The host at {other} is refused: it has copies of the volumes of the former agent \
+                 {}, which may be older. If it is the original, or to use the copies, start its \
+                 agent with --join_with_cloned_volumes until it has joined. Otherwise move its \
+                 work directory away, and add it as a new host",
                 self.agent_id
             ),
             ConflictKind::Unverified { .. } => write!(

@@ -5,7 +5,8 @@
 //!
 //! 1. The connected agent still answers pings. Then there are two hosts.
 //! 2. An agent with volumes stores the time at each ping, and reports it. A copy has an older time.
-//! 3. A refused copy stores that, and reports it to later leaders.
+//! 3. A refused copy stores that, and reports it to later leaders. With volumes, it stays refused
+//!    even after the agent has left the cluster: that agent may return under a new id.
 //!
 //! The registry stores none of this. So a new leader first waits for the agent at its registered
 //! address. Then it accepts another address, and reports that it could not verify the volumes.
@@ -59,6 +60,10 @@ pub(super) struct Claimant<'a> {
 }
 
 impl<'a> Claimant<'a> {
+    fn has_refused_volumes(&self) -> bool {
+        self.work_dir.is_some_and(|own| own.is_duplicate) && self.kept.has_volumes()
+    }
+
     pub(super) fn of(returning: &'a Returning) -> Claimant<'a> {
         Claimant {
             peer: returning.peer,
@@ -196,7 +201,7 @@ enum Verdict {
     Challenge(AgentIndex),
     /// Close its connection, so that it asks again.
     Postpone,
-    RefuseOlderCopy,
+    Refuse(ConflictKind),
 }
 
 impl Leading {
@@ -216,8 +221,10 @@ impl Leading {
         claimant: Claimant<'_>,
         out: &mut Out<'_>,
     ) -> bool {
-        let Some(registered) = self.agents.info(id).cloned() else {
-            return true;
+        let registered = match self.agents.info(id) {
+            Some(registered) => Arc::clone(registered),
+            None if claimant.has_refused_volumes() => Arc::clone(claimant.info),
+            None => return true,
         };
         let now = out.now;
         let conflict = |kind| Conflict {
@@ -243,9 +250,7 @@ impl Leading {
                 }
             }
             Verdict::Postpone => {}
-            Verdict::RefuseOlderCopy => {
-                self.refuse_copy(&conflict(ConflictKind::OlderCopy), claimant, out);
-            }
+            Verdict::Refuse(kind) => self.refuse_copy(&conflict(kind), claimant, out),
         }
         if let Some(peer) = claimant.peer
             && !self.peers.contains_key(&peer)
@@ -262,6 +267,9 @@ impl Leading {
         claimant: Claimant<'_>,
         now: Time,
     ) -> Verdict {
+        if self.agents.info(id).is_none() {
+            return Verdict::Refuse(ConflictKind::OriginalLeft);
+        }
         let accepted = self.duplicates.accepted.get(id);
         let has_moved = !is_same_address(registered, claimant.info);
         let both = accepted.zip(claimant.work_dir);
@@ -282,13 +290,17 @@ impl Leading {
         if has_moved && self.duplicates.is_original(id, claimant.info, used_at) {
             return Verdict::AcceptOriginal;
         }
+        // The original has run since the refusal, even if it has not stored a later time yet.
+        if claimant.has_refused_volumes() {
+            return Verdict::Refuse(ConflictKind::OlderCopy);
+        }
         if let Some(accepted) = accepted
             && accepted.used_at > Wall(0)
         {
             return if used_at >= accepted.used_at {
                 Verdict::Accept
             } else if has_moved || was_refused {
-                Verdict::RefuseOlderCopy
+                Verdict::Refuse(ConflictKind::OlderCopy)
             } else if has_booted {
                 // An operator has restored the host itself from a backup.
                 Verdict::AcceptUnverified(used_at)
@@ -297,10 +309,9 @@ impl Leading {
                 Verdict::Accept
             };
         }
-        let has_volumes = claimant.kept.has_volumes();
         // A copy without data can do no harm once the agent's tasks have been given up.
-        if was_refused && (has_volumes || self.agents.unreachable_since(id).is_none()) {
-            return Verdict::RefuseOlderCopy;
+        if was_refused && self.agents.unreachable_since(id).is_none() {
+            return Verdict::Refuse(ConflictKind::OlderCopy);
         }
         if !has_moved || accepted.is_some() {
             return Verdict::Accept;
@@ -309,7 +320,7 @@ impl Leading {
         if self.agents.recovered().contains_key(id) && now < self.elected_at.mono + wait {
             return Verdict::Postpone;
         }
-        if has_volumes && used_at > Wall(0) {
+        if claimant.kept.has_volumes() && used_at > Wall(0) {
             return Verdict::AcceptUnverified(used_at);
         }
         Verdict::Accept

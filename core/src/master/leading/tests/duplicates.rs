@@ -180,6 +180,22 @@ fn a_renamed_copy_does_not_join_with_the_volumes_of_the_agent() {
 }
 
 #[test]
+fn a_refused_copy_with_volumes_stays_refused() {
+    let (mut harness, id) = with_original();
+    let copy = Host {
+        is_duplicate: true,
+        ..MOVED
+    };
+    harness.disconnect(2);
+    assert_eq!(copy.returns(&mut harness, &id, 3), Answer::Refused);
+    harness.mark_gone(&id).unwrap();
+    let mut harness = harness.fail_over();
+    assert_eq!(copy.is_renamed(&mut harness, &id, 4), Answer::Refused);
+    assert_eq!(kinds(&harness), [ConflictKind::OriginalLeft]);
+    assert_eq!(ORIGINAL.is_renamed(&mut harness, &id, 5), Answer::Accepted);
+}
+
+#[test]
 fn an_older_copy_is_refused_while_the_agent_is_away() {
     let (mut harness, id) = with_original();
     harness.disconnect(2);

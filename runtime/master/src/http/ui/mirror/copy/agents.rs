@@ -103,7 +103,7 @@ pub fn duplicate(conflict: &Conflict) -> Duplicate {
         since: moment(conflict.since),
         accepted_with_data_of: match conflict.kind {
             ConflictKind::Unverified { used_at } => Some(moment(used_at)),
-            ConflictKind::BothLive | ConflictKind::OlderCopy => None,
+            ConflictKind::BothLive | ConflictKind::OlderCopy | ConflictKind::OriginalLeft => None,
         },
     }
 }
