@@ -140,6 +140,10 @@ impl World for Outside {
                     client::follow_as(&url, json, login.as_deref()).await
                 };
                 match tokio::time::timeout(start, asked).await {
+                    // That master has not passed the request on, so it is safe to repeat.
+                    Ok(Ok(answer)) if answer.status().as_u16() == 421 => {
+                        failures.push(format!("{address} is refused by the leader"));
+                    }
                     Ok(Ok(answer)) => return Ok(answer),
                     Ok(Err(why)) => failures.push(why),
                     Err(_) => failures.push(format!("{address} does not answer")),

@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 use std::time::Duration;
 use tepui_page::faults::{Fault, Severity, meanings, merge};
 use tepui_page::model::{AgentState, TaskState};
-use tepui_page::schedulers::{DATA_IN_DOUBT, DATA_UNAVAILABLE};
+use tepui_page::schedulers::{DATA_CONFLICT, DATA_UNAVAILABLE};
 use tepui_page::time::Moment;
 use tepui_page::view::Overview;
 
@@ -179,7 +179,7 @@ const SENTENCE_MAX: usize = 300;
 const DATA_SENTENCE_MAX: usize = 1_000;
 
 fn text_max(fault: &Fault) -> usize {
-    match [DATA_UNAVAILABLE, DATA_IN_DOUBT].contains(&&*fault.id) {
+    match [DATA_UNAVAILABLE, DATA_CONFLICT].contains(&&*fault.id) {
         true => DATA_SENTENCE_MAX,
         false => SENTENCE_MAX,
     }

@@ -90,6 +90,22 @@ pub fn named(session: &mut Session<'_, '_>, name: &str) -> Result<AgentRow, Fail
     exactly_one(session, FINDER, name)
 }
 
+/// The agent that is to receive something. A host that has joined under a new id is also listed
+/// with its former one, so the only agent in use with this name wins.
+pub fn named_as_target(session: &mut Session<'_, '_>, name: &str) -> Result<AgentRow, Failure> {
+    let mut agents = match (exact(session, FINDER, name, None)?, name.parse::<IpAddr>()) {
+        (Found::One(agent), _) => return Ok(agent),
+        (Found::Several(agents, _), _) => agents,
+        (Found::Nothing, Ok(ip)) => at_ip(session, ip)?,
+        (Found::Nothing, Err(_)) => Vec::new(),
+    };
+    agents.retain(|agent| agent.state == AgentState::InUse);
+    match agents.len() {
+        1 => Ok(agents.remove(0)),
+        _ => named(session, name),
+    }
+}
+
 /// The agents that are not gone, and have this IP as their host name or in their address. Lists
 /// show such a host name with the port.
 fn at_ip(session: &mut Session<'_, '_>, ip: IpAddr) -> Result<Vec<AgentRow>, Failure> {

@@ -331,7 +331,9 @@ impl Hosts {
             (self.how).confirm(session, format!("Revoke the host {host} for ever?"))?;
             send(session, api::REVOKE, &api::Id { id: host.clone() })?;
             let gone = command(&["mark-gone", "AGENT"]);
-            let text = format!("Revoked {host}. To have its tasks replaced at once: {gone}");
+            let text = format!(
+                "Revoked {host}. Unless it is marked gone, replace its tasks at once with: {gone}"
+            );
             return self.how.asking.done(session, &text);
         }
         let mut hosts: Vec<ListedHost> = get(session, api::HOSTS)?;

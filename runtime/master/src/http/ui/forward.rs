@@ -41,15 +41,20 @@ fn unavailable(why: String) -> Response {
     (StatusCode::SERVICE_UNAVAILABLE, retry, why).into_response()
 }
 
-/// Answers with what the leader answers.
-///
-/// The leader may fall silent. Once another one is known, there is no more waiting for it.
-pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Response {
+/// In a secure cluster a request is passed on with this host's certificate alone. So if the leader
+/// refuses it, the caller is not at fault, and can ask another master.
+fn refused_by(leader: &MasterInfo) -> Response {
+    let why = format!(
+        "The leader, {}, refuses this master, whose host may have been revoked. Ask another \
+         master.\n",
+        leader.address
+    );
+    (StatusCode::MISDIRECTED_REQUEST, why).into_response()
+}
+
+/// The request that the leader receives.
+fn request_for(leader: &MasterInfo, asked: &Asked) -> Result<Request<Full<Bytes>>, String> {
     let head = &asked.head;
-    // Two masters that take each other for the leader must not pass it on for ever.
-    if head.headers.contains_key(PASSED_ON) {
-        return unavailable(String::from("The leader is changing. Try again.\n"));
-    }
     let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
     let mut request = Request::builder().method(&head.method).uri(path);
     request = request
@@ -60,11 +65,24 @@ pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Respo
             request = request.header(name, value);
         }
     }
-    let mut request = match request.body(Full::new(asked.body.clone())) {
+    let request = request.body(Full::new(asked.body.clone()));
+    let mut request = request.map_err(|error| error.to_string())?;
+    asked.caller.pass_on(request.headers_mut());
+    Ok(request)
+}
+
+/// Answers with what the leader answers.
+///
+/// The leader may fall silent. Once another one is known, there is no more waiting for it.
+pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Response {
+    // Two masters that take each other for the leader must not pass it on for ever.
+    if asked.head.headers.contains_key(PASSED_ON) {
+        return unavailable(String::from("The leader is changing. Try again.\n"));
+    }
+    let request = match request_for(leader, asked) {
         Ok(request) => request,
         Err(error) => return unavailable(format!("{error}\n")),
     };
-    asked.caller.pass_on(request.headers_mut());
     let is_sent = AtomicBool::new(false);
     let answer = async {
         let link = Link::open(&Expect::Master, &leader.address).await;
@@ -79,6 +97,7 @@ pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Respo
         }
         answer
     };
+    let is_secure = !asked.caller.is_open();
     let mut leaders = view.subscribe();
     let same = LeaderView::Other(leader.clone());
     let mut answer = Box::pin(tokio::time::timeout(TIMEOUT, answer));
@@ -98,6 +117,9 @@ pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Respo
             "The leader does not answer: cannot ask {}: {why}\n",
             leader.address
         )),
+        Ok(Ok(answer)) if is_secure && answer.status() == StatusCode::UNAUTHORIZED => {
+            refused_by(leader)
+        }
         Ok(Ok(answer)) => answer.map(|body| {
             let has_length = hyper::body::Body::size_hint(&body).exact().is_some();
             let changes = async move {

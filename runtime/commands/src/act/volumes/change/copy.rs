@@ -92,7 +92,7 @@ impl<'c> Changer<'c, '_, '_> {
         let replaced = self.replaced(app, named, 1)?;
         let target = match (agent, replaced.first()) {
             (Some(name), _) => {
-                let agent = agents::named(self.session, name)?;
+                let agent = agents::named_as_target(self.session, name)?;
                 self.target(&agent.agent_id, &agent.hostname, "--agent")?
             }
             (None, Some(volume)) => self.target(&volume.agent_id, &volume.place(), "--agent")?,
@@ -114,7 +114,8 @@ impl<'c> Changer<'c, '_, '_> {
     pub fn relocate(&mut self, old: &Volume, agent: &str, steps: Steps) -> Result<(), Failure> {
         let app = &*old.app_id;
         let leftovers = self.leftovers(app)?;
-        let agent = agents::named(self.session, agent).map_err(|why| leftovers.added_to(why))?;
+        let agent =
+            agents::named_as_target(self.session, agent).map_err(|why| leftovers.added_to(why))?;
         if *agent.agent_id == old.agent_id {
             let text = format!("The volume of {app} is on {} already.", agent.hostname);
             return self.only_clean_up(app, leftovers, steps, &text);
