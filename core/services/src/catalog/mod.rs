@@ -21,6 +21,8 @@ use crate::definition::{Definition, GroupInfo, PathId, Version};
 use crate::keys::{self, APP, GROUP, REVISION, key};
 use crate::{Config, Writes, corrupt};
 use alloc::collections::{BTreeMap, VecDeque};
+use alloc::format;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use ports::ServicePorts;
@@ -136,6 +138,12 @@ impl Catalog {
     pub fn apps(&self, path: &PathId) -> impl Iterator<Item = &Arc<Definition>> + use<'_> {
         let apps = path.within(&self.apps);
         apps.map(|(_, listed)| &listed.definition)
+    }
+
+    /// See [`crate::Services::lasting_state`].
+    pub fn lasting_state(&self) -> String {
+        let sizes = (self.instances, self.archive.bytes());
+        format!("{sizes:?} {:?} {:?}", self.ports, self.revisions)
     }
 
     pub fn app_count(&self) -> usize {

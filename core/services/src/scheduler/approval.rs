@@ -85,7 +85,7 @@ impl Services {
 
     fn unapproved(&self, app: &AppDifference, brakes: &Brakes, now: Now) -> Option<Unapproved> {
         let after = app.after.as_ref()?;
-        let approved = self.last_served(app, now)?;
+        let approved = self.served_before_upgrade(app, brakes, now)?;
         if brakes.is_return || after.adopts(&approved) {
             return None;
         }

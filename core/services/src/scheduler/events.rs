@@ -3,6 +3,7 @@
 use super::{Services, Turn};
 use crate::api::{self, Task};
 use crate::definition::PathId;
+use crate::deployments::Running;
 use crate::service::{Hosts, Service, Timer};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -80,12 +81,32 @@ impl Services {
                 data: Arc::clone(data),
             }),
             Event::Operation { status } => self.on_operation_status(status, turn),
-            // Offers are in the pool, and are answered within their step. The tasks of a lost agent
+            Event::Failure {
+                agent_id,
+                executor_id: None,
+                ..
+            } => self.on_agent_lost(agent_id, turn),
+            // Offers are in the pool, and are answered within their step. The tasks of an executor
             // have statuses of their own.
             Event::Offers(_)
             | Event::Rescind { .. }
             | Event::RescindInverseOffer { .. }
             | Event::Failure { .. } => {}
+        }
+    }
+
+    /// Ends the wait of upgrades for this agent. Its tasks have statuses of their own.
+    fn on_agent_lost(&mut self, agent_id: &AgentId, turn: &mut Turn<'_>) {
+        let waiting = self.deployments.iter().flat_map(Running::open);
+        let is_vacant = |id: &&PathId| {
+            self.services
+                .get(*id)
+                .is_some_and(|one| one.is_vacant(agent_id))
+        };
+        for id in waiting.filter(is_vacant).cloned().collect::<Vec<_>>() {
+            self.touch(&id, turn, |service, cx| {
+                service.remove_vacancy(agent_id, cx);
+            });
         }
     }
 

@@ -9,6 +9,7 @@ mod deploy;
 mod events;
 mod guard;
 mod invariants;
+mod lasting;
 mod load;
 mod pods;
 mod read;

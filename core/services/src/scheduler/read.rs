@@ -197,7 +197,7 @@ impl Services {
         let state = (service.data_wait(&self.shared).map(|wait| wait.text))
             .or_else(|| service.why_on_hold(now))
             .or_else(|| self.why_pending(now, id))
-            .or_else(|| self.why_data_in_doubt(id))
+            .or_else(|| self.why_data_conflict(id))
             .or_else(|| self.why_set_back(id))
             .or_else(|| service.why_scaled(now));
         let latest = self.catalog.app(id);

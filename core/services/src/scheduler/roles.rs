@@ -11,6 +11,7 @@ use crate::definition::{App, PathId};
 use crate::keys::ROLES;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -49,6 +50,11 @@ impl Roles {
     /// Call this after each subscription.
     pub fn announce(&mut self) {
         self.is_outdated = !self.all.is_empty();
+    }
+
+    /// See [`Services::lasting_state`].
+    pub fn lasting_state(&self) -> String {
+        format!("{:?}", self.all)
     }
 
     pub fn have_volumes(&self) -> bool {

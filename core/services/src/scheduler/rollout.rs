@@ -4,7 +4,8 @@ use super::{Services, Turn};
 use crate::api::{
     ActionKind, AppDifference, Change, Control, Deployment, DeploymentId, Error, Outcome, Setback,
 };
-use crate::definition::{Definition, PathId};
+use crate::definition::{Definition, PathId, Version};
+use crate::deployments::Brakes;
 use crate::service::{RolloutPlan, Service, Verdict};
 use alloc::format;
 use alloc::string::String;
@@ -40,7 +41,8 @@ impl Services {
         }
         let is_upgrade = self.services.get(id)?.action() == Some(ActionKind::Restart);
         if is_upgrade && (brakes.is_paused || plan.rules.canaries > 0) {
-            plan.fallback = self.last_served(app, now).filter(|one| !after.adopts(one));
+            let served = self.served_before_upgrade(app, brakes, now);
+            plan.fallback = served.filter(|one| !after.adopts(one));
         }
         let served = plan.fallback.as_ref();
         if !served.is_some_and(|served| self.needs_promotion(app, served, brakes)) {
@@ -51,8 +53,31 @@ impl Services {
 
     /// The newest version before a change whose configuration has served.
     pub(super) fn last_served(&self, app: &AppDifference, now: Now) -> Option<Arc<Definition>> {
+        self.last_served_except(app, None, now)
+    }
+
+    /// The version in which a held upgrade starts missing tasks.
+    pub(super) fn served_before_upgrade(
+        &self,
+        app: &AppDifference,
+        brakes: &Brakes,
+        now: Now,
+    ) -> Option<Arc<Definition>> {
+        // If a forced change has taken the upgrade over, the version before that change has the
+        // paused configuration too, and some of its tasks may have served.
+        let paused = app.after.as_ref().filter(|_| brakes.is_paused);
+        self.last_served_except(app, paused.map(|one| one.last_config_change_at), now)
+    }
+
+    fn last_served_except(
+        &self,
+        app: &AppDifference,
+        skipped: Option<Version>,
+        now: Now,
+    ) -> Option<Arc<Definition>> {
         let (before, service) = (app.before.as_ref()?, self.services.get(&app.id)?);
-        let unserved = service.unserved(now, &self.shared.config);
+        let mut unserved = service.unserved(now, &self.shared.config);
+        unserved.extend(skipped);
         let has_served = |one: &Arc<Definition>| {
             let config = &one.last_config_change_at;
             !unserved.contains(config) && !service.distrusted().contains(config)

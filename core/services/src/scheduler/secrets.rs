@@ -35,7 +35,8 @@ impl Services {
     pub(super) fn restart_for_secrets(&mut self, turn: &mut Turn<'_>) {
         let room = (self.shared.config.deployments_max).saturating_sub(self.deployments.len());
         let due = self.shared.with_old_secrets.iter();
-        let due = due.filter(|id| self.deployments.locking(id).is_none() && !self.was_paused(id));
+        let due =
+            due.filter(|id| self.deployments.locking(id).is_none() && !self.is_unapproved(id));
         let due: Vec<PathId> = (due.take(room.min(RESTARTS_PER_STEP_MAX)).cloned()).collect();
         for id in &due {
             self.shared.with_old_secrets.remove(id);
@@ -51,10 +52,12 @@ impl Services {
         }
     }
 
-    /// Whether a restart would deploy an upgrade that a user has paused and then cancelled.
-    fn was_paused(&self, id: &PathId) -> bool {
-        let unapproved = self.services.get(id).and_then(Service::unapproved);
-        unapproved.is_some_and(|one| one.is_paused)
+    /// Whether a restart would deploy an upgrade that a user has cancelled before its approval.
+    fn is_unapproved(&self, id: &PathId) -> bool {
+        self.services
+            .get(id)
+            .and_then(Service::unapproved)
+            .is_some()
     }
 
     /// Call this before a rollback is deployed.

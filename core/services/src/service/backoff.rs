@@ -20,6 +20,13 @@ pub(super) struct Delay {
     end: Time,
 }
 
+impl Delay {
+    /// Its length, and the time of the failure.
+    pub(super) fn stored(self) -> (Duration, Wall) {
+        (self.length, self.failed_at)
+    }
+}
+
 /// For `#[serde(with)]`: a delay with its end, which a flight recording needs.
 pub(super) mod with_end {
     use super::Delay;

@@ -65,6 +65,10 @@ impl Service {
         }
     }
 
+    pub fn is_vacant(&self, agent_id: &AgentId) -> bool {
+        self.vacancies.contains_key(agent_id)
+    }
+
     /// An agent that still sends offers is not given up.
     pub(super) fn renew_vacancy(&mut self, agent_id: &AgentId, cx: &Context<'_>) {
         if let Some(end) = self.vacancies.get_mut(agent_id) {
@@ -72,7 +76,7 @@ impl Service {
         }
     }
 
-    pub(super) fn remove_vacancy(&mut self, agent_id: &AgentId, cx: &mut Context<'_>) {
+    pub fn remove_vacancy(&mut self, agent_id: &AgentId, cx: &mut Context<'_>) {
         if self.vacancies.remove(agent_id).is_some() {
             cx.step.delete(self.vacancy_key(agent_id));
         }

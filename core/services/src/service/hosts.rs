@@ -9,6 +9,7 @@ use crate::keys::{self, ABSENT, COPIES, key};
 use crate::{Writes, corrupt};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -76,6 +77,11 @@ impl Hosts {
         self.absent.get(agent_id).copied()
     }
 
+    /// See [`crate::Services::lasting_state`].
+    pub fn lasting_state(&self) -> String {
+        format!("{:?} {:?}", self.absent, self.copies)
+    }
+
     pub fn has_absent(&self) -> bool {
         !self.absent.is_empty()
     }
@@ -124,6 +130,8 @@ impl Hosts {
             first_seen: now.mono,
             last_seen: now.mono,
         });
+        // The volume's host may have returned under a new id since the first offer.
+        duplicate.home = home.clone();
         duplicate.last_seen = now.mono;
     }
 
@@ -158,20 +166,29 @@ impl Hosts {
         is_copy: impl Fn(&Duplicate) -> bool,
         step: &mut Writes,
     ) {
+        let mut found = Vec::new();
         for ((volume, _), duplicate) in &self.duplicates {
             if duplicate.home != *home || !is_copy(duplicate) {
                 continue;
             }
-            let copies = self.copies.entry(Arc::clone(volume)).or_default();
-            let is_known = (copies.iter()).any(|copy| is_same_host(copy, &duplicate.agent));
-            if !is_known {
-                if copies.len() == COPIES_MAX {
-                    copies.remove(0);
-                }
-                copies.push(Arc::clone(&duplicate.agent));
-                step.put(key(COPIES, volume), wire::encode(copies));
-            }
+            found.push((Arc::clone(volume), Arc::clone(&duplicate.agent)));
         }
+        for (volume, agent) in &found {
+            self.mark_copy(volume, agent, step);
+        }
+    }
+
+    /// Stores that this agent does not take the volume over, until a user sets the volume aside.
+    pub fn mark_copy(&mut self, volume: &Arc<str>, agent: &Arc<Agent>, step: &mut Writes) {
+        if self.is_copy(volume, agent) {
+            return;
+        }
+        let copies = self.copies.entry(Arc::clone(volume)).or_default();
+        if copies.len() == COPIES_MAX {
+            copies.remove(0);
+        }
+        copies.push(Arc::clone(agent));
+        step.put(key(COPIES, volume), wire::encode(copies));
     }
 
     /// A copy may take the place of the volume from now on.

@@ -127,6 +127,14 @@ impl Service {
             // A draining agent is not offered again, so apps must not wait for it.
             cx.shared.pool.forget(&task.agent.id);
         }
+        let has_left = status.state == S::GoneByOperator
+            || matches!(
+                status.reason,
+                Some(Reason::AgentDraining | Reason::AgentRemoved)
+            );
+        if has_left {
+            self.remove_vacancy(&task.agent.id, cx);
+        }
         let was_killed = status.state == S::Killed;
         let by_agent_check = was_killed && task.kill.is_none() && status.healthy == Some(false);
         let is_unhealthy = by_agent_check || task.kill == Some(KillCause::Unhealthy);
@@ -196,6 +204,7 @@ impl Service {
             on_agent.remove(task_id);
             if on_agent.is_empty() {
                 cx.shared.by_agent.remove(&task.agent.id);
+                cx.shared.pool.forget_unless_offered(&task.agent.id);
             }
         }
         self.note_service(&task, cx);
@@ -252,9 +261,13 @@ impl Service {
     fn next_stage(&self, task: &Task, now: Now) -> Option<(Stage, Duration)> {
         let passed = elapsed(task.unreachable_since?, now);
         // A kill cannot reach the task. It is killed as an unknown one if it returns.
-        let is_given_up = task
+        let is_unwanted = task
             .kill
             .is_some_and(|cause| is_final(cause) || task.is_inactive);
+        // An app that was removed and created again does not wait for its former volumes.
+        let has_lost_volume =
+            (task.reservation.as_ref()).is_some_and(|key| self.agent_of(key).is_none());
+        let is_given_up = is_unwanted || has_lost_volume;
         let Some(active) = self.active.as_ref().filter(|_| !is_given_up) else {
             return Some((Stage::Expunge, Duration::ZERO));
         };

@@ -45,6 +45,7 @@ use crate::api::{ActionKind, Event, Failure, Setback, Task};
 use crate::definition::{Definition, PathId, Version};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -152,6 +153,19 @@ impl Service {
 
     pub fn last_failure(&self) -> Option<&Arc<Failure>> {
         self.last_failure.as_ref()
+    }
+
+    /// See [`crate::Services::lasting_state`].
+    pub fn lasting_state(&self) -> String {
+        let active = self.active.as_ref().map(|one| one.version);
+        let unapproved = self.unapproved.as_ref();
+        let unapproved = unapproved.map(|one| (one.approved.version, one.config, one.is_paused));
+        let versions = (active, unapproved, &self.unserved, &self.distrusted);
+        let secrets = (&self.secrets, &self.secret_state);
+        let scaling = (self.scaled, &self.reporters);
+        let delay = self.delay.map(Delay::stored);
+        let (reservations, vacant) = (&self.reservations, self.vacancies.keys());
+        format!("{versions:?} {secrets:?} {scaling:?} {delay:?} {reservations:?} {vacant:?}")
     }
 
     /// The references of this service to definitions in the archive.

@@ -190,7 +190,8 @@ impl Service {
     pub fn judge(&mut self, cx: &mut Context<'_>) -> Option<Verdict> {
         let (progress, wanted, now) = (self.progress(), self.wanted(), cx.now.mono);
         let rollout = self.rolling.as_mut()?;
-        if rollout.plan.is_paused || !cx.shared.is_informed {
+        // A wait for the app's data is not the new version's fault.
+        if rollout.plan.is_paused || !cx.shared.is_informed || self.data_hold.is_some() {
             rollout.stalled_since = None;
             rollout.proven_since = None;
             return None;

@@ -259,6 +259,11 @@ impl Service {
         self.is_woken = true;
         cx.step.delete(key(RESERVATION, name));
         cx.shared.sweep(cx.now);
+        if let Some(task) = self.task_on(name)
+            && task.unreachable_since.is_some()
+        {
+            self.set_deadline(task, cx.now, cx.shared);
+        }
         // A task that is still ending has not stopped its reservation yet.
         let is_stopping = self
             .task_on(name)
@@ -404,14 +409,23 @@ impl Service {
 
     /// Returns whether the reservation was never seen, so that its request counts as lost.
     pub fn on_reservation_timer(&mut self, key: &Arc<str>, cx: &mut Context<'_>) -> bool {
-        if (self.reservations.all.get(key)).is_none_or(|one| one.is_confirmed) {
+        let Some(reservation) = self
+            .reservations
+            .all
+            .get(key)
+            .filter(|one| !one.is_confirmed)
+        else {
             return false;
-        }
-        if !cx.shared.is_informed {
+        };
+        // A reservation from a backup may have been used since, on an agent that is away now.
+        let is_hidden =
+            self.is_unverified(key) && cx.shared.pool.agent(&reservation.agent.id).is_none();
+        if !cx.shared.is_informed || is_hidden {
             // No offer could show the reservation.
             self.await_confirmation(key, cx.now, cx.shared);
+            return false;
         }
-        cx.shared.is_informed
+        true
     }
 
     /// The reservations without a task, on one host or on all.

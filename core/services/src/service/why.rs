@@ -32,7 +32,8 @@ impl Service {
         let mut count = self.missing;
         if definition.app.every_agent {
             let agents = pool.agents().take(agents_max);
-            let empty = agents.filter(|agent| census.admits(agent)).count();
+            let current = agents.filter(|agent| !pool.may_be_former(&agent.id));
+            let empty = current.filter(|agent| census.admits(agent)).count();
             count = count.max(empty).max(usize::from(census.total() == 0));
         }
         if count == 0 {

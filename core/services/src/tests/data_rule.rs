@@ -302,3 +302,37 @@ fn a_replaced_volume_does_not_expire_if_its_host_was_lost_unnoticed() {
         assert!(warnings(&host)[0].1.contains("returned with host"));
     }
 }
+
+#[test]
+fn a_clone_that_has_joined_after_mark_gone_does_not_succeed_the_returned_original() {
+    let mut host = Host::with(&db());
+    let mut clone = host.machines[0].clone();
+    clone.agent_id = AgentId::new("agent-clone").expect("valid");
+    clone.hostname = "clone".into();
+    host.lose(0, TaskState::GoneByOperator);
+    host.machines.push(clone);
+    host.run(5);
+    host.rejoin(0);
+    host.run(1);
+    host.lose(0, TaskState::Unreachable);
+    host.bench.fail_over();
+    host.change(Change::Restart(path("/db")));
+    host.run(30);
+    let mut agents = host.bench.launched.iter().map(|task| &task.agent_id);
+    assert!(agents.all(|agent_id| agent_id.as_str() != "agent-clone"));
+}
+
+#[test]
+fn an_app_that_is_created_again_does_not_wait_for_the_host_of_its_former_volume() {
+    let mut host = Host::with(&db());
+    host.add("other");
+    // The replacement begins with a kill that the host no longer receives.
+    host.bench.change(Change::Restart(path("/db")));
+    host.bench
+        .try_change(Change::DeleteApp(path("/db")), true)
+        .unwrap();
+    host.bench.try_change(put(&db()), true).unwrap();
+    host.lose(0, TaskState::Unreachable);
+    host.run(10);
+    assert_eq!(host.serving("/db"), 1);
+}

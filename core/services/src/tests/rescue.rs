@@ -140,3 +140,35 @@ fn a_kept_volume_gets_its_whole_time_again() {
         assert_eq!(host.on_disk(0).len(), kept);
     }
 }
+
+#[test]
+fn the_deadline_of_an_upgrade_stands_still_during_the_search() {
+    let mut first = db("/db");
+    first.rollout.deadline = Some(10 * SECOND);
+    let mut host = Host::with(&first);
+    host.bench.change(put(&with_cmd(&first, "two")));
+    let backup = host.bench.entries.clone();
+    rescue(&mut host, &backup);
+    host.run(60);
+    assert_eq!(host.bench.view("/db").setback, None);
+    assert_eq!(host.serving("/db"), 1);
+}
+
+#[test]
+fn mark_gone_does_not_start_an_app_anew_while_its_record_is_from_a_backup() {
+    let config = Config {
+        keep_volumes: Duration::ZERO,
+        ..super::hosts::config()
+    };
+    let mut host = Host::with_config(config, &db("/db"));
+    host.add("other");
+    let key = host.used_key();
+    let now = wire::encode(&host.bench.now.wall);
+    host.bench.entries.insert(RESCUED.into(), now.into());
+    host.bench.elect();
+    host.lose(0, TaskState::GoneByOperator);
+    host.run(100);
+    host.rejoin(0);
+    host.run(10);
+    assert_eq!((host.serving("/db"), host.used_key()), (1, key));
+}

@@ -86,3 +86,18 @@ fn the_restart_waits_for_a_running_deployment_and_a_deletion_causes_none() {
     let last = bench.task_ids("/web");
     assert!(last.len() == 3 && !last.iter().any(|id| first.contains(id)));
 }
+
+#[test]
+fn a_changed_secret_does_not_deploy_a_version_whose_canaries_were_cancelled() {
+    let mut bench = Bench::new();
+    store(&mut bench, Some(1));
+    let mut web = user("/web", true);
+    web.rollout.canaries = 1;
+    bench.deploy(&web);
+    let upgrade = bench.change(put(&with_cmd(&web, "two")));
+    bench.settle();
+    bench.request(Request::Cancel(upgrade.id.clone())).unwrap();
+    store(&mut bench, Some(2));
+    bench.settle();
+    assert_eq!(bench.services.deployments(), []);
+}

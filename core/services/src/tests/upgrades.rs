@@ -179,6 +179,58 @@ fn an_app_on_every_agent_follows_the_cluster_and_is_upgraded_in_place() {
 }
 
 #[test]
+fn an_upgrade_on_every_agent_does_not_wait_for_an_agent_that_has_left() {
+    for has_ended_before in [false, true] {
+        let mut bench = Bench::new();
+        let one = App {
+            every_agent: true,
+            ..app("/logs", 1)
+        };
+        bench.deploy(&one);
+        let tasks = bench.view("/logs").tasks.as_ref().clone().into_values();
+        let last = tasks
+            .max_by_key(|task| task.agent.id.clone())
+            .expect("it runs");
+        bench.change(put(&with_cmd(&one, "two")));
+        bench.agents -= 1;
+        if has_ended_before {
+            bench.report(&last.id, TaskState::Failed);
+            bench.event(&tepui_core::scheduler::Event::Failure {
+                agent_id: last.agent.id.clone(),
+                executor_id: None,
+                status: None,
+            });
+        } else {
+            bench.report(&last.id, TaskState::GoneByOperator);
+        }
+        for _ in 0..5 {
+            bench.settle();
+            bench.wait(SECOND);
+        }
+        assert_eq!(bench.services.deployments(), []);
+    }
+}
+
+#[test]
+fn an_app_on_every_agent_does_not_wait_for_an_agent_that_only_its_records_had() {
+    let mut bench = Bench::new();
+    bench.deploy(&App {
+        every_agent: true,
+        ..app("/logs", 1)
+    });
+    let tasks = bench.view("/logs").tasks;
+    let last = tasks
+        .values()
+        .max_by_key(|task| &task.agent.id)
+        .expect("it runs");
+    bench.agents -= 1;
+    bench.fail_over();
+    bench.report(&last.id, TaskState::GoneByOperator);
+    bench.settle();
+    assert_eq!(bench.services.why(bench.now, &path("/logs")), None);
+}
+
+#[test]
 fn a_task_that_breaks_cluster_is_replaced_in_the_rack_of_the_others() {
     let mut bench = Bench::new();
     let together = App {
@@ -229,4 +281,34 @@ fn a_forced_change_keeps_the_new_tasks_of_the_upgrade_that_it_continues() {
     let mode = Mode::Put;
     (bench.try_change(Change::Group { group, mode }, true)).expect("forced");
     assert_eq!(bench.count("/shop/api", |task| task.kill.is_some()), 0);
+}
+
+#[test]
+fn a_pause_holds_an_upgrade_that_a_forced_scaling_has_taken_over() {
+    let mut bench = Bench::new();
+    let one = app("/web", 4);
+    bench.deploy(&one);
+    let two = with_cmd(&one, "two");
+    bench.change(put(&two));
+    bench.offer();
+    let tasks = bench.view("/web").tasks;
+    let new = tasks.values().find(|task| !task.is_outdated);
+    let new = new.expect("it was launched").id.clone();
+    bench.report(&new, TaskState::Running);
+    bench.wait(30 * SECOND);
+    let scaled = App {
+        instances: 8,
+        ..two
+    };
+    let scaling = bench.try_change(put(&scaled), true).expect("forced");
+    let id = scaling.deployment.id.clone();
+    bench.request(Request::Control(id, Control::Pause)).unwrap();
+    let tasks = bench.view("/web").tasks;
+    for task in tasks.values().filter(|task| task.id != new) {
+        bench.report(&task.id, TaskState::Killed);
+    }
+    bench.launched.clear();
+    bench.settle();
+    assert!(!bench.launched.is_empty());
+    assert_eq!(bench.count("/web", |task| !task.is_outdated), 1);
 }

@@ -44,16 +44,23 @@ impl Agents {
             self.by_address.clear();
             self.succeeded.clear();
         }
+        let address = (agent.hostname.clone(), agent.port);
         if self.succeeded.contains(&agent.id) {
+            // A dead agent is offered until its timeout, so either one may be the former id.
+            self.succeeded
+                .extend(self.by_address.get(&address).cloned());
             return;
         }
-        let address = (agent.hostname.clone(), agent.port);
         if let Some(former) = self.by_address.insert(address, agent.id.clone())
             && former != agent.id
         {
             self.seen.remove(&former);
             self.succeeded.insert(former);
         }
+    }
+
+    pub(super) fn may_be_former(&self, agent_id: &AgentId) -> bool {
+        self.succeeded.contains(agent_id)
     }
 
     pub(super) fn begin_event(&mut self) {
@@ -64,7 +71,12 @@ impl Agents {
     pub(super) fn see(&mut self, offer: &Offer) -> Arc<Agent> {
         let agent = Agent::of(offer);
         if let Some(seen) = self.seen.get(&agent.id).filter(|seen| *seen.agent == agent) {
-            return Arc::clone(&seen.agent);
+            let (known, is_first_offer) = (Arc::clone(&seen.agent), seen.last.is_none());
+            if is_first_offer {
+                // It was only remembered, so its address is not recorded yet.
+                self.forget_former(&known);
+            }
+            return known;
         }
         let agent = Arc::new(agent);
         self.seen.remove(&agent.id);
@@ -89,6 +101,12 @@ impl Agents {
 
     pub(super) fn forget(&mut self, agent_id: &AgentId) {
         self.seen.remove(agent_id);
+    }
+
+    pub(super) fn forget_unless_offered(&mut self, agent_id: &AgentId) {
+        if (self.seen.get(agent_id)).is_some_and(|seen| seen.last.is_none()) {
+            self.forget(agent_id);
+        }
     }
 
     pub(super) fn set_last(&mut self, supply: Supply, now: Now) {

@@ -259,6 +259,18 @@ impl Pool {
         self.agents.remember(agent);
     }
 
+    /// Whether another agent has the same address, so that this one may have left for good.
+    #[must_use]
+    pub fn may_be_former(&self, agent_id: &AgentId) -> bool {
+        self.agents.may_be_former(agent_id)
+    }
+
+    /// Undoes [`Pool::remember`] when the last instance on an agent has ended. If the agent still
+    /// exists, it sends an offer now.
+    pub fn forget_unless_offered(&mut self, agent_id: &AgentId) {
+        self.agents.forget_unless_offered(agent_id);
+    }
+
     /// Removes an agent that is unreachable or gone, until its next offer.
     pub fn forget(&mut self, agent_id: &AgentId) {
         self.agents.forget(agent_id);

@@ -8,7 +8,7 @@ pub mod notes;
 use crate::html::link;
 use crate::model::Cluster;
 use crate::schedulers::{
-    Api, DATA_IN_DOUBT, DATA_UNAVAILABLE, VOLUME_FULL, VOLUME_MISSING, with_query,
+    Api, DATA_CONFLICT, DATA_UNAVAILABLE, VOLUME_FULL, VOLUME_MISSING, with_query,
 };
 use crate::text::shortened;
 use crate::time::Moment;
@@ -31,7 +31,7 @@ pub const SCHEDULED: [(&str, &str); 7] = [
         "An app waits for the host that has its volume, or for a choice among its volumes.",
     ),
     (
-        DATA_IN_DOUBT,
+        DATA_CONFLICT,
         "An app has an unknown volume, a lost one that has returned, or a copy on a cloned host.",
     ),
     (

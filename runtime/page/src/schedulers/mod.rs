@@ -37,7 +37,7 @@ pub use rollout::{Autoscale, Rollout, Setback};
 pub use settings::Setting;
 pub use survey::{TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX};
 pub use volumes::{
-    AppsWithAlerts, DATA_IN_DOUBT, DATA_UNAVAILABLE, DataWarning, VOLUME_FULL, VOLUME_MISSING,
+    AppsWithAlerts, DATA_CONFLICT, DATA_UNAVAILABLE, DataWarning, VOLUME_FULL, VOLUME_MISSING,
     Volume, VolumeAlert, VolumePath,
 };
 pub use yaml::read_yaml;

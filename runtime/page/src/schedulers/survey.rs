@@ -1,7 +1,7 @@
 //! Apps and jobs on pages about the whole cluster. These pages must work without the schedulers.
 
 use super::volumes::{
-    DATA_IN_DOUBT, DATA_UNAVAILABLE, DataWarning, VOLUME_FULL, VOLUME_MISSING, VolumeAlert,
+    DATA_CONFLICT, DATA_UNAVAILABLE, DataWarning, VOLUME_FULL, VOLUME_MISSING, VolumeAlert,
     apps_with_alerts,
 };
 use super::{Api, App, Calls, Connection, Job, Rollout, Rows, Stop, Wanted};
@@ -199,7 +199,7 @@ impl Rows<App> {
     pub fn report_data(&self, warnings: &[DataWarning], view: &mut Overview) {
         for (id, severity, which) in [
             (DATA_UNAVAILABLE, Severity::Critical, "waiting for data"),
-            (DATA_IN_DOUBT, Severity::Warning, "with a volume in doubt"),
+            (DATA_CONFLICT, Severity::Warning, "with a volume in doubt"),
         ] {
             let is_critical = severity == Severity::Critical;
             let warnings = warnings.iter().filter(|one| one.critical == is_critical);

@@ -15,7 +15,7 @@ const ALERTS_MAX: usize = 1_000;
 pub const VOLUME_MISSING: &str = "volume_missing";
 pub const VOLUME_FULL: &str = "volume_full";
 pub const DATA_UNAVAILABLE: &str = "data_unavailable";
-pub const DATA_IN_DOUBT: &str = "data_in_doubt";
+pub const DATA_CONFLICT: &str = "data_conflict";
 
 /// The volumes of a scheduler.
 #[derive(Clone, Debug, Default, Deserialize)]

@@ -258,6 +258,7 @@ impl Services {
             return Err(missing());
         }
         self.keep_indefinitely(key, turn);
+        self.shared.hosts.forget_copies(key, turn.step);
         Ok(())
     }
 }

@@ -39,16 +39,22 @@ impl Services {
         key: &Arc<str>,
         home: &AgentId,
         offered: &OfferedReservation,
-        now: Now,
+        turn: &mut Turn<'_>,
     ) -> bool {
-        let agent = &offered.agent;
+        let (agent, now) = (&offered.agent, turn.now);
         let has_moved = (self.agent_with(key)).is_some_and(|former| !is_same_host(former, agent));
-        let is_used = self.attached_agent(key).is_some();
+        // The rollback of a removal gives a kept volume back, without a look at its host.
+        let is_timed = (self.kept.get(key)).is_some_and(|kept| kept.retention == Retention::Timed);
+        let is_used = self.attached_agent(key).is_some() || is_timed;
         let hosts = &mut self.shared.hosts;
         let is_successor = match hosts.absence(home).map(|absence| absence.kind) {
             None => false,
             // The master refuses a clone only while the original is in its registry.
-            Some(AbsenceKind::Gone | AbsenceKind::Removed) if has_moved && is_used => false,
+            Some(AbsenceKind::Gone | AbsenceKind::Removed) if has_moved && is_used => {
+                // The original may return under a new id, and then become unreachable.
+                hosts.mark_copy(key, agent, turn.step);
+                false
+            }
             Some(_) => !hosts.is_copy(key, agent),
         };
         if is_successor {
@@ -141,8 +147,11 @@ impl Services {
             }
             TaskState::GoneByOperator => {
                 self.note_absence(agent_id, AbsenceKind::Gone, status, turn);
+                // A record from a backup may name a former id of a host that is still there.
+                let service = self.services.get(task.app_id());
+                let is_verified = service.is_some_and(|one| !one.is_unverified(key));
                 // As in Marathon, an instance starts anew. Its volume is still not deleted.
-                if self.shared.config.keep_volumes.is_zero() {
+                if self.shared.config.keep_volumes.is_zero() && is_verified {
                     self.take_from_app(key, Retention::Lost, turn);
                 }
             }

@@ -190,7 +190,7 @@ impl Services {
         let Some(home) = self.home_of(key).cloned() else {
             return self.on_unrecorded(key, offered, turn);
         };
-        if home != offered.agent.id && !self.is_successor(key, &home, offered, turn.now) {
+        if home != offered.agent.id && !self.is_successor(key, &home, offered, turn) {
             return;
         }
         if !offered.volumes.is_empty() {

@@ -4,6 +4,7 @@ use super::stray::StrayState;
 use super::{Services, of_app};
 use crate::api::{DataWarning, Retention, StrayView, VolumeState, VolumeView};
 use crate::definition::{PathId, Version};
+use crate::service::is_same_host;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -91,23 +92,23 @@ impl Services {
         for app in &apps {
             // The wait for a disputed volume explains that volume already.
             if !waiting.contains(app) || self.dispute_of(app).is_none() {
-                warnings.extend(self.doubts(app));
+                warnings.extend(self.conflicts(app));
             }
         }
         warnings.sort_by_key(|warning| !warning.is_critical);
         warnings
     }
 
-    pub(in super::super) fn why_data_in_doubt(&self, id: &PathId) -> Option<String> {
+    pub(in super::super) fn why_data_conflict(&self, id: &PathId) -> Option<String> {
         if !self.catalog.app(id)?.app.is_resident() {
             return None;
         }
-        let first = self.doubts(id).into_iter().next();
+        let first = self.conflicts(id).into_iter().next();
         first.map(|warning| warning.text)
     }
 
     /// The warnings about an app's volumes for which no instance waits.
-    fn doubts(&self, app: &PathId) -> Vec<DataWarning> {
+    fn conflicts(&self, app: &PathId) -> Vec<DataWarning> {
         let mut found = Vec::new();
         if let Some((since, mut text)) = self.dispute_of(app).and_then(|hold| hold.explain(app)) {
             if self.catalog.app(app).is_none() {
@@ -127,6 +128,7 @@ impl Services {
                 let other = &duplicate.agent.hostname;
                 let text = match self.shared.hosts.absence(&home.id) {
                     Some(_) => copied(key, &home.hostname, other),
+                    None if is_same_host(home, &duplicate.agent) => rejoined(key, other),
                     None => duplicated(key, &home.hostname, other),
                 };
                 found.push((duplicate.since, text));
@@ -147,6 +149,14 @@ fn returned(key: &str, host: &str, at: Version) -> String {
         "Its earlier volume returned with {host} at {at}, and may have data that the app lacks. \
          Use it with `tepui volumes take-back {key}`, or keep it unused with `tepui volumes \
          set-aside {key}`."
+    )
+}
+
+fn rejoined(key: &str, host: &str) -> String {
+    format!(
+        "Its volume {key} is on {host}, and a second agent with that name offers it too. If the \
+         host has joined under a new id, the app uses it once the first agent is unreachable. If \
+         it is a clone, stop its agent and give it an empty work directory."
     )
 }
 

@@ -1,0 +1,31 @@
+//! The internal state that a new leader must restore, for comparisons in simulations.
+
+use super::Services;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+
+impl Services {
+    /// Describes the state that must outlast a failover and that the other read methods do not
+    /// show, by the names of its parts. The texts are only good for comparisons and for display.
+    #[must_use]
+    pub fn lasting_state(&self) -> BTreeMap<String, String> {
+        let mut parts = BTreeMap::new();
+        parts.insert("the catalog".into(), self.catalog.lasting_state());
+        parts.insert("the roles".into(), self.roles.lasting_state());
+        parts.insert("the hosts".into(), self.shared.hosts.lasting_state());
+        parts.insert("the kept volumes".into(), format!("{:?}", self.kept));
+        for running in self.deployments.iter() {
+            let undo = (&running.groups_before, &running.enforced_before);
+            let text = format!("{:?} {undo:?}", running.brakes);
+            parts.insert(format!("the deployment {}", running.plan.id), text);
+        }
+        for (id, service) in &self.services {
+            // A new leader creates an empty service for each removed app of a current step.
+            if service.active().is_some() || self.catalog.app(id).is_some() {
+                parts.insert(format!("the app {id}"), service.lasting_state());
+            }
+        }
+        parts
+    }
+}
