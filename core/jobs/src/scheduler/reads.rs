@@ -73,6 +73,12 @@ impl Jobs {
         &self.queue.secrets
     }
 
+    /// What the results of all jobs count against [`crate::Config::history_bytes_max`].
+    #[must_use]
+    pub fn history_bytes(&self) -> u64 {
+        self.history_bytes
+    }
+
     /// Figures about all jobs. Takes constant time.
     #[must_use]
     pub fn metrics(&self) -> Metrics {

@@ -10,6 +10,7 @@ use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
 use tepui_jobs::{Answer, Config, Job, JobName, Jobs, Post, Request};
 use tepui_sim::replicated::{Process, Users};
+use tepui_workload::Constraint;
 
 const BATCH: usize = 10_000;
 const RETRY: Duration = Duration::from_millis(200);
@@ -25,6 +26,8 @@ pub(crate) struct Settings {
     at: Duration,
     /// How late the last of them may start.
     within: Duration,
+    /// How many of the jobs have a pattern of their own as a constraint, which all agents match.
+    patterns: usize,
 }
 
 impl Default for Settings {
@@ -34,6 +37,7 @@ impl Default for Settings {
             due: 200,
             at: Duration::from_secs(10),
             within: Duration::from_secs(5),
+            patterns: 0,
         }
     }
 }
@@ -55,7 +59,13 @@ impl Burst {
             count: None,
         };
         let name = JobName::new(&format!("job-{number}")).expect("it is a name");
-        Job::new(name, draw::trigger(series), "sleep 8").into()
+        let mut job = Job::new(name, draw::trigger(series), "sleep 8");
+        if number < self.settings.patterns {
+            let pattern = format!("agent-[0-9]+|host-{number}");
+            let constraint = Constraint::parse(&["hostname", "LIKE", &pattern]);
+            job.constraints = vec![constraint.expect("this is a constraint")];
+        }
+        job.into()
     }
 }
 

@@ -1,7 +1,8 @@
 //! Users of the scheduler of jobs, and the checks of its promises.
 //!
 //! The checks compute due times themselves, and compare the scheduler's results with the processes
-//! that really ran.
+//! that really ran. `lockstep` and `calendars` add the features, settings and inputs that the
+//! simulated cluster does not reach. They compare a scheduler of their own with a reference.
 //!
 //! | invariant | promise |
 //! |---|---|
@@ -21,18 +22,24 @@
 //! | `jobs.nothing-is-early` | no kill, timeout or missed result comes before its time |
 //! | `jobs.nothing-is-late` | an idle leader has no due time, retry, limit or kill left to handle |
 //! | `jobs.requests-achieve-their-purpose` | each request has its documented effect |
+//! | `jobs.rules-are-followed` | runs, results, outputs, tasks and reasons are the reference's |
+//! | `jobs.runs-are-placed-in-order` | each run that fits is launched, by priority and due time |
+//! | `jobs.due-times-follow-the-calendar` | cron lines, repeats and zones mean what they say |
 //! | `jobs.burst-starts-in-time` | all jobs that are due at once start within the allowed time |
 
 mod audit;
 mod burst;
+mod calendars;
 mod calm;
 mod cluster;
 mod draw;
 mod experiments;
 mod launches;
+mod lockstep;
 mod model;
 mod owners;
 mod processes;
+mod reference;
 mod rounds;
 mod series;
 mod timeouts;

@@ -11,7 +11,9 @@ use super::model::{
 };
 use super::processes::{self, CLOCK_ERROR};
 use super::timeouts::Timeouts;
-use super::{Broken, Context, experiments, millis, report, require, rounds, words};
+use super::{
+    Broken, Context, calendars, experiments, lockstep, millis, report, require, rounds, words,
+};
 use crate::successor;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -51,6 +53,10 @@ pub(crate) struct Settings {
     flawless: bool,
     /// The masters mark no agent as unreachable that was away for a shorter time.
     agent_timeout: Duration,
+    /// How many sequences of inputs are compared with the reference model, at the start of the run.
+    sequences: u32,
+    /// How many schedules are compared with lists of their due times, at the start of the run.
+    calendars: u32,
 }
 
 impl Default for Settings {
@@ -64,6 +70,8 @@ impl Default for Settings {
             quiet: Duration::from_secs(40),
             flawless: false,
             agent_timeout: Duration::from_secs(3),
+            sequences: 0,
+            calendars: 0,
         }
     }
 }
@@ -152,6 +160,16 @@ impl Owners {
         }
     }
 
+    /// Only the first call has an effect.
+    fn compare_with_references(&mut self, cx: &mut Context<'_>) {
+        for _ in 0..std::mem::take(&mut self.settings.calendars) {
+            report(cx, calendars::check(&mut self.rng));
+        }
+        for _ in 0..std::mem::take(&mut self.settings.sequences) {
+            lockstep::run(cx, &mut self.rng);
+        }
+    }
+
     fn read_clock(&mut self, cx: &Context<'_>) {
         let (Some(shown), now) = (cx.leader_wall(), cx.wall().0) else {
             return;
@@ -233,6 +251,7 @@ impl Users for Owners {
     }
 
     fn on_wake(&mut self, cx: &mut Context<'_>, _: u64) {
+        self.compare_with_references(cx);
         let now = cx.now();
         let is_active = self.healed.is_none() && self.settings.until.is_none_or(|end| now < end);
         while is_active && self.next_action <= now {

@@ -18,7 +18,7 @@ pub(super) struct Zone {
     pub(super) january: i64,
     /// The offset between the two instants of `changes`.
     pub(super) july: i64,
-    changes: [i64; 2],
+    pub(super) changes: [i64; 2],
 }
 
 pub(super) const UTC: Zone = Zone::new("", [0, 0], [(0, 0), (0, 0)]);
@@ -47,17 +47,22 @@ impl Zone {
         }
     }
 
-    fn offset(self, at: i64) -> i64 {
+    pub(super) fn offset(self, at: i64) -> i64 {
         match (self.changes[0]..self.changes[1]).contains(&at) {
             true => self.july,
             false => self.january,
         }
     }
 
-    /// Of a local time that exists twice, the first counts. A missing one moves forward by the gap.
-    fn instant(self, local: i64) -> i64 {
+    /// The instants at which the zone's clock shows a local time.
+    pub(super) fn instants(self, local: i64) -> impl Iterator<Item = i64> {
         let instants = [local - self.january, local - self.july].into_iter();
-        let shown = instants.filter(|at| at + self.offset(*at) == local).min();
+        instants.filter(move |at| at + self.offset(*at) == local)
+    }
+
+    /// Of a local time that exists twice, the first counts. A missing one moves forward by the gap.
+    pub(super) fn instant(self, local: i64) -> i64 {
+        let shown = self.instants(local).min();
         shown.unwrap_or(local - self.january.min(self.july))
     }
 }

@@ -53,7 +53,8 @@ impl Edit<'_> {
     pub(super) fn advance(&mut self) {
         // Due times that waited behind a queued run share its reason, so they come first.
         self.spend_due_times();
-        if self.close_queued_runs() {
+        // A run that ends as failed may disable the job, which ends its other queued runs.
+        while self.close_queued_runs() {
             self.spend_due_times();
         }
         self.start_round();

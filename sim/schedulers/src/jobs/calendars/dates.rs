@@ -1,0 +1,60 @@
+//! Dates from 2026 on, by counting months.
+
+use crate::jobs::series::{DAY, NEW_YEAR};
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Date {
+    /// Since January 2026.
+    months: i64,
+    /// From 1.
+    pub day: i64,
+}
+
+/// Right until the year 2099.
+fn length_of(months: i64) -> i64 {
+    match months % 12 + 1 {
+        2 if (2026 + months / 12) % 4 == 0 => 29,
+        2 => 28,
+        4 | 6 | 9 | 11 => 30,
+        _ => 31,
+    }
+}
+
+impl Date {
+    /// The date of a local time.
+    pub fn of(local: i64) -> Date {
+        let (mut months, mut days) = (0, (local - NEW_YEAR) / DAY);
+        while days >= length_of(months) {
+            days -= length_of(months);
+            months += 1;
+        }
+        let day = days + 1;
+        Date { months, day }
+    }
+
+    pub fn midnight(self) -> i64 {
+        let before: i64 = (0..self.months).map(length_of).sum();
+        NEW_YEAR + (before + self.day - 1) * DAY
+    }
+
+    pub fn year(self) -> i64 {
+        2026 + self.months / 12
+    }
+
+    pub fn month(self) -> i64 {
+        self.months % 12 + 1
+    }
+
+    /// Sunday is 0.
+    pub fn weekday(self) -> i64 {
+        // 1 January 1970 was a Thursday.
+        (self.midnight() / DAY + 4) % 7
+    }
+
+    /// A day that the month does not have becomes its last day.
+    pub fn months_later(self, count: i64) -> Date {
+        let months = self.months + count;
+        let day = self.day.min(length_of(months));
+        Date { months, day }
+    }
+}

@@ -1,0 +1,221 @@
+//! Each sequence prefers other features and other kinds of inputs. So states that need many
+//! similar inputs in a row are reached too.
+
+use super::definitions::{self, FEATURES, Feature};
+use super::statuses::Kind;
+use crate::jobs::draw::pick;
+use std::time::Duration;
+use tepui_core::rng::Rng;
+use tepui_jobs::{After, CatchUp, JobName};
+
+/// Some names begin with others, as the keys of their entries then do.
+const NAMES: [&str; 6] = ["a", "a.b", "a b", "b", "c#1", "ü"];
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Action {
+    Wait,
+    WaitForLimit,
+    Pause,
+    SetClock,
+    FailOver,
+    Teardown,
+    Disconnect,
+    Offer,
+    Update(Kind),
+    LateUpdate,
+    Drop,
+    Revise,
+    Reschedule,
+    PostSeveral,
+    PostInvalid,
+    Delete,
+    Run,
+    MarkSuccess,
+    Kill,
+    Complete,
+    Progress,
+    Secrets,
+}
+
+/// The usual weight of each action. The first four are never left out.
+const ACTIONS: [(Action, u64); 29] = [
+    (Action::Wait, 40),
+    (Action::Offer, 40),
+    (Action::Update(Kind::Running), 30),
+    (Action::Update(Kind::Finished), 20),
+    (Action::Update(Kind::Starting), 6),
+    (Action::Update(Kind::Unreachable), 6),
+    (Action::Update(Kind::Failed), 12),
+    (Action::Update(Kind::Killed), 4),
+    (Action::Update(Kind::Lost), 4),
+    (Action::Update(Kind::Undelivered), 6),
+    (Action::LateUpdate, 2),
+    (Action::Drop, 4),
+    (Action::WaitForLimit, 3),
+    (Action::Pause, 2),
+    (Action::SetClock, 1),
+    (Action::FailOver, 4),
+    (Action::Teardown, 1),
+    (Action::Disconnect, 1),
+    (Action::Revise, 10),
+    (Action::Reschedule, 4),
+    (Action::PostSeveral, 1),
+    (Action::PostInvalid, 1),
+    (Action::Delete, 3),
+    (Action::Run, 10),
+    (Action::MarkSuccess, 4),
+    (Action::Kill, 3),
+    (Action::Complete, 8),
+    (Action::Progress, 3),
+    (Action::Secrets, 4),
+];
+
+/// The weight that a [`Focus`] adds to each of its actions.
+const FOCUS_WEIGHT: usize = 20;
+
+/// A part of the scheduler whose rules apply only after a certain history.
+struct Focus {
+    jobs: usize,
+    actions: &'static [Action],
+    /// Is applied to each new job.
+    prepare: Feature,
+}
+
+const ROUNDS: Focus = Focus {
+    jobs: 6,
+    actions: &[
+        Action::Update(Kind::Finished),
+        Action::Update(Kind::Finished),
+        Action::Update(Kind::Failed),
+        Action::Offer,
+    ],
+    prepare: |rng, job| {
+        job.retries = 0;
+        job.concurrent = rng.chance(1, 2);
+        job.soft_error = rng.chance(1, 3);
+        job.after = *pick(rng, &[After::Success, After::Any, job.after]);
+    },
+};
+
+const FOCUSES: [Focus; 9] = [
+    // Many successes.
+    Focus {
+        jobs: 1,
+        actions: &[Action::Run, Action::Update(Kind::Running)],
+        prepare: |_, job| job.concurrent = true,
+    },
+    // Many attempts of one run.
+    Focus {
+        jobs: 1,
+        actions: &[Action::Update(Kind::Failed), Action::Drop, Action::Run],
+        prepare: |_, job| (job.retries, job.retry_delay) = (14, Some(Duration::ZERO)),
+    },
+    // The tasks of deleted jobs.
+    Focus {
+        jobs: 1,
+        actions: &[Action::Delete, Action::FailOver],
+        prepare: |_, job| job.epsilon = Duration::from_secs(60),
+    },
+    // Tasks that stay on a cut-off agent for long after their job was deleted.
+    Focus {
+        jobs: 1,
+        actions: &[
+            Action::Delete,
+            Action::Update(Kind::Unreachable),
+            Action::Pause,
+        ],
+        prepare: |_, job| job.catch_up = CatchUp::All,
+    },
+    // Queued runs whose clock is set back.
+    Focus {
+        jobs: 3,
+        actions: &[Action::SetClock, Action::Drop, Action::Run],
+        prepare: |rng, job| job.concurrent = rng.chance(1, 2),
+    },
+    // Time limits on agents that are cut off.
+    Focus {
+        jobs: 2,
+        actions: &[Action::Update(Kind::Unreachable), Action::WaitForLimit],
+        prepare: |rng, job| {
+            job.time_limit = Some(Duration::from_secs(1 + rng.below(8)));
+            definitions::draw_executor(rng, job);
+        },
+    },
+    // Asynchronous jobs.
+    Focus {
+        jobs: 2,
+        actions: &[Action::Complete, Action::Revise],
+        prepare: |_, job| job.is_async = true,
+    },
+    // Runs that compete for agents.
+    Focus {
+        jobs: 3,
+        actions: &[Action::Run, Action::Secrets],
+        prepare: |rng, job| {
+            job.concurrent = true;
+            definitions::draw_constraints(rng, job);
+            definitions::draw_secrets(rng, job);
+        },
+    },
+    // A graph that changes.
+    Focus {
+        jobs: 4,
+        actions: &[Action::MarkSuccess, Action::Reschedule, Action::Revise],
+        prepare: ROUNDS.prepare,
+    },
+];
+
+pub(super) struct Mix {
+    pub names: Vec<JobName>,
+    pub features: Vec<Feature>,
+    /// Is applied to each new job, after its features.
+    pub prepare: Feature,
+    /// Each action as often as its weight.
+    pub actions: Vec<Action>,
+    /// Of four new triggers, how many are parents.
+    pub children: u64,
+    /// Whether all jobs form one graph from the start.
+    pub is_stable: bool,
+    /// The number of inputs before all jobs are deleted.
+    pub length: u64,
+}
+
+impl Mix {
+    pub fn draw(rng: &mut Rng) -> Mix {
+        let unfocused = Focus {
+            jobs: *pick(rng, &[1, 1, 2, 3, 4, 6]),
+            actions: &[],
+            prepare: |_, _| (),
+        };
+        let is_stable = rng.chance(1, 8);
+        let focus = match rng.chance(3, 5) {
+            _ if is_stable => &ROUNDS,
+            true => pick(rng, &FOCUSES),
+            false => &unfocused,
+        };
+        // In a calm sequence, most runs reach their ends.
+        let is_calm = is_stable || (!focus.actions.is_empty() && rng.chance(1, 2));
+        let mut actions = focus.actions.repeat(FOCUS_WEIGHT);
+        for (index, (action, weight)) in ACTIONS.into_iter().enumerate() {
+            let factors: &[u64] = match index {
+                0..4 => &[1, 1, 2],
+                _ if is_calm => &[0, 0, 0, 0, 1],
+                _ => &[0, 0, 1, 1, 5],
+            };
+            actions.extend((0..weight * pick(rng, factors)).map(|_| action));
+        }
+        let mut features = vec![FEATURES[0]];
+        let one_in = if is_calm { 8 } else { 2 };
+        features.extend(FEATURES.into_iter().filter(|_| rng.chance(1, one_in)));
+        let names = NAMES.into_iter().take(focus.jobs).map(JobName::new);
+        Mix {
+            names: names.map(|name| name.expect("it is a name")).collect(),
+            features,
+            prepare: focus.prepare,
+            actions,
+            children: if is_stable { 4 } else { rng.below(5) },
+            is_stable,
+            length: *pick(rng, &[100, 200, 200, 600]),
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! The status updates that masters and agents send, each with its meaning.
+
+use crate::jobs::draw::pick;
+use crate::jobs::reference::News;
+use std::sync::Arc;
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::model::{Reason, Source, TaskState, TaskStatus};
+use tepui_core::rng::Rng;
+use tepui_core::time::Wall;
+use tepui_jobs::{AttemptEnd, Ending};
+
+/// How many characters of a message are stored.
+const MESSAGE_MAX: usize = 240;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Kind {
+    Starting,
+    Running,
+    Unreachable,
+    Finished,
+    Failed,
+    Killed,
+    Lost,
+    Undelivered,
+}
+
+/// The state, the reason, the message, and the command's exit status.
+type Shape = (TaskState, Option<Reason>, &'static str, Option<i32>);
+
+fn shapes(kind: Kind) -> &'static [Shape] {
+    use Reason::{ExecutorTerminated, MasterDisconnected, MaxCompletionTimeReached};
+    use TaskState as S;
+    const ASKED: Option<Reason> = Some(Reason::Reconciliation);
+    match kind {
+        Kind::Starting => &[
+            (S::Staging, ASKED, "", None),
+            (S::Starting, None, "", None),
+            (S::Killing, None, "", None),
+        ],
+        Kind::Running => &[(S::Running, None, "", None), (S::Running, ASKED, "", None)],
+        Kind::Unreachable => &[(S::Unreachable, None, "", None)],
+        Kind::Finished => &[(S::Finished, None, "", Some(0))],
+        Kind::Failed => &[
+            (S::Failed, None, "Command exited with status 3", Some(3)),
+            (S::Failed, None, "Ended with signal Killed", Some(137)),
+            (S::Failed, Some(ExecutorTerminated), "with status 9", None),
+            (S::Failed, Some(MaxCompletionTimeReached), "", None),
+            (S::Failed, None, "", None),
+            (S::Error, None, "The task is invalid. ", None),
+        ],
+        Kind::Killed => &[
+            (S::Killed, None, "Ended with signal Terminated", Some(143)),
+            (S::Killed, None, "", None),
+            (S::Killed, Some(MaxCompletionTimeReached), "", None),
+        ],
+        Kind::Lost => &[
+            (S::Lost, None, "", None),
+            (S::Gone, None, "Container is unknown to the agent", None),
+            (S::Gone, ASKED, "The agent was removed", None),
+            (S::GoneByOperator, None, "", None),
+            (S::Unknown, ASKED, "Task is unknown to the agent", None),
+        ],
+        Kind::Undelivered => &[
+            (S::Gone, ASKED, "Task is unknown to the agent", None),
+            (S::Dropped, None, "The offer is invalid", None),
+            (S::Dropped, Some(MasterDisconnected), "", None),
+        ],
+    }
+}
+
+pub(super) fn draw(
+    rng: &mut Rng,
+    kind: Kind,
+    task_id: TaskId,
+    agent_id: Option<AgentId>,
+    now: Wall,
+) -> (Arc<TaskStatus>, News) {
+    let (state, reason, message, exit) = *pick(rng, shapes(kind));
+    let message = message.repeat(if state == TaskState::Error { 20 } else { 1 });
+    // The agent's clock is not the leader's.
+    let at = Wall(now.0 + rng.below(600).cast_signed() - 300);
+    let end = |how| AttemptEnd {
+        at,
+        how,
+        exit,
+        message: message.chars().take(MESSAGE_MAX).collect(),
+    };
+    let news = match kind {
+        Kind::Starting if state == TaskState::Staging => News::Staging,
+        Kind::Starting => News::OnAgent,
+        Kind::Running => News::Running(at),
+        Kind::Unreachable => News::Unreachable,
+        Kind::Finished => News::Ended(end(Ending::Succeeded)),
+        _ if reason == Some(Reason::MaxCompletionTimeReached) => News::Ended(end(Ending::TimedOut)),
+        Kind::Failed => News::Ended(end(Ending::Failed)),
+        Kind::Killed => News::Ended(end(Ending::Killed)),
+        Kind::Lost => News::Ended(end(Ending::Lost)),
+        Kind::Undelivered if reason == Some(Reason::MasterDisconnected) => News::NotStarted,
+        Kind::Undelivered => News::NotDelivered(message.clone()),
+    };
+    let status = TaskStatus {
+        task_id,
+        state,
+        source: Source::Executor,
+        reason,
+        message,
+        agent_id,
+        executor_id: None,
+        timestamp: at,
+        update_id: None,
+        healthy: None,
+        data: Arc::default(),
+        unreachable_at: None,
+        verbatim: Arc::default(),
+    };
+    (Arc::new(status), news)
+}

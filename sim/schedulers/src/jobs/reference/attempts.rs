@@ -1,0 +1,326 @@
+//! Attempts: their launches, updates, reports, time limits and retries.
+
+use super::job::{JobModel, OpenRun};
+use super::{Shared, Unwanted};
+use crate::jobs::millis;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::time::{Time, Wall};
+use tepui_jobs::{Attempt, AttemptEnd, Ending, Job, OnLost, Outcome, Output, Phase};
+
+const ATTEMPTS_LISTED: usize = 10;
+/// The scheduler kills a task this long after its time limit.
+const KILLED_AFTER: Duration = Duration::from_secs(2);
+/// An attempt on an unreachable agent ends this long after its time limit.
+const GIVEN_UP_AFTER: Duration = Duration::from_secs(10);
+/// Without a reported start, the limit counts from this long after the agent became unreachable.
+const STARTED_WITHIN: Duration = Duration::from_secs(600);
+
+/// What a status update says about a task.
+#[derive(Clone, Debug)]
+pub(in crate::jobs) enum News {
+    /// Only the master has the task.
+    Staging,
+    /// The agent has the task.
+    OnAgent,
+    Running(Wall),
+    Unreachable,
+    /// The master or the agent has no record of the task.
+    NotDelivered(String),
+    /// The agent has given up the task before its command ran.
+    NotStarted,
+    /// The scheduler's own call was dropped.
+    Dropped,
+    Ended(AttemptEnd),
+}
+
+/// The current attempt of a run.
+#[derive(Debug)]
+pub(in crate::jobs) struct Launch {
+    pub task_id: TaskId,
+    pub agent_id: AgentId,
+    pub hostname: String,
+    pub has_reached_agent: bool,
+    /// Whether it was launched under a constraint that counts the job's tasks.
+    pub is_counted: bool,
+    pub timers: Timers,
+    framework: u32,
+    report: Option<i32>,
+    /// The time limit that the agent enforces.
+    agent_limit: Option<Duration>,
+}
+
+/// The times of one leader. Timeouts start again with the next one.
+#[derive(Debug, Default)]
+pub(in crate::jobs) struct Timers {
+    pub launched: Time,
+    pub is_overdue: bool,
+    started: Time,
+    unreachable: Time,
+}
+
+impl Timers {
+    pub(super) fn new(now: Time) -> Timers {
+        Timers {
+            launched: now,
+            is_overdue: false,
+            started: now,
+            unreachable: now,
+        }
+    }
+}
+
+impl OpenRun {
+    /// When the time limit of the current attempt has an effect.
+    pub(super) fn limit_at(&self, job: &Job) -> Option<Time> {
+        let launch = self.launch.as_ref()?;
+        let timers = &launch.timers;
+        let started = self.attempts.last()?.started.map(|_| timers.started);
+        match self.phase {
+            Phase::Running if !timers.is_overdue => Some(started? + job.time_limit? + KILLED_AFTER),
+            Phase::Unreachable => {
+                let started = started.unwrap_or(timers.unreachable + STARTED_WITHIN);
+                Some(started + launch.agent_limit? + GIVEN_UP_AFTER)
+            }
+            Phase::AwaitingReport => Some(started.unwrap_or(timers.launched) + job.time_limit?),
+            _ => None,
+        }
+    }
+
+    fn current(&mut self) -> (&mut Launch, &mut Attempt) {
+        let both = self.launch.as_mut().zip(self.attempts.last_mut());
+        both.expect("the run is launched")
+    }
+
+    fn queue(&mut self, at: i64) {
+        let mut not_before = Wall(at);
+        // A clock that was set back must not start a due time early.
+        if self.cause.is_scheduled() {
+            not_before = not_before.max(self.due);
+        }
+        self.phase = Phase::Queued { not_before };
+        self.launch = None;
+    }
+}
+
+/// An end that no agent has reported.
+fn own_end(how: Ending, message: &str, shared: &Shared) -> AttemptEnd {
+    AttemptEnd {
+        at: shared.now.wall,
+        how,
+        exit: None,
+        message: message.to_owned(),
+    }
+}
+
+impl JobModel {
+    pub(super) fn index_of(&self, task_id: &TaskId) -> Option<usize> {
+        let mut launches = self.runs.iter().map(|run| run.launch.as_ref());
+        launches.position(|launch| launch.is_some_and(|one| one.task_id == *task_id))
+    }
+
+    pub fn launch(&mut self, index: usize, attempt: Attempt, counts: bool, shared: &mut Shared) {
+        let (run, job) = (&mut self.runs[index], &self.job);
+        run.phase = Phase::Launched;
+        run.launch = Some(Launch {
+            task_id: attempt.task_id.clone(),
+            agent_id: attempt.agent_id.clone(),
+            hostname: attempt.hostname.clone(),
+            has_reached_agent: false,
+            is_counted: counts,
+            timers: Timers::new(shared.now.mono),
+            framework: shared.framework,
+            report: None,
+            // A custom executor may ignore the limit.
+            agent_limit: job.time_limit.filter(|_| job.executor.is_empty()),
+        });
+        run.task_ids.push(attempt.task_id.clone());
+        self.task_ids.insert(attempt.task_id.clone());
+        run.attempts.push(attempt);
+        if run.attempts.len() > ATTEMPTS_LISTED {
+            run.attempts.remove(0);
+        }
+        shared.metrics.launches += 1;
+    }
+
+    pub(super) fn on_news(&mut self, index: usize, news: News, shared: &mut Shared) {
+        let may_double = self.job.on_lost == OnLost::Retry;
+        let run = &mut self.runs[index];
+        let was_unreachable = run.phase == Phase::Unreachable;
+        let (launch, _) = run.current();
+        match news {
+            News::Staging => self.on_alive(index, None, shared),
+            News::OnAgent => {
+                launch.has_reached_agent = true;
+                self.on_alive(index, None, shared);
+            }
+            News::Running(at) => {
+                launch.has_reached_agent = true;
+                self.on_alive(index, Some(at), shared);
+            }
+            News::Unreachable if may_double => {
+                self.give_up_task(index, Ending::Lost, "The agent is unreachable", shared);
+            }
+            News::Unreachable => {
+                if !was_unreachable {
+                    launch.timers.unreachable = shared.now.mono;
+                }
+                run.phase = Phase::Unreachable;
+            }
+            News::Dropped => self.on_undelivered(index, "The launch was dropped", shared),
+            // A run that a teardown has ended gets no retry.
+            _ if launch.framework != shared.framework => {
+                run.is_killed |= !may_double;
+                let end = own_end(Ending::Lost, "The task's framework was removed", shared);
+                self.end_attempt(index, end, shared);
+            }
+            News::NotDelivered(message) => self.on_undelivered(index, &message, shared),
+            News::NotStarted => self.repeat_launch(index, shared),
+            News::Ended(end) => self.on_task_end(index, end, shared),
+        }
+    }
+
+    fn on_alive(&mut self, index: usize, started: Option<Wall>, shared: &mut Shared) {
+        let run = &mut self.runs[index];
+        let (due, is_retry) = (run.due, run.failures > 0);
+        let (launch, attempt) = run.current();
+        if attempt.started.is_none() && started.is_some() {
+            attempt.started = started;
+            launch.timers.started = shared.now.mono;
+            let (job, attempt) = (Arc::clone(&self.job), attempt.clone());
+            shared.outputs.push(Output::Started { job, due, attempt });
+            if !is_retry {
+                let late = Duration::from_millis((shared.wall() - due.0).max(0).unsigned_abs());
+                shared.metrics.starts += 1;
+                shared.metrics.lateness_sum += late;
+                shared.metrics.lateness_max = shared.metrics.lateness_max.max(late);
+            }
+        }
+        run.phase = match attempt.started {
+            Some(_) => Phase::Running,
+            None => Phase::Launched,
+        };
+    }
+
+    fn on_undelivered(&mut self, index: usize, message: &str, shared: &mut Shared) {
+        let (launch, _) = self.runs[index].current();
+        if launch.has_reached_agent {
+            self.end_attempt(index, own_end(Ending::Lost, message, shared), shared);
+        } else {
+            self.repeat_launch(index, shared);
+        }
+    }
+
+    /// The command never ran, so the launch is no attempt.
+    fn repeat_launch(&mut self, index: usize, shared: &mut Shared) {
+        const WAITS: [i64; 7] = [0, 100, 200, 400, 800, 1_600, 3_200];
+        let run = &mut self.runs[index];
+        let wait = WAITS.get(run.lost_launches as usize).unwrap_or(&5_000);
+        run.attempts.pop();
+        run.lost_launches += 1;
+        run.queue(shared.wall() + wait);
+        shared.metrics.dropped_launches += 1;
+    }
+
+    fn on_task_end(&mut self, index: usize, mut end: AttemptEnd, shared: &mut Shared) {
+        let run = &mut self.runs[index];
+        let (launch, _) = run.current();
+        if end.how == Ending::Killed && launch.timers.is_overdue {
+            end.how = Ending::TimedOut;
+        }
+        if end.how != Ending::Succeeded {
+            self.end_attempt(index, end, shared);
+        } else if let Some(status) = launch.report {
+            self.end_as_reported(index, status, shared);
+        } else if self.job.is_async && !run.is_killed {
+            run.phase = Phase::AwaitingReport;
+        } else {
+            self.end_attempt(index, end, shared);
+        }
+    }
+
+    pub(super) fn on_report(&mut self, index: usize, status: i32, shared: &mut Shared) {
+        let run = &mut self.runs[index];
+        if run.phase == Phase::AwaitingReport {
+            self.end_as_reported(index, status, shared);
+        } else {
+            run.current().0.report = Some(status);
+        }
+    }
+
+    pub(super) fn on_progress(&mut self, index: usize, elements: u64) {
+        let (_, attempt) = self.runs[index].current();
+        attempt.elements = attempt.elements.saturating_add(elements);
+    }
+
+    fn end_as_reported(&mut self, index: usize, status: i32, shared: &mut Shared) {
+        let how = match status {
+            0 => Ending::Succeeded,
+            _ => Ending::Failed,
+        };
+        let mut end = own_end(how, &format!("The job reported status {status}"), shared);
+        end.exit = Some(status);
+        self.end_attempt(index, end, shared);
+    }
+
+    /// The time limit of an attempt without a reachable task has passed.
+    pub(super) fn time_out(&mut self, index: usize, shared: &mut Shared) {
+        if self.runs[index].phase == Phase::Unreachable {
+            let message = "The time limit passed while the agent was unreachable";
+            self.give_up_task(index, Ending::TimedOut, message, shared);
+        } else {
+            let message = "The time limit passed before the result was reported";
+            self.end_attempt(index, own_end(Ending::TimedOut, message, shared), shared);
+        }
+    }
+
+    /// Ends an attempt whose task may still run on an unreachable agent.
+    fn give_up_task(&mut self, index: usize, how: Ending, message: &str, shared: &mut Shared) {
+        let (launch, _) = self.runs[index].current();
+        let task = Unwanted {
+            name: self.job.name.clone(),
+            agent_id: Some(launch.agent_id.clone()),
+            is_reachable: false,
+        };
+        shared.unwanted.insert(launch.task_id.clone(), task);
+        self.end_attempt(index, own_end(how, message, shared), shared);
+    }
+
+    /// Returns the number of runs.
+    pub(super) fn kill(&mut self, shared: &mut Shared) -> usize {
+        let count = self.runs.len();
+        for run in &mut self.runs {
+            run.is_killed = true;
+        }
+        let is_awaited = |run: &OpenRun| run.phase == Phase::AwaitingReport;
+        while let Some(index) = self.runs.iter().position(is_awaited) {
+            let message = "Killed before the result was reported";
+            self.end_attempt(index, own_end(Ending::Killed, message, shared), shared);
+        }
+        count
+    }
+
+    fn end_attempt(&mut self, index: usize, end: AttemptEnd, shared: &mut Shared) {
+        let (job, how) = (Arc::clone(&self.job), end.how);
+        let run = &mut self.runs[index];
+        let (_, attempt) = run.current();
+        attempt.end = Some(end);
+        let attempt = attempt.clone();
+        if how == Ending::Succeeded {
+            return self.close(index, Outcome::Succeeded, shared);
+        }
+        if run.failures >= job.retries || run.is_killed || job.disabled {
+            return self.close(index, Outcome::Failed, shared);
+        }
+        let mut at = shared.now.wall;
+        if how != Ending::Lost || job.on_lost == OnLost::Wait {
+            at.0 += millis(job.retry_delay.unwrap_or(shared.config.retry_delay));
+        }
+        run.failures += 1;
+        run.lost_launches = 0;
+        run.queue(at.0);
+        shared.metrics.retries += 1;
+        shared.outputs.push(Output::Retrying { job, attempt, at });
+    }
+}

@@ -1,0 +1,234 @@
+//! Which requests are rejected, and what the others do.
+
+use super::job::JobModel;
+use super::timetable::Plan;
+use super::{Reference, Unwanted};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_core::ids::TaskId;
+use tepui_jobs::{
+    Cause, Done, Error, Job, JobName, Orphans, Outcome, Output, Phase, Post, Request, Trigger,
+};
+
+/// The `owner_name` of a definition that must be rejected.
+pub(in crate::jobs) const INVALID: &str = "invalid";
+/// For this long after a deletion, a new job of the same name avoids its task ids.
+pub(in crate::jobs) const IDS_KEPT: Duration = Duration::from_secs(600);
+
+/// The schedules of the jobs in a post.
+pub(in crate::jobs) type Plans = BTreeMap<JobName, Plan>;
+
+fn invalid(name: &JobName) -> Error {
+    Error::Invalid {
+        name: name.clone(),
+        field: "",
+        why: String::new(),
+    }
+}
+
+fn limit(max: usize) -> Error {
+    Error::Limit { what: "", max }
+}
+
+impl Reference {
+    /// All reasons to reject the request. Only their variants are meaningful.
+    pub fn objections(&self, request: &Request) -> Vec<Error> {
+        let mut errors = Vec::new();
+        match request {
+            Request::Post(posts) => return self.objections_to_posts(posts),
+            Request::Delete { name, .. }
+            | Request::Run { name, .. }
+            | Request::MarkSuccess { name }
+            | Request::Kill { name }
+                if !self.jobs.contains_key(name) =>
+            {
+                errors.push(Error::UnknownJob(name.clone()));
+            }
+            Request::Delete { name, orphans } => {
+                for child in self.children(name) {
+                    let parents = self.jobs[&child].job.trigger.parents();
+                    if *orphans == Orphans::Refuse && parents.count() == 1 {
+                        let name = name.clone();
+                        errors.push(Error::HasChildren { name, child });
+                    }
+                }
+            }
+            Request::Run { name, arguments } => {
+                let (model, max) = (&self.jobs[name], self.shared.config.open_runs_max);
+                if model.job.disabled {
+                    errors.push(Error::Disabled(name.clone()));
+                }
+                if arguments.len() > 4096 || arguments.contains('\0') {
+                    errors.push(invalid(name));
+                }
+                if model.runs.len() >= max {
+                    errors.push(limit(max));
+                }
+            }
+            Request::Complete { task_id, .. } => match self.find_task(task_id) {
+                None => errors.push(Error::UnknownTask(task_id.clone())),
+                Some((job, run)) if !job.is_async && run.phase != Phase::AwaitingReport => {
+                    errors.push(Error::NotAsynchronous(job.name.clone()));
+                }
+                Some(_) => {}
+            },
+            Request::Progress { task_id, .. } => match self.find_task(task_id) {
+                None => errors.push(Error::UnknownTask(task_id.clone())),
+                Some((job, _)) if !job.data_processing => {
+                    errors.push(Error::NotDataProcessing(job.name.clone()));
+                }
+                Some(_) => {}
+            },
+            Request::MarkSuccess { .. }
+            | Request::Kill { .. }
+            | Request::KillAll
+            | Request::Secrets(_) => {}
+        }
+        errors
+    }
+
+    fn objections_to_posts(&self, posts: &[Post]) -> Vec<Error> {
+        let mut errors = Vec::new();
+        let existing = self.jobs.iter().map(|(name, model)| (name, &*model.job));
+        let mut graph: BTreeMap<&JobName, &Job> = existing.collect();
+        let mut posted = BTreeSet::new();
+        for Post { job, .. } in posts {
+            graph.insert(&job.name, job);
+            if !posted.insert(&job.name) {
+                errors.push(Error::Duplicate(job.name.clone()));
+            }
+            if job.owner_name == INVALID {
+                errors.push(invalid(&job.name));
+            }
+        }
+        if graph.len() > self.shared.config.jobs_max {
+            errors.push(limit(self.shared.config.jobs_max));
+        }
+        for job in graph.values() {
+            for parent in job.trigger.parents().filter(|one| !graph.contains_key(one)) {
+                let (name, parent) = (job.name.clone(), parent.clone());
+                errors.push(Error::UnknownParent { name, parent });
+            }
+        }
+        // Jobs without parents are removed, until only cycles and their descendants are left.
+        while let Some(root) = graph
+            .values()
+            .find(|job| job.trigger.parents().all(|one| !graph.contains_key(one)))
+        {
+            graph.remove(&root.name.clone());
+        }
+        if !graph.is_empty() {
+            errors.push(Error::Cycle(Vec::new()));
+        }
+        errors
+    }
+
+    /// Executes a request without [`Self::objections`].
+    pub fn on_request(&mut self, request: &Request, plans: &Plans) -> Done {
+        let mut done = Done::Recorded;
+        match request {
+            Request::Post(posts) => {
+                let exists = |post: &&Post| self.jobs.contains_key(&post.job.name);
+                let replaced = posts.iter().filter(exists).count();
+                let created = posts.len() - replaced;
+                done = Done::Posted { created, replaced };
+                for post in posts {
+                    self.post(post, plans.get(&post.job.name).copied());
+                }
+            }
+            Request::Delete { name, .. } => {
+                self.delete(name);
+                done = Done::Deleted;
+            }
+            Request::Run { name, arguments } => self.change(name, |model, shared| {
+                let opened = model.open_now(Cause::Manual, shared);
+                opened.arguments.clone_from(arguments);
+                let (run, due) = (opened.id, opened.due);
+                done = Done::Queued { run, due };
+            }),
+            Request::MarkSuccess { name } => self.change(name, |model, shared| {
+                model.open_now(Cause::Manual, shared);
+                model.close(model.runs.len() - 1, Outcome::Succeeded, shared);
+            }),
+            Request::Kill { name } => done = self.kill(std::slice::from_ref(name)),
+            Request::KillAll => {
+                let busy = self.jobs.values().filter(|model| !model.runs.is_empty());
+                done = self.kill(&Vec::from_iter(busy.map(|model| model.job.name.clone())));
+            }
+            Request::Complete { task_id, status } => {
+                self.change_run(task_id, |model, index, shared| {
+                    model.on_report(index, *status, shared);
+                });
+            }
+            Request::Progress { task_id, elements } => {
+                self.change_run(task_id, |model, index, _| {
+                    model.on_progress(index, *elements);
+                });
+            }
+            Request::Secrets(versions) => self.secrets = versions.clone(),
+        }
+        self.inform_children();
+        done
+    }
+
+    fn kill(&mut self, names: &[JobName]) -> Done {
+        let mut runs = 0;
+        for name in names {
+            self.change(name, |model, shared| runs += model.kill(shared));
+        }
+        Done::Killed { runs }
+    }
+
+    fn post(&mut self, post: &Post, plan: Option<Plan>) {
+        let (job, name) = (&post.job, &post.job.name);
+        if self.jobs.contains_key(name) {
+            let job = Job::clone(job);
+            return self.change(name, |model, shared| model.replace(job, plan, shared));
+        }
+        let mut model = JobModel::new(Arc::clone(job), post.counters);
+        if let Some((ids, until)) = self.deleted.remove(name)
+            && self.shared.now.mono < until
+        {
+            model.former_ids = ids;
+        }
+        self.jobs.insert(name.clone(), model);
+        self.shared.outputs.push(Output::Posted(Arc::clone(job)));
+        self.change(name, |model, shared| model.begin_schedule(plan, shared));
+    }
+
+    fn delete(&mut self, name: &JobName) {
+        let deleted = self.jobs.remove(name).expect("the job exists");
+        let output = Output::Deleted(Arc::clone(&deleted.job));
+        self.shared.outputs.push(output);
+        for run in &deleted.runs {
+            if let Some(launch) = &run.launch
+                && run.phase != Phase::AwaitingReport
+            {
+                let task = Unwanted {
+                    name: name.clone(),
+                    agent_id: Some(launch.agent_id.clone()),
+                    is_reachable: run.phase != Phase::Unreachable,
+                };
+                self.shared.unwanted.insert(launch.task_id.clone(), task);
+            }
+        }
+        let ids: BTreeSet<TaskId> = &deleted.task_ids | &deleted.former_ids;
+        let until = self.shared.now.mono + IDS_KEPT;
+        self.deleted.insert(name.clone(), (ids, until));
+        for child in self.children(name) {
+            self.change(&child, |model, shared| {
+                let mut job = Job::clone(&model.job);
+                let mut parents: BTreeSet<JobName> = job.trigger.parents().cloned().collect();
+                parents.remove(name);
+                if parents.is_empty() {
+                    job.trigger = deleted.job.trigger.clone();
+                    model.timetable = deleted.timetable;
+                } else {
+                    job.trigger = Trigger::Parents(parents);
+                }
+                model.define(job, shared);
+            });
+        }
+    }
+}
