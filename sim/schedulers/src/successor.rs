@@ -62,7 +62,8 @@ pub(crate) fn compare_services(live: &Services, next: &Services, now: Now) -> Re
     same([live, next], Services::callbacks)?;
     same([live, next], Services::volumes)?;
     same([live, next], Services::strays)?;
-    same([live, next], Services::pending_deletions)
+    same([live, next], Services::pending_deletions)?;
+    same([live, next], |one| Vec::from_iter(one.lasting_state()))
 }
 
 /// An app without the parts that a new leader finds out again.

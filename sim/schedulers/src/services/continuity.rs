@@ -1,13 +1,18 @@
 //! Compares the leader with the scheduler that would succeed it now.
 
 use super::groups::Experiment;
+use super::timeouts::RECONCILED_AFTER;
 use super::{Context, Verdict};
 use crate::successor;
+use crate::tenure::Tenure;
 use std::time::Duration;
+use tepui_core::ids::{FrameworkId, MasterId};
+use tepui_core::model::MasterInfo;
 use tepui_core::rng::Rng;
-use tepui_core::scheduler::replicated::Replicated;
+use tepui_core::scheduler::Event;
+use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::time::Now;
-use tepui_services::{Config, PathId, Services};
+use tepui_services::{AppView, Config, PathId, Services};
 
 /// A back-off is stored in wall time, and the leader's monotonic clock may drift from that.
 const DRIFT_MAX: Duration = Duration::from_millis(100);
@@ -45,6 +50,59 @@ pub(super) fn check(
         next.change_groups(rng).map_err(purpose)?;
     }
     Ok(())
+}
+
+/// Applies [`nothing_is_overlooked`] to the leader, if it has reconciled its tasks.
+pub(super) fn check_attention(cx: &Context<'_>, tenure: &Tenure) -> Verdict {
+    match (cx.leader(), cx.leader_now()) {
+        (Some(live), Some(now))
+            if cx.is_subscribed() && tenure.subscribed_for(now) > RECONCILED_AFTER =>
+        {
+            nothing_is_overlooked(live, now).map_err(|found| ("services.nothing-is-late", found))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// A leader that has nothing due decides nothing when a reconciliation makes it examine all apps.
+/// Otherwise it has missed an event, or lacks a timer.
+pub(super) fn nothing_is_overlooked(live: &Services, now: Now) -> Result<(), String> {
+    let Some(framework_id) = live.framework_id() else {
+        return Ok(());
+    };
+    if live.deadline().is_some_and(|at| at <= now.mono) {
+        return Ok(());
+    }
+    // A deployment of an app on every agent is examined only once a second.
+    let is_polled = |view: &AppView| view.definition.app.every_agent && view.deployment.is_some();
+    if live.apps(&PathId::root()).iter().any(is_polled) {
+        return Ok(());
+    }
+    let (mut copy, mut step) = (live.clone(), Step::default());
+    copy.on_event(now, &subscribed(framework_id.clone()), &mut step);
+    copy.on_event(now, &Event::Reconciled, &mut step);
+    if !step.writes.is_empty() {
+        let keys = step.writes.keys();
+        return Err(format!("a second look at the apps changes {keys:?}"));
+    }
+    let [before, after] = [live, &copy].map(|one| one.statistics().waiting);
+    if before != after {
+        return Err(format!(
+            "{before} tasks are queued, but {after} are missing"
+        ));
+    }
+    Ok(())
+}
+
+pub(super) fn subscribed(framework_id: FrameworkId) -> Event {
+    let master = MasterInfo {
+        id: MasterId(1),
+        address: "master:5050".into(),
+    };
+    Event::Subscribed {
+        framework_id,
+        master,
+    }
 }
 
 fn compare_waits(

@@ -94,9 +94,11 @@ pub(super) fn remains(cx: &Context<'_>) -> Option<String> {
             .iter()
             .any(|host| connected.contains(&host.as_str()))
     });
+    let has_stray_record = stored.keys().any(|key| key.starts_with("stray:"));
     let is_unreachable_volume = |key: &&String| {
         (key.starts_with("deletion:") && deletions.is_empty())
             || (key.starts_with("stray:") && leader.strays().is_empty())
+            || (key.starts_with("absent:") && has_stray_record)
     };
     let left = (stored.keys()).find(|key| !is_history(key) && !is_unreachable_volume(key));
     left.map(|key| format!("the entry {key} is still stored"))

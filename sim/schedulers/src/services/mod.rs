@@ -17,16 +17,19 @@
 //! | `unreachable-tasks-get-their-time` | in runs in which only agents fail |
 //! | `tasks-are-drained`, `failures-delay-launches` | in runs without faults |
 //! | `unhealthy-tasks-are-replaced` | at each probe, in runs without faults |
-//! | `a-new-leader-continues` | at random moments: a restored scheduler shows the same |
+//! | `a-new-leader-continues` | at random moments: a restored scheduler has the same state |
 //! | `nothing-is-early` | at each timeout, probe, kill, failed deployment and promotion |
 //! | `nothing-is-late` | whenever the leader is idle: no such time has passed |
+//! | `nothing-is-late` | at random moments: a second look at all apps decides nothing |
+//! | `waits-are-explained` | whenever it is idle: an app that lacks instances shows a reason |
 //! | `instances-are-kept` | whenever it is idle: missing tasks are queued, and none is surplus |
 //! | `requests-achieve-their-purpose` | at each answer, against a model of the definitions |
 //! | `kills-follow-the-selection` | at each kill of a surplus or an outdated task |
 //! | `events-tell-the-state` | whenever it is idle, in runs in which only agents fail |
 //! | `failures-are-shown` | at each crash, in runs without faults |
 //!
-//! With the setting `adaptive`, there are [further requests and promises](adaptive).
+//! With the setting `adaptive`, there are [further requests and promises](adaptive). The setting
+//! `experiments` adds [experiments] on single rules of the guides, with exact times.
 //!
 //! After the healing, the processes must become exactly those that are defined. After the removal
 //! of all apps, no process and no entry may remain.
@@ -34,12 +37,14 @@
 mod acknowledged;
 mod adaptive;
 mod apps;
+mod bench;
 mod continuity;
 mod deadlines;
 mod decisions;
 mod delays;
 mod effects;
 mod events;
+mod experiments;
 mod goal;
 mod groups;
 mod instances;

@@ -11,7 +11,7 @@ use super::effects::{Effects, VERSIONS_MAX};
 use super::requests::Requests;
 use super::timeouts::Timeouts;
 use super::truth::Truth;
-use super::{Context, continuity, enforce, goal, placement, pods, words};
+use super::{Context, continuity, enforce, experiments, goal, placement, pods, words};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tepui_core::ids::TaskId;
@@ -44,6 +44,8 @@ pub(crate) struct Settings {
     min_uptime: Duration,
     /// Users also guard upgrades, scale by load, move tasks, and resize and take back volumes.
     adaptive: bool,
+    /// Users also make each of the [`experiments`] once, at the start.
+    experiments: bool,
 }
 
 impl Default for Settings {
@@ -56,6 +58,7 @@ impl Default for Settings {
             unchecked: 25,
             min_uptime: Duration::from_secs(2),
             adaptive: false,
+            experiments: false,
         }
     }
 }
@@ -301,6 +304,9 @@ impl Users for Deployers {
     }
 
     fn on_wake(&mut self, cx: &mut Context<'_>, token: u64) {
+        if std::mem::take(&mut self.settings.experiments) {
+            experiments::run_all(cx, &self.checks);
+        }
         if let Some(adaptive) = &mut self.decisions.adaptive
             && adaptive.load.on_wake(cx, token)
         {
@@ -324,6 +330,8 @@ impl Users for Deployers {
                 let verdict =
                     continuity::check(cx, &self.config(), self.truth.is_steady, &mut self.checks);
                 enforce(cx, verdict);
+                let tenure = &self.decisions.timeouts.tenure;
+                enforce(cx, continuity::check_attention(cx, tenure));
             }
         }
         if self.truth.is_steady {

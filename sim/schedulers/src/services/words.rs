@@ -26,7 +26,8 @@ pub(super) fn request(request: &Request) -> String {
         Request::ResetDelay(id) => format!("reset the delay of {id}"),
         Request::Subscribe(url) => format!("subscribe {url}"),
         Request::Unsubscribe(url) => format!("unsubscribe {url}"),
-        other => unreachable!("users do not choose {other:?}"),
+        Request::Guarded { change: what, .. } => format!("{}, with a guard", change(what)),
+        other => format!("{other:?}"),
     }
 }
 

@@ -49,9 +49,12 @@ impl Approvals {
         }
         let rollout = cx.leader_now().and_then(|now| leader.rollout(now, id));
         let has_canaries = rollout.is_some_and(|one| one.canaries > 0);
+        // If all instances are canaries, the promotion ends the deployment in the same step.
+        let has_succeeded = before.deployment.is_some() && view.setback == before.setback;
         if has_canaries {
             self.with_canaries.insert(id.clone());
-        } else if view.deployment.is_some() || view.definition != before.definition {
+        } else if view.deployment.is_some() || view.definition != before.definition || has_succeeded
+        {
             // The user has promoted it, or has asked for something without canaries.
             self.unapproved.remove(id);
         }
