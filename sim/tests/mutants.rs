@@ -81,9 +81,10 @@ fn faults(patch: &str) -> Vec<String> {
 
 #[test]
 fn every_planted_bug_fits_the_tree() {
-    let folder = fs::read_dir(root().join("sim/mutants")).expect("the folder is there");
+    let directories = ["sim/mutants", "runtime/tests/processes/data/soak/mutants"];
+    let list = |path| fs::read_dir(root().join(path)).expect("the directory is there");
     let (mut count, mut unfit) = (0, Vec::new());
-    for entry in folder {
+    for entry in directories.into_iter().flat_map(list) {
         let path = entry.expect("it can be listed").path();
         let patch = fs::read_to_string(&path).expect("a patch is text");
         let name = path.file_name().unwrap_or_default().to_string_lossy();

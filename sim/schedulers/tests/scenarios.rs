@@ -70,6 +70,26 @@ fn jobs_keep_their_promises_under_random_faults() {
 }
 
 #[test]
+fn the_scheduler_of_jobs_agrees_with_its_reference_model() {
+    let probes = [
+        "jobs.lockstep-timed-out",
+        "jobs.lockstep-launch-lost",
+        "jobs.lockstep-disabled-by-failures",
+        "jobs.lockstep-held-up-by-agent",
+    ];
+    reach("jobs/reference", 8, &probes);
+}
+
+#[test]
+fn a_killed_retry_that_disables_its_job_ends_the_queued_runs() {
+    check(
+        "scenarios/jobs/reference.yaml",
+        &schedulers(),
+        11797..=11797,
+    );
+}
+
+#[test]
 fn due_times_follow_their_zones_through_a_year() {
     run("jobs/year", 4);
 }
@@ -87,6 +107,11 @@ fn services_keep_their_promises_while_users_change_them() {
         "services.delay-grown",
     ];
     reach("services/calm", 8, &probes);
+}
+
+#[test]
+fn services_follow_the_rules_of_their_guides() {
+    reach("services/experiments", 3, &["services.experiments-made"]);
 }
 
 #[test]
@@ -147,6 +172,9 @@ fn no_order_of_an_operator_loses_data() {
         "operator.volume-copied",
         "operator.volume-deleted",
         "operator.app-waits-for-host",
+        "operator.clone-refused",
+        "operator.volume-missing",
+        "operator.upgrade-held",
     ];
     reach("operator/everything", 30, &probes);
 }

@@ -39,6 +39,9 @@ struct Task {
     /// Whether the scheduler has restarted after such a state ended the task. If it had not stored
     /// the end, it asks again, and a later master may have no record of the task.
     may_ask_again: bool,
+    /// Whether the scheduler has returned to a backup since the launch. Without a record, it may
+    /// never ask about the task again.
+    may_be_unrecorded: bool,
 }
 
 /// All tasks of a run.
@@ -147,11 +150,16 @@ impl TaskChecker {
     }
 
     /// Called when a scheduler starts from a backup. It then asks about tasks whose ends it had
-    /// received, and a master that no longer has them answers with another state.
+    /// received, and a master that no longer has them answers with another state. It has no record
+    /// of later tasks, so it does not ask about those.
     pub fn on_restored_from_backup(&mut self, framework: &FrameworkId) {
         for ((owner, _), task) in &mut self.tasks {
-            if owner == framework && task.told.is_some_and(TaskState::is_terminal) {
-                task.told = None;
+            if owner != framework {
+                continue;
+            }
+            task.may_be_unrecorded = true;
+            if task.told.take() == Some(TaskState::Running) {
+                self.running_told -= 1;
             }
         }
     }
@@ -218,7 +226,7 @@ impl TaskChecker {
     #[must_use]
     pub fn disagreements(&self, alive: impl Fn(&FrameworkId) -> bool) -> Vec<String> {
         let differs = |task: &Task| match task.told {
-            Some(TaskState::Running) => task.processes == 0,
+            Some(TaskState::Running) => task.processes == 0 && !task.may_be_unrecorded,
             Some(TaskState::Unreachable) => task.processes > 0,
             Some(state) if state.is_terminal() => task.processes > 0,
             None => task.processes > 0,

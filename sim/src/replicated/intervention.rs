@@ -21,6 +21,15 @@ pub enum Intervention {
     PowerOn(String),
     /// Cuts the power of the host, and replaces its disk by an empty one.
     ReplaceDisk(String),
+    /// Replaces the disk of the host `to` by a copy of another host's, and starts its agent.
+    CloneHost {
+        /// The original.
+        of: String,
+        /// The host that gets the copy.
+        to: String,
+    },
+    /// Whether random faults are left out from now on. Those that have begun continue.
+    SuspendFaults(bool),
     /// Reports that the scheduler of this framework has started from a backup.
     RestoredFromBackup(FrameworkId),
 }

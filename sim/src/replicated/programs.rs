@@ -110,6 +110,23 @@ impl<'a, L: Replicated> Context<'a, L> {
         }
     }
 
+    /// How often the process of a node was started.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn starts_of(&self, node: NodeIndex) -> u64 {
+        self.world.node(node).run.into()
+    }
+
+    /// Whether the agent on a host has stored that a leader has refused it as a clone.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_refused_clone(&self, host: &str) -> bool {
+        match self.node(host).map(|node| &self.world.node(node).machine) {
+            Some(Some(SimNode::Agent(agent))) => agent.checkpoint().is_duplicate,
+            _ => false,
+        }
+    }
+
     /// Whether no partition separates two nodes.
     #[doc(hidden)]
     #[must_use]

@@ -32,6 +32,15 @@ impl Run<'_> {
                 self.world.crash(node, Death::PowerCut);
                 self.world.wipe(node);
             }
+            Intervention::CloneHost { of, to } => {
+                self.announce(&format!("the disk of {of} is copied to: {to}"));
+                let (original, copy) = (self.host_named(&of), self.host_named(&to));
+                self.world.crash(copy, Death::PowerCut);
+                self.world.clone_agent(original, copy, true);
+                self.world.nodes[copy.slot()].left = false;
+                self.world.start(copy);
+            }
+            Intervention::SuspendFaults(is_suspended) => self.are_faults_suspended = is_suspended,
             Intervention::RestoredFromBackup(framework_id) => {
                 (self.world.observer.tasks).on_restored_from_backup(&framework_id);
             }

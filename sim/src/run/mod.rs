@@ -134,6 +134,8 @@ pub struct Run<'a> {
     free: Vec<u32>,
     steps: Vec<steps::StepState<'a>>,
     healing: bool,
+    /// Whether simulated users have suspended the random faults.
+    are_faults_suspended: bool,
     /// When the last phase begins.
     healed_at: SimTime,
     bounds: demands::Bounds,
@@ -163,6 +165,7 @@ impl<'a> Run<'a> {
             free: Vec::new(),
             steps: steps::StepState::all(&plan.scenario),
             healing: false,
+            are_faults_suspended: false,
             healed_at: SimTime::ZERO + plan.scenario.heals_at(),
             bounds: demands::Bounds::default(),
             clients: workload::Clients::default(),

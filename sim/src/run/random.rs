@@ -59,8 +59,10 @@ impl Run<'_> {
             return;
         }
         let (kind, rate) = random.rates()[index];
-        *self.kinds.entry(kind).or_default() += 1;
-        self.break_something(kind, rate);
+        if !self.are_faults_suspended {
+            *self.kinds.entry(kind).or_default() += 1;
+            self.break_something(kind, rate);
+        }
         let gap = self.gap(rate);
         let at = self.world.now + gap;
         self.plan(at, Planned::Random(index));

@@ -327,3 +327,40 @@ async fn a_later_task_of_a_running_executor_finds_its_volume() {
     let lost = connection.until("t3", TaskState::Lost).await;
     assert_eq!(lost.reason, Some(Reason::ContainerUpdateFailed), "{lost:?}");
 }
+
+/// The CPU time that the agent needs to pass tasks on to one executor, in nanoseconds.
+async fn nanos_to_launch(count: usize) -> u64 {
+    let (cluster, _master, mut connection) = start().await;
+    let task = |number| executor_task(&format!("t{number}"), "e1", "sleep 1000");
+    connection.run(vec![task(0)]).await;
+    let mut stream = listen(&cluster, &[]);
+    assert_eq!(next(&mut stream)["type"], "SUBSCRIBED");
+    assert_eq!(next(&mut stream)["type"], "LAUNCH");
+    let pid = cluster.agents[0].running.as_ref().unwrap().child.id();
+    let nanos = || -> u64 {
+        let threads = fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten();
+        let times = threads.filter_map(|thread| {
+            let stat = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+            stat.split(' ').next()?.parse::<u64>().ok()
+        });
+        times.sum()
+    };
+    let before = nanos();
+    connection.run((1..=count).map(task).collect()).await;
+    let mut launched = 0;
+    while launched < count {
+        if next(&mut stream)["type"] == "LAUNCH" {
+            launched += 1;
+        }
+    }
+    nanos() - before
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is a benchmark"]
+async fn the_cost_of_a_launch_does_not_grow_with_the_tasks_of_its_executor() {
+    let (few, many) = (nanos_to_launch(300).await, nanos_to_launch(3_000).await);
+    let ratio = many as f64 / few as f64;
+    eprintln!("ten times the tasks cost {ratio:.1} times the CPU: {few} and {many} ns");
+    assert!(ratio < 25.0);
+}

@@ -1,8 +1,11 @@
 //! The steps of the guide "When a host is lost".
 
 use super::{RECORD_START, Site, volume};
+use crate::support::cluster::{Cluster, free_address};
+use crate::support::secure::SecureCluster;
 use crate::support::until;
 use serde_json::json;
+use std::process::Command;
 
 /// An app on one of the hosts 1 and 2, whose volume is `id` on `host`.
 struct Database {
@@ -191,4 +194,103 @@ fn a_volume_outlives_a_teardown_and_its_wipe_is_recorded() {
     site.until_output(&["audit", "--json"], &line);
     let listed = (site.cluster.operator()).get(site.cluster.service(), "/v2/volumes");
     assert_eq!(listed.json()["reclaimsEarly"], false);
+}
+
+#[test]
+fn a_confirmation_says_whether_a_replaced_volume_can_be_deleted_early() {
+    // Without a setting, as in a cluster from an earlier release.
+    let cluster = Cluster::pair(&[], &["--resources=cpus:1;mem:256;disk:99"]);
+    let service = cluster.service(&["--mesos_role=db"]);
+    let app = json!({
+        "id": "/db", "cmd": "exec sleep 9999", "cpus": 0.1, "mem": 32,
+        "container": { "type": "MESOS", "volumes": [volume(10)] },
+    });
+    until("the app is stored", || {
+        (service.api.post("/v2/apps", &app).status == 201).then_some(())
+    });
+    let file = cluster.path("db.tar").display().to_string();
+    until("the volume is saved", || {
+        let saved = cluster.run(0, &["volumes", "save", "/db", &file, "--live"]);
+        saved.status.success().then_some(())
+    });
+    let preview = cluster.says(0, &["volumes", "restore", "/db", &file, "--dry-run"]);
+    let warning = "is deleted earlier if an app needs its disk space";
+    assert!(preview.contains(warning), "{preview}");
+}
+
+#[test]
+fn commands_pass_over_a_revoked_master() {
+    let mut cluster = SecureCluster::start(&[]);
+    let joined = [(); 2].map(|()| cluster.join("master", &[]));
+    until("there are three masters", || {
+        (cluster.says(&["masters"]).contains("1 of 3 may fail")).then_some(())
+    });
+    let leader = cluster.leader();
+    let mut followers = joined.iter().map(|host| &cluster.hosts[*host]);
+    let revoked = followers.find(|host| host.master != leader).unwrap();
+    cluster.says(&["hosts", "revoke", &revoked.ip, "--yes"]);
+    let masters = format!("--master={},{leader}", revoked.master);
+    cluster.says(&["agents", &masters]);
+}
+
+#[test]
+fn a_refused_clone_joins_with_its_volumes_only_by_order() {
+    let resources = "--resources=cpus:1;mem:256;disk:99";
+    let mut cluster = Cluster::pair(&[], &[resources]);
+    let service = cluster.service(&["--mesos_role=db", "--keep_volumes=1days"]);
+    let app = json!({
+        "id": "/db", "cmd": "exec sleep 9999", "cpus": 0.1, "mem": 32,
+        "container": { "type": "MESOS", "volumes": [volume(10)] },
+    });
+    until("the app is stored", || {
+        (service.api.post("/v2/apps", &app).status == 201).then_some(())
+    });
+    let says = |cluster: &Cluster, words: &[&str], part: &str| {
+        until(&format!("{words:?} prints {part}"), || {
+            let output = cluster.run(0, words).stdout;
+            String::from_utf8_lossy(&output)
+                .contains(part)
+                .then_some(())
+        });
+    };
+    says(&cluster, &["apps"], "running");
+    cluster.says(0, &["scale", "/db", "0", "--yes"]);
+    let [from, to] = [0, 1].map(|index| cluster.work_dir("agent", index));
+    let copied = Command::new("cp").arg("-a").args([from, to]).status();
+    assert!(copied.unwrap().success());
+    let address = free_address();
+    let mut clone = cluster.agent_node(&address, 1, &[resources]);
+    clone.start();
+    says(&cluster, &["status"], "is refused");
+
+    let id = cluster.agent_id();
+    cluster.agents[0].kill();
+    cluster.says(0, &["mark-gone", &id, "--yes"]);
+    // An agent that was marked gone ends once.
+    clone.wait();
+    clone.start();
+    says(&cluster, &["status"], "--join_with_cloned_volumes");
+    clone.kill();
+    let mut clone = cluster.agent_node(&address, 1, &[resources, "--join_with_cloned_volumes"]);
+    clone.start();
+    cluster.run(0, &["scale", "/db", "1", "--yes", "--no-wait"]);
+    says(&cluster, &["status"], "offers a copy");
+}
+
+#[test]
+fn a_volume_moves_to_a_host_that_has_joined_under_a_new_id() {
+    let mut site = Site::start(2, &[]);
+    let db = site.database("/db");
+    let other = 3 - db.host;
+    site.power_off(other);
+    std::fs::remove_dir_all(site.cluster.hosts[other].path("agent")).unwrap();
+    site.power_on(other);
+    until("the host is listed twice, and only once in use", || {
+        let count = |words: &[&str]| site.output(words).matches(&site.ip(other)).count();
+        let in_use = count(&["agents", "--state=in-use"]);
+        (count(&["agents"]) == 2 && in_use == 1 && count(&["agents", "--state=away"]) == 1)
+            .then_some(())
+    });
+    (site.cluster).says(&["volumes", "move", "/db", "--to", &site.ip(other), "--yes"]);
+    assert_eq!(site.until_used("/db", 2).host, other);
 }

@@ -125,3 +125,18 @@ fn a_copy_of_a_running_agent_is_refused_and_reported() {
         (agent["address"] == address && agent["state"] == "in_use").then_some(())
     });
 }
+
+#[test]
+fn an_agent_that_is_missing_after_an_election_uses_no_capacity() {
+    let mut cluster = Cluster::pair(&[], &[RESOURCES]);
+    cluster.add_agent(&[RESOURCES]);
+    cluster.until_agents();
+    cluster.masters[0].kill();
+    cluster.agents[1].kill();
+    cluster.masters[0].start();
+    agent_row(&cluster, 0, "in-use");
+    agent_row(&cluster, 0, "missing");
+    let status = cluster.run(0, &["status"]).stdout;
+    let status = String::from_utf8(status).unwrap();
+    assert!(status.contains("memory 0"), "{status}");
+}

@@ -10,6 +10,7 @@
 //! | `data-is-deleted-by-order` | when a volume with data leaves a disk |
 //! | `deletions-are-reported` | at the same time: the deletion has had an event |
 //! | `apps-start-on-their-data` | at each launch on a volume |
+//! | `versions-spread-by-order` | at each launch while an upgrade is paused or has a canary |
 //! | `nothing-dead-counts-as-running` | between orders |
 //! | `waits-name-their-host` | between orders, for volumes on hosts without power |
 //! | `a-new-leader-continues` | between orders: the stored state gives the leader's views |

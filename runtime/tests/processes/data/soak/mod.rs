@@ -3,6 +3,7 @@
 //! `TEPUI_SOAK_MINUTES=30 cargo test -p tepui --test processes -- --ignored --nocapture data::soak`
 //! runs one cluster after another for that long. `TEPUI_SOAK_SEED` sets the first seed.
 
+mod hosts;
 mod observe;
 mod orders;
 
@@ -12,7 +13,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 use tepui_core::rng::Rng;
 use tepui_sim_schedulers::operator::model::{
-    Ledger, Operator, Order, Overview, Steering, Verdict, VolumeId, Workload,
+    Approvals, Ledger, Operator, Order, Overview, Steering, Verdict, VolumeId, Workload,
 };
 
 /// The hosts 1 to 3 receive the orders for hosts. Host 0 has the master, and an agent too.
@@ -28,12 +29,17 @@ struct Soak {
     rng: Rng,
     operator: Operator,
     ledger: Ledger,
+    approvals: Approvals,
+    /// The number of the build in each version of an app.
+    builds: BTreeMap<(Workload, String), u64>,
     /// The last id of each host's agent.
     agent_ids: BTreeMap<usize, String>,
     /// What each volume with data contained when it was last read.
     contents: BTreeMap<VolumeId, Vec<String>>,
     /// The tasks whose launches were judged.
     judged: BTreeSet<String>,
+    /// What each cloned volume contained when it was copied.
+    cloned: BTreeMap<VolumeId, Vec<String>>,
     off_since: BTreeMap<usize, Instant>,
     unmounted: BTreeSet<usize>,
     overview: Overview,
@@ -43,16 +49,24 @@ impl Soak {
     fn new(seed: u64) -> Soak {
         let keep = if seed.is_multiple_of(3) { 0 } else { 20 };
         let rng = Rng::from_seed(seed, "soak");
+        let settings = [
+            &format!("--set=service.keep_volumes={keep}secs"),
+            // An upgrade on every agent waits this long for an agent that has left without a task.
+            "--set=service.task_launch_timeout=60000",
+        ];
         Soak {
-            site: Site::start(AGENTS, &[&format!("--set=service.keep_volumes={keep}secs")]),
+            site: Site::start(AGENTS, &settings),
             seed,
             began: Instant::now(),
-            operator: Operator::new(rng.fork("orders")).with_directories(),
+            operator: Operator::new(rng.fork("orders")),
             rng,
             ledger: Ledger::new(Duration::from_secs(keep)),
+            approvals: Approvals::default(),
+            builds: BTreeMap::new(),
             agent_ids: BTreeMap::new(),
             contents: BTreeMap::new(),
             judged: BTreeSet::new(),
+            cloned: BTreeMap::new(),
             off_since: BTreeMap::new(),
             unmounted: BTreeSet::new(),
             overview: Overview::default(),
@@ -113,6 +127,14 @@ impl Soak {
     }
 
     fn advised_orders(&self) -> Vec<Order> {
+        // All hosts run now. After a rescue, some have other ids than the backup has.
+        let missing = self.missing_agents().into_iter();
+        let gone: Vec<Order> = missing
+            .map(|agent_id| Order::MarkGone { agent_id })
+            .collect();
+        if !gone.is_empty() {
+            return gone;
+        }
         for volume in &self.overview.volumes {
             let has_data = self.ledger.contents().contains_key(&volume.id);
             if volume.is_disputed && has_data && self.ledger.is_required(&volume.id) {
@@ -135,8 +157,10 @@ impl Soak {
 fn run(seed: u64, orders: usize) {
     eprintln!("seed {seed}");
     let mut soak = Soak::new(seed);
+    soak.post_job();
     soak.give_orders(orders);
     soak.repair();
+    soak.run_job();
 }
 
 #[test]

@@ -4,9 +4,10 @@ use super::{AGENTS, Soak};
 use crate::support::until;
 use serde_json::Value;
 use std::fs;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tepui_sim_schedulers::operator::model::{
-    AppRow, DeploymentRow, HostRow, Launch, Overview, Verdict, VolumeId, VolumeRow, Workload,
+    AppRow, DeploymentRow, HostRow, Launch, Overview, TaskRow, Verdict, VolumeId, VolumeRow,
+    Workload,
 };
 
 /// With a ping every second, the masters have noticed a dead host after this time.
@@ -44,23 +45,64 @@ impl Soak {
         self.get(self.site.cluster.service(), path)["apps"].take()
     }
 
+    /// The number of the build in a version of an app. Only launches of the web app are judged.
+    fn build_of(&mut self, workload: Workload, version: &Value) -> u64 {
+        if workload != Workload::Web {
+            return 0;
+        }
+        let key = (workload, text(version).unwrap());
+        if !self.builds.contains_key(&key) {
+            let path = format!("/v2/apps{}/versions/{}", workload.id(), key.1);
+            let cluster = &self.site.cluster;
+            let answer = cluster.operator().get(cluster.service(), &path);
+            if answer.status != 200 {
+                // The task is ending, and its app was removed.
+                return 0;
+            }
+            let cmd = text(&answer.json()["cmd"]).unwrap();
+            let number = cmd
+                .split([':', ';'])
+                .find_map(|part| part.trim().parse().ok());
+            self.builds.insert(key.clone(), number.unwrap());
+        }
+        self.builds[&key]
+    }
+
+    fn app_row(&mut self, app: &Value) -> AppRow {
+        let workload = workload(&app["id"]);
+        let mut tasks = Vec::new();
+        for task in list(&app["tasks"]) {
+            tasks.push(TaskRow {
+                id: text(&task["id"]).unwrap(),
+                build: self.build_of(workload, &task["version"]),
+                is_serving: task["state"] == "TASK_RUNNING",
+                is_leaving: task["state"] == "TASK_KILLING" || task["state"] == "TASK_UNREACHABLE",
+            });
+        }
+        AppRow {
+            workload,
+            instances: app["instances"].as_u64().unwrap() as u32,
+            build: self.build_of(workload, &app["version"]),
+            tasks,
+        }
+    }
+
     pub(super) fn read_overview(&mut self) -> Overview {
         let mut overview = Overview::default();
         for app in list(&self.apps()) {
-            overview.apps.push(AppRow {
-                workload: workload(&app["id"]),
-                instances: app["instances"].as_u64().unwrap() as u32,
-                tasks: list(&app["tasks"])
-                    .filter_map(|one| text(&one["id"]))
-                    .collect(),
-            });
+            overview.apps.push(self.app_row(app));
         }
         for deployment in list(&self.get(self.site.cluster.service(), "/v2/deployments")) {
             let actions = list(&deployment["steps"]).flat_map(|step| list(&step["actions"]));
-            let starts = actions.filter(|one| text(&one["action"]).unwrap().starts_with("Start"));
+            let actions: Vec<&Value> = actions.collect();
+            let starts = actions
+                .iter()
+                .copied()
+                .filter(|one| text(&one["action"]).unwrap().starts_with("Start"));
             let name = |one: &Value| workload(one.get("app").unwrap_or(&one["pod"]));
             overview.deployments.push(DeploymentRow {
                 id: text(&deployment["id"]).unwrap(),
+                apps: actions.iter().copied().map(name).collect(),
                 creates: starts.map(name).collect(),
             });
         }
@@ -90,6 +132,19 @@ impl Soak {
         overview
     }
 
+    /// The agents for which the leader still waits, although their hosts have joined again.
+    pub(super) fn missing_agents(&self) -> Vec<String> {
+        let agents = self.get(self.site.cluster.master(), "/tepui/v1/agents");
+        let in_state =
+            |state: &'static str| list(&agents["items"]).filter(move |one| one["state"] == state);
+        let has_rejoined =
+            |agent: &&Value| in_state("in_use").any(|one| one["hostname"] == agent["hostname"]);
+        let replaced = in_state("missing").filter(has_rejoined);
+        replaced
+            .filter_map(|agent| text(&agent["agent_id"]))
+            .collect()
+    }
+
     /// The volumes with data in the directories of the hosts.
     pub(super) fn read_disks(&self) -> Vec<(usize, VolumeId, Vec<String>)> {
         let mut found = Vec::new();
@@ -111,6 +166,9 @@ impl Soak {
         let overview = self.read_overview();
         let verdict = self.judge_launches(&overview);
         self.enforce(verdict);
+        let verdict = self.approvals.observe(&overview);
+        self.enforce(verdict);
+        self.approvals.confirm(&overview);
         self.overview = overview;
         let verdict = self.judge_disks();
         self.enforce(verdict);
@@ -151,13 +209,17 @@ impl Soak {
     fn judge_disks(&mut self) -> Verdict {
         let mut vanished = self.ledger.contents().clone();
         for (host, id, starts) in self.read_disks() {
+            let ip = &self.site.cluster.hosts[host].ip;
+            if self.ledger.is_cloned(&id, ip) && self.cloned.get(&id) == Some(&starts) {
+                continue;
+            }
+            self.ledger.write(&id, ip)?;
             let before = self.contents.insert(id.clone(), starts.clone());
             if before.is_some_and(|before| !starts.starts_with(&before)) {
                 let found = format!("{id} has lost its data, and has only {starts:?}");
                 return Err(("operator.apps-start-on-their-data", found));
             }
             vanished.remove(&id);
-            self.ledger.write(&id, &self.site.cluster.hosts[host].ip);
         }
         for (id, host) in vanished {
             if !self.unmounted.contains(&self.index_of(&host)) {
@@ -172,21 +234,31 @@ impl Soak {
         hosts.position(|one| one.ip == host).unwrap()
     }
 
-    /// Checks that no task on a host without power counts as serving.
+    /// Checks that `tepui check` does not say that all is well while the operator knows better.
     pub(super) fn check_status(&self) -> Verdict {
-        let is_noticed = |at: &Instant| at.elapsed() > NOTICED_WITHIN;
-        let dead = self.off_since.iter().filter(|(_, at)| is_noticed(at));
-        let dead: Vec<&str> = (dead.map(|(host, _)| &*self.site.cluster.hosts[*host].ip)).collect();
-        let needs_dead_host = |one: &&VolumeRow| {
-            one.is_attached && one.task.is_some() && dead.contains(&one.host.as_deref().unwrap())
+        let Some(known) = self.known_fault() else {
+            return Ok(());
         };
-        if let Some(volume) = self.overview.volumes.iter().find(needs_dead_host)
-            && self.site.cluster.run(&["check"]).status.success()
-        {
-            let found = format!("all is well, but {} is on a dead host", volume.id);
+        if self.site.cluster.run(&["check"]).status.success() {
+            let found = format!("all is well, but {known}");
             return Err(("operator.nothing-dead-counts-as-running", found));
         }
         Ok(())
+    }
+
+    fn known_fault(&self) -> Option<String> {
+        for volume in &self.overview.volumes {
+            if volume.is_disputed {
+                return Some(format!("{} is unknown", volume.id));
+            }
+            let host = volume.host.as_deref().map(|host| self.index_of(host));
+            let off_since = host.and_then(|host| self.off_since.get(&host));
+            let is_dead = off_since.is_some_and(|at| at.elapsed() > NOTICED_WITHIN);
+            if is_dead && volume.is_attached && volume.task.is_some() {
+                return Some(format!("{} is on a dead host", volume.id));
+            }
+        }
+        None
     }
 
     /// Why the cluster is not repaired yet.

@@ -3,14 +3,20 @@
 use super::super::{RECORD_START, volume};
 use super::Soak;
 use super::observe::workload_of_volume;
+use crate::support::until;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
-use std::fs;
 use std::process::Stdio;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tepui_sim_schedulers::operator::model::{Build, Order, Steering, VolumeRow, Workload};
+
+const JOB: &str = "tick";
+
+fn is_spare(volume: &Value) -> bool {
+    volume["state"] == "spare" || volume["state"] == "creating"
+}
 
 fn definition(build: &Build) -> Value {
     let has_volume = !matches!(build.workload, Workload::Web | Workload::Daemon);
@@ -43,7 +49,7 @@ fn definition(build: &Build) -> Value {
         "maxLaunchDelaySeconds": 5,
     });
     match build.workload {
-        Workload::Web => app["rollout"] = json!({ "canaries": 1 }),
+        Workload::Web => app["rollout"] = json!({ "canaries": build.canaries }),
         Workload::Daemon => app["labels"] = json!({ "TEPUI_EVERY_AGENT": "true" }),
         _ => app["container"] = json!({ "type": "MESOS", "volumes": [volume(build.volume_size)] }),
     }
@@ -51,7 +57,7 @@ fn definition(build: &Build) -> Value {
 }
 
 impl Soak {
-    fn command(&self, words: &[&str]) -> bool {
+    pub(super) fn command(&self, words: &[&str]) -> bool {
         let output = self.site.cluster.run(&[words, &["--yes"]].concat());
         let errors = String::from_utf8_lossy(&output.stderr);
         assert_ne!(output.status.code(), Some(2), "{words:?}: {errors}");
@@ -67,11 +73,35 @@ impl Soak {
         (200..300).contains(&answer.status)
     }
 
+    /// Posts a job that runs every five seconds beside the apps.
+    pub(super) fn post_job(&self) {
+        let job = json!({
+            "name": JOB, "command": "true", "schedule": "R//PT5S", "cpus": 0.1, "mem": 32,
+        });
+        until("the job is stored", || {
+            self.command(&["run", &self.site.file(&job)]).then_some(())
+        });
+    }
+
+    /// Waits for a success of the job after all orders.
+    pub(super) fn run_job(&self) {
+        let cluster = &self.site.cluster;
+        let successes = || {
+            let answer = cluster.operator().get(cluster.cron(), "/v1/scheduler/jobs");
+            (answer.status == 200).then(|| answer.json()[0]["successCount"].as_u64().unwrap())
+        };
+        let before = until("the job is listed", successes);
+        until("the job succeeds again", || {
+            successes().filter(|now| *now > before)
+        });
+    }
+
     /// Returns whether the order was accepted.
     pub(super) fn give(&mut self, order: &Order) -> bool {
         eprintln!("{:>6.1} s  {order:?}", self.began.elapsed().as_secs_f64());
         let sent_at = self.began.elapsed();
         self.ledger.allow(order, &self.overview, sent_at);
+        self.approvals.allow(order, &self.overview);
         let is_accepted = match order {
             Order::MoveVolume { volume, .. } | Order::Restore { volume, .. } => {
                 return self.copy(order, volume);
@@ -95,11 +125,15 @@ impl Soak {
                 });
             }
         }
-        if matches!(order, Order::Destroy { .. } | Order::Steer(..)) {
+        if matches!(
+            order,
+            Order::Destroy { .. } | Order::DestroyGroup | Order::Steer(..)
+        ) {
             self.ledger.allow(order, &before, sent_at);
         }
         if is_accepted {
             self.ledger.acknowledge(order, &after);
+            self.approvals.acknowledge(order, &after);
         }
         is_accepted
     }
@@ -111,6 +145,7 @@ impl Soak {
             let path = format!("/v2/tasks/delete?force=true&{query}");
             self.call("POST", &path, &json!({ "ids": [task] }))
         };
+        let group = format!("/v2/groups{}?force=true", Workload::GROUP);
         Some(match order {
             Order::Deploy { build, force } => {
                 let words = [
@@ -130,6 +165,11 @@ impl Soak {
                 let words = ["destroy", workload.id(), "--no-wait", "--wipe"];
                 self.command(&words[..3 + usize::from(*wipe)])
             }
+            Order::ScaleGroup { percent } => {
+                let change = json!({ "scaleBy": f64::from(*percent) / 100.0 });
+                self.call("PUT", &group, &change)
+            }
+            Order::DestroyGroup => self.call("DELETE", &group, &json!({})),
             Order::Steer(id, steering) => {
                 let (method, rest) = match steering {
                     Steering::Pause => ("POST", "/pause"),
@@ -162,77 +202,6 @@ impl Soak {
         })
     }
 
-    fn change_cluster(&mut self, order: &Order) -> bool {
-        match order {
-            Order::Drain { agent_id } => return self.command(&["drain", agent_id]),
-            Order::Deactivate { agent_id } => return self.command(&["deactivate", agent_id]),
-            Order::Reactivate { agent_id } => self.reactivate(agent_id),
-            Order::MarkGone { agent_id } => return self.command(&["mark-gone", agent_id]),
-            Order::Teardown => {
-                self.command(&["teardown", "marathon"]);
-                self.site.until_scheduler_leads();
-            }
-            Order::BeginMaintenance(host) => {
-                self.command(&["maintenance", "plan", "--from=now", host]);
-                return self.command(&["maintenance", "down", host]);
-            }
-            Order::EndMaintenance(host) => return self.command(&["maintenance", "up", host]),
-            Order::PowerOff(host) => self.power_off(host),
-            Order::PowerOn(host) => {
-                self.off_since.remove(&self.index_of(host));
-                self.site.power_on(self.index_of(host));
-            }
-            Order::ReplaceDisk(host) => {
-                self.power_off(host);
-                let index = self.index_of(host);
-                fs::remove_dir_all(self.site.cluster.hosts[index].path("agent")).ok();
-                self.unmounted.remove(&index);
-            }
-            Order::Unmount(host) | Order::Mount(host) => {
-                self.power_off(host);
-                self.set_mounted(self.index_of(host), matches!(order, Order::Mount(_)));
-                self.change_cluster(&Order::PowerOn(host.clone()));
-            }
-            Order::Backup => self.site.save_masters(),
-            Order::Rescue => self.site.rescue(),
-            other => unreachable!("{other:?} is for the scheduler"),
-        }
-        true
-    }
-
-    /// An agent cannot be reactivated before its drain has ended. One that stays away is given up.
-    fn reactivate(&self, agent_id: &str) {
-        let end = Instant::now() + Duration::from_secs(10);
-        while !self.command(&["reactivate", agent_id]) && Instant::now() < end {
-            sleep(Duration::from_secs(1));
-        }
-    }
-
-    fn power_off(&mut self, host: &str) {
-        let index = self.index_of(host);
-        self.site.power_off(index);
-        self.off_since.entry(index).or_insert_with(Instant::now);
-    }
-
-    /// Replaces the directory with all volumes by an empty one, or puts it back.
-    fn set_mounted(&mut self, host: usize, is_mounted: bool) {
-        let directory = self.site.volumes_directory(host);
-        let disk = directory.with_file_name("unmounted");
-        if !is_mounted && directory.exists() && self.unmounted.insert(host) {
-            fs::rename(&directory, &disk).unwrap();
-            fs::create_dir(&directory).unwrap();
-        } else if is_mounted && self.unmounted.remove(&host) {
-            // Volumes that were made meanwhile are moved onto the disk, as the guide advises.
-            let [from, to] = [&directory, &disk].map(|root| root.join("roles/services"));
-            fs::create_dir_all(&to).unwrap();
-            for entry in fs::read_dir(from).into_iter().flatten().flatten() {
-                fs::rename(entry.path(), to.join(entry.file_name())).unwrap();
-            }
-            fs::remove_dir_all(&directory).unwrap();
-            fs::rename(&disk, &directory).unwrap();
-        }
-    }
-
     /// Runs `volumes move` or `volumes restore`. However it ends, the app keeps its instances, and
     /// no spare is left.
     fn copy(&mut self, order: &Order, source: &str) -> bool {
@@ -241,7 +210,7 @@ impl Soak {
         let after = self.read_overview();
         let instances = [&self.overview, &after].map(|one| one.app(workload).map(|a| a.instances));
         let mut spares = self.site.volumes();
-        spares.retain(|one| one["state"] == "spare" || one["state"] == "creating");
+        spares.retain(is_spare);
         if instances[0] != instances[1] || !spares.is_empty() {
             let found = format!("the instances were {instances:?}, and the spares are {spares:?}");
             self.enforce(Err(("operator.interrupted-orders-leave-the-app", found)));
@@ -290,10 +259,17 @@ impl Soak {
         }
         command.args(["--yes", "--force", "--timeout=8s"]);
         let child = command.stdout(Stdio::null()).stderr(Stdio::piped());
-        let child = child.spawn().unwrap();
+        let mut child = child.spawn().unwrap();
         if let Some(steps) = interrupted {
-            sleep(Duration::from_millis(300) * (1 + steps as u32));
-            kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGINT).unwrap();
+            // The command changes nothing before it has asked for its spare.
+            let has_spare = || self.site.volumes().iter().any(is_spare);
+            while !has_spare() && child.try_wait().unwrap().is_none() {
+                sleep(Duration::from_millis(10));
+            }
+            sleep(Duration::from_millis(200) * steps as u32);
+            if child.try_wait().unwrap().is_none() {
+                kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGINT).unwrap();
+            }
         }
         let output = child.wait_with_output().unwrap();
         let errors = String::from_utf8_lossy(&output.stderr);

@@ -10,14 +10,17 @@ const VOLUME_SIZE_MAX: u32 = 20;
 type Draw = fn(&mut Operator, &Overview) -> Option<Order>;
 
 /// The groups of orders, each with its weight.
-const GROUPS: [(u64, Draw); 8] = [
+const GROUPS: [(u64, Draw); 11] = [
     (5, Operator::deploy),
     (3, Operator::change_app),
+    (1, Operator::change_group),
     (2, Operator::steer),
+    (3, Operator::hold_upgrade),
     (2, Operator::end_task),
     (3, Operator::copy_volume),
     (3, Operator::decide_on_volume),
     (4, Operator::change_host),
+    (3, Operator::change_clone),
     (2, Operator::change_masters),
 ];
 
@@ -29,13 +32,26 @@ pub struct Operator {
     groups: Vec<(u64, Draw)>,
     builds: u64,
     volume_size: u32,
-    has_backup: bool,
+    /// What the masters had stored about hosts at the last backup.
+    backup: Option<Restrictions>,
+    restrictions: Restrictions,
+    unmounted: BTreeSet<String>,
+    clone: Option<Cloned>,
+}
+
+/// A host that runs a copy of another one.
+#[derive(Clone, Debug)]
+struct Cloned {
+    host: String,
+    original: String,
+}
+
+/// What keeps tasks from hosts.
+#[derive(Clone, Debug, Default)]
+struct Restrictions {
     in_maintenance: BTreeSet<String>,
     /// The agents that are drained or deactivated.
     closed: BTreeSet<String>,
-    /// Whether the hosts have directories that can be lost. Simulated hosts have none.
-    has_directories: bool,
-    unmounted: BTreeSet<String>,
 }
 
 impl Operator {
@@ -49,19 +65,16 @@ impl Operator {
             groups,
             builds: 0,
             volume_size: VOLUME_SIZE_MIN,
-            has_backup: false,
-            in_maintenance: BTreeSet::new(),
-            closed: BTreeSet::new(),
-            has_directories: false,
+            backup: None,
+            restrictions: Restrictions::default(),
             unmounted: BTreeSet::new(),
+            clone: None,
         }
     }
 
-    /// Also draws [`Order::Unmount`] and [`Order::Mount`].
-    #[must_use]
-    pub fn with_directories(mut self) -> Operator {
-        self.has_directories = true;
-        self
+    /// Replaces the disk of the clone, if there is one.
+    pub fn end_clone(&mut self) -> Option<Order> {
+        Some(Order::ReplaceDisk(self.clone.take()?.host))
     }
 
     /// The next order; `None` if the drawn kind has no object now.
@@ -79,7 +92,7 @@ impl Operator {
 
     /// The next order that brings a host back; `None` if all are in use.
     pub fn undo(&mut self, overview: &Overview) -> Option<Order> {
-        if let Some(host) = self.in_maintenance.pop_first() {
+        if let Some(host) = self.restrictions.in_maintenance.pop_first() {
             return Some(Order::EndMaintenance(host));
         }
         if let Some(host) = self.unmounted.pop_first() {
@@ -88,8 +101,11 @@ impl Operator {
         if let Some(stopped) = overview.hosts.iter().find(|host| !host.is_running) {
             return Some(Order::PowerOn(stopped.name.clone()));
         }
+        if let Some(order) = self.end_clone() {
+            return Some(order);
+        }
         // A drain can end only while its agent runs.
-        let agent_id = self.closed.pop_first()?;
+        let agent_id = self.restrictions.closed.pop_first()?;
         Some(Order::Reactivate { agent_id })
     }
 
@@ -101,6 +117,7 @@ impl Operator {
             number: self.builds,
             is_broken: false,
             instances: workload.instances_max(),
+            canaries: 1,
             memory: 64,
             volume_size: self.volume_size,
         }
@@ -130,6 +147,7 @@ impl Operator {
         let build = Build {
             is_broken: self.rng.chance(1, 6),
             instances: self.instances(workload),
+            canaries: self.pick([0, 1])?,
             memory: self.pick([32, 64, 64, 96])?,
             ..self.good_build(workload)
         };
@@ -153,6 +171,30 @@ impl Operator {
         })
     }
 
+    fn change_group(&mut self, _: &Overview) -> Option<Order> {
+        let scale = |percent| Order::ScaleGroup { percent };
+        self.pick([scale(0), scale(50), scale(50), Order::DestroyGroup])
+    }
+
+    /// Upgrades the app with canaries, and then pauses or changes it.
+    fn hold_upgrade(&mut self, overview: &Overview) -> Option<Order> {
+        let workload = Workload::Web;
+        let Some(deployment) = overview.deployment_of(workload) else {
+            let build = Build {
+                canaries: self.pick([0, 1])?,
+                ..self.good_build(workload)
+            };
+            return Some(Order::Deploy { build, force: true });
+        };
+        Some(match self.rng.below(2) {
+            0 => Order::Steer(deployment.id.clone(), Steering::Pause),
+            _ => Order::Scale {
+                workload,
+                instances: self.pick([2, 3])?,
+            },
+        })
+    }
+
     fn steer(&mut self, overview: &Overview) -> Option<Order> {
         use Steering::{Cancel, Pause, Promote, Resume, Rollback};
         let id = self.pick(&overview.deployments)?.id.clone();
@@ -162,7 +204,7 @@ impl Operator {
 
     fn end_task(&mut self, overview: &Overview) -> Option<Order> {
         let tasks = overview.apps.iter().flat_map(|app| &app.tasks);
-        let task = self.pick(tasks)?.clone();
+        let task = self.pick(tasks)?.id.clone();
         Some(match self.rng.below(6) {
             0 => Order::MoveTask(task),
             1 => Order::KillAndScale(task),
@@ -174,8 +216,9 @@ impl Operator {
     fn copy_volume(&mut self, overview: &Overview) -> Option<Order> {
         let attached = overview.volumes.iter().filter(|one| one.is_attached);
         let volume = self.pick(attached)?.id.clone();
-        let running = overview.hosts.iter().filter(|host| host.is_running);
-        let host = self.pick(running)?.name.clone();
+        let is_usable = |host: &&HostRow| host.is_running && !self.is_clone(&host.name);
+        let usable: Vec<&HostRow> = overview.hosts.iter().filter(is_usable).collect();
+        let host = self.pick(usable)?.name.clone();
         if self.rng.chance(1, 2) {
             return Some(Order::Restore { volume, on: host });
         }
@@ -198,13 +241,53 @@ impl Operator {
         })
     }
 
+    fn is_clone(&self, host: &str) -> bool {
+        self.clone.as_ref().is_some_and(|one| one.host == host)
+    }
+
+    /// Clones a running host with volumes. Then it takes that original away, or restarts hosts.
+    fn change_clone(&mut self, overview: &Overview) -> Option<Order> {
+        let Some(clone) = self.clone.clone() else {
+            return self.begin_clone(overview);
+        };
+        let mut hosts = overview.hosts.iter();
+        let original = hosts.find(|host| host.name == clone.original)?;
+        match self.rng.below(8) {
+            0 => self.end_clone(),
+            1 | 2 => Some(Order::MarkGone {
+                agent_id: original.agent_id.clone()?,
+            }),
+            3 | 4 => Some(Order::PowerOff(clone.original)),
+            _ => {
+                let stopped = overview.hosts.iter().filter(|host| !host.is_running);
+                Some(Order::PowerOn(self.pick(stopped)?.name.clone()))
+            }
+        }
+    }
+
+    fn begin_clone(&mut self, overview: &Overview) -> Option<Order> {
+        if !self.unmounted.is_empty() || !self.restrictions.in_maintenance.is_empty() {
+            return None;
+        }
+        let of = self.pick(&overview.volumes)?.host.clone()?;
+        let running = overview.hosts.iter().filter(|host| host.is_running);
+        let (original, others): (Vec<_>, Vec<_>) = running.partition(|host| host.name == of);
+        let to = self.pick(others)?.name.clone();
+        self.clone = Some(Cloned {
+            original: original.first()?.name.clone(),
+            host: to.clone(),
+        });
+        Some(Order::CloneHost { of, to })
+    }
+
     fn change_host(&mut self, overview: &Overview) -> Option<Order> {
         let stopped = overview.hosts.iter().filter(|host| !host.is_running);
-        let impaired = stopped.count() + self.closed.len() + self.unmounted.len();
+        let impaired = stopped.count() + self.restrictions.closed.len() + self.unmounted.len();
         if impaired >= 2 || self.rng.chance(1, 4) {
             return self.undo(overview);
         }
-        let usable = |host: &&HostRow| !self.in_maintenance.contains(&host.name);
+        let in_maintenance = &self.restrictions.in_maintenance;
+        let usable = |host: &&HostRow| !in_maintenance.contains(&host.name);
         let hosts: Vec<&HostRow> = overview.hosts.iter().filter(usable).collect();
         let stopped = hosts.iter().copied().find(|host| !host.is_running);
         // Most hosts are marked gone after they have stopped.
@@ -217,22 +300,25 @@ impl Operator {
         let host = self.pick(hosts)?;
         let name = host.name.clone();
         let agent_id = host.agent_id.clone()?;
+        if self.is_clone(&name) {
+            return Some(Order::PowerOff(name));
+        }
         Some(match self.rng.below(10) {
             0 => Order::MarkGone { agent_id },
             1 => Order::ReplaceDisk(name),
             2 | 3 => {
-                self.in_maintenance.insert(name.clone());
+                self.restrictions.in_maintenance.insert(name.clone());
                 Order::BeginMaintenance(name)
             }
             4 => {
-                self.closed.insert(agent_id.clone());
+                self.restrictions.closed.insert(agent_id.clone());
                 Order::Drain { agent_id }
             }
             5 => {
-                self.closed.insert(agent_id.clone());
+                self.restrictions.closed.insert(agent_id.clone());
                 Order::Deactivate { agent_id }
             }
-            6 | 7 if self.has_directories => {
+            6 | 7 => {
                 self.unmounted.insert(name.clone());
                 Order::Unmount(name)
             }
@@ -241,12 +327,18 @@ impl Operator {
     }
 
     fn change_masters(&mut self, _: &Overview) -> Option<Order> {
-        Some(match self.rng.below(8) {
-            0 => Order::Teardown,
-            1..=3 if self.has_backup => Order::Rescue,
-            _ if self.has_backup && self.rng.chance(2, 3) => return None,
+        Some(match (self.rng.below(8), &self.backup) {
+            (0, _) => Order::Teardown,
+            (1..=3, Some(backup)) => {
+                // The restrictions of the backup return, so they must be undone again.
+                let own = &mut self.restrictions;
+                own.in_maintenance.extend(backup.in_maintenance.clone());
+                own.closed.extend(backup.closed.clone());
+                Order::Rescue
+            }
+            (_, Some(_)) if self.rng.chance(2, 3) => return None,
             _ => {
-                self.has_backup = true;
+                self.backup = Some(self.restrictions.clone());
                 Order::Backup
             }
         })

@@ -30,6 +30,8 @@ pub struct Ledger {
     keep: Duration,
     /// The volumes with data, each with its host.
     contents: BTreeMap<VolumeId, String>,
+    /// The volumes of which a clone has a copy, each with the clone's host.
+    cloned: BTreeSet<(VolumeId, String)>,
     /// The volumes with the current data of an app. No other one may take their place.
     required: BTreeMap<VolumeId, Workload>,
     /// The volumes on which their app may start.
@@ -71,6 +73,11 @@ impl Ledger {
         match order {
             Order::Destroy { workload, wipe } => {
                 self.allow_removal(*workload, *wipe, overview, now);
+            }
+            Order::DestroyGroup => {
+                for workload in Workload::IN_GROUP {
+                    self.allow_removal(workload, false, overview, now);
+                }
             }
             Order::Steer(id, Steering::Rollback) => {
                 let undone = overview.deployments.iter().filter(|one| one.id == *id);
@@ -114,9 +121,25 @@ impl Ledger {
                 let newer = (self.required.keys()).filter(|id| !self.in_backup.contains(*id));
                 self.forgotten.extend(newer.map(|id| (id.clone(), now)));
             }
-            Order::ReplaceDisk(host) => self.contents.retain(|_, own| own != host),
+            Order::ReplaceDisk(host) => self.lose_disk(host),
+            Order::CloneHost { of, to } => {
+                self.lose_disk(to);
+                let copied = self.contents.iter().filter(|(_, host)| *host == of);
+                (self.cloned).extend(copied.map(|(id, _)| (id.clone(), to.clone())));
+            }
             _ => {}
         }
+    }
+
+    fn lose_disk(&mut self, host: &str) {
+        self.contents.retain(|_, own| own != host);
+        self.cloned.retain(|(_, own)| own != host);
+    }
+
+    /// Whether the host is a clone, and has got this volume from its original.
+    #[must_use]
+    pub fn is_cloned(&self, volume: &str, host: &str) -> bool {
+        self.cloned.contains(&(volume.to_owned(), host.to_owned()))
     }
 
     fn allow_removal(
@@ -155,8 +178,16 @@ impl Ledger {
     }
 
     /// A task or a copy has written to a volume.
-    pub fn write(&mut self, volume: &str, host: &str) {
+    ///
+    /// # Errors
+    /// If the host has only a clone's copy of the volume.
+    pub fn write(&mut self, volume: &str, host: &str) -> Verdict {
+        if self.is_cloned(volume, host) {
+            let found = format!("a task starts on the copy of {volume} that the clone {host} has");
+            return Err(("operator.apps-start-on-their-data", found));
+        }
         self.contents.insert(volume.to_owned(), host.to_owned());
+        Ok(())
     }
 
     /// The scheduler has stored that an app uses this volume. Call this only between orders.

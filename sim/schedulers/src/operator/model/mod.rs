@@ -1,10 +1,12 @@
 //! What an operator sees and orders, and what must then happen to data.
 
+mod approvals;
 mod draw;
 mod ledger;
 #[cfg(test)]
 mod requests;
 
+pub use approvals::Approvals;
 pub use draw::Operator;
 pub use ledger::{Launch, Ledger};
 
@@ -17,7 +19,7 @@ pub type Verdict = Result<(), (&'static str, String)>;
 /// The kinds of apps. The operator has one app of each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Workload {
-    /// Several instances, with health checks and canaries.
+    /// Several instances, with health checks, and in some builds with a canary.
     Web,
     /// One instance on each agent.
     Daemon,
@@ -38,6 +40,12 @@ impl Workload {
         Workload::Pair,
         Workload::Pod,
     ];
+
+    /// The id of the group with [`Workload::IN_GROUP`].
+    pub const GROUP: &str = "/shop";
+
+    /// The apps of the only group.
+    pub const IN_GROUP: [Workload; 2] = [Workload::Web, Workload::Database];
 
     /// The id of its app.
     #[must_use]
@@ -79,6 +87,8 @@ pub struct Build {
     pub is_broken: bool,
     /// How many instances it has.
     pub instances: u32,
+    /// How many canaries an upgrade to it has, if it is of [`Workload::Web`].
+    pub canaries: u32,
     /// The memory of a task, in MiB.
     pub memory: u32,
     /// The size of the volume in MiB, if the workload has one.
@@ -105,8 +115,23 @@ pub struct AppRow {
     pub workload: Workload,
     /// How many instances it should have.
     pub instances: u32,
-    /// The ids of its tasks.
-    pub tasks: Vec<String>,
+    /// The [`Build::number`] of its latest version.
+    pub build: u64,
+    /// Its tasks.
+    pub tasks: Vec<TaskRow>,
+}
+
+/// A task in an [`AppRow`].
+#[derive(Clone, Debug)]
+pub struct TaskRow {
+    /// Its id.
+    pub id: String,
+    /// The [`Build::number`] of its version.
+    pub build: u64,
+    /// Whether it runs and is healthy.
+    pub is_serving: bool,
+    /// Whether it is unreachable, is being killed, or must move.
+    pub is_leaving: bool,
 }
 
 /// A deployment in an [`Overview`].
@@ -114,6 +139,8 @@ pub struct AppRow {
 pub struct DeploymentRow {
     /// Its id.
     pub id: String,
+    /// The apps that it changes.
+    pub apps: Vec<Workload>,
     /// The apps that did not exist before it.
     pub creates: Vec<Workload>,
 }
@@ -142,7 +169,7 @@ pub struct VolumeRow {
 pub struct HostRow {
     /// Its name.
     pub name: String,
-    /// The last id that its agent has had.
+    /// The last id that its agent has had. A clone has that of its original at first.
     pub agent_id: Option<String>,
     /// Whether the agent's process runs.
     pub is_running: bool,
@@ -179,6 +206,11 @@ pub enum Order {
         workload: Workload,
         wipe: bool,
     },
+    /// Multiplies the instances of [`Workload::IN_GROUP`], rounded up.
+    ScaleGroup {
+        percent: u32,
+    },
+    DestroyGroup,
     Steer(String, Steering),
     Kill {
         task: String,
@@ -221,6 +253,11 @@ pub enum Order {
     PowerOff(String),
     PowerOn(String),
     ReplaceDisk(String),
+    /// Boots the host `to` from a copy of another host's disk. `ReplaceDisk` ends that clone.
+    CloneHost {
+        of: String,
+        to: String,
+    },
     /// Restarts a host without the disk that has its volumes.
     Unmount(String),
     Mount(String),
@@ -246,6 +283,12 @@ impl Overview {
     #[must_use]
     pub fn app(&self, workload: Workload) -> Option<&AppRow> {
         self.apps.iter().find(|one| one.workload == workload)
+    }
+
+    /// The deployment that changes the app of this kind.
+    #[must_use]
+    pub fn deployment_of(&self, workload: Workload) -> Option<&DeploymentRow> {
+        (self.deployments.iter()).find(|one| one.apps.contains(&workload))
     }
 
     /// The order that gives a volume to its app, in place of another one if there is no room.

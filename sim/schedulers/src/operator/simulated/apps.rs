@@ -17,6 +17,14 @@ pub(super) fn is_broken(app: &App) -> bool {
     app.cmd.as_deref() == Some(CRASHES)
 }
 
+pub(super) fn build_number(app: &App) -> u64 {
+    app.env["BUILD"].parse().expect("the operator has set it")
+}
+
+pub(super) fn group() -> PathId {
+    PathId::parse(Workload::GROUP).expect("the id of the group is valid")
+}
+
 pub(super) fn path(workload: Workload) -> PathId {
     PathId::parse(workload.id()).expect("the ids of workloads are valid")
 }
@@ -35,7 +43,7 @@ pub(super) fn definition(build: &Build) -> App {
         Workload::Web => {
             app.health_checks = vec![health_check()];
             app.dependencies = vec![path(Workload::Database)];
-            app.rollout.canaries = 1;
+            app.rollout.canaries = build.canaries;
         }
         Workload::Daemon => app.every_agent = true,
         Workload::Database => {

@@ -25,6 +25,7 @@ impl SimulatedOperator {
             return Ok(());
         }
         let overview = self.overview(leader);
+        self.approvals.observe(&overview)?;
         for view in leader.apps(&PathId::root()) {
             for task in view.tasks.values() {
                 let Some(volume) = &task.reservation else {
@@ -61,8 +62,9 @@ impl SimulatedOperator {
         Ok(())
     }
 
-    /// Tells the ledger which volumes the apps use.
-    pub(super) fn confirm_volumes(&mut self, leader: &Services, overview: &Overview) {
+    /// Tells the model which volumes and versions the apps use.
+    pub(super) fn confirm(&mut self, leader: &Services, overview: &Overview) {
+        self.approvals.confirm(overview);
         for view in leader.apps(&PathId::root()) {
             for task in view.tasks.values() {
                 if let Some(volume) = &task.reservation

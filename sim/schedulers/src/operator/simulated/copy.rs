@@ -96,7 +96,8 @@ impl SimulatedOperator {
                 if has_volume(cx, &copy.host, spare) != Some(true) {
                     return;
                 }
-                self.ledger.write(spare, &copy.host);
+                let verdict = self.ledger.write(spare, &copy.host);
+                super::enforce(cx, verdict);
                 cx.probe("operator.volume-copied");
                 let order = Order::TakeBack {
                     volume: spare.clone(),

@@ -112,7 +112,9 @@ impl SimulatedOperator {
             };
             let serving = view.tasks.values().filter(|task| task.is_serving());
             let serving = serving.filter(|task| has_processes(cx, task)).count();
-            if serving != wanted || view.deployment.is_some() {
+            // Status must also become right again: no app waits for an agent that has left.
+            let is_queued = leader.queue_entry(cx.leader_now()?, &app.id).is_some();
+            if serving != wanted || view.deployment.is_some() || is_queued {
                 let why = leader.why(cx.leader_now()?, &app.id).unwrap_or_default();
                 return Some(format!("{}: {serving} of {wanted} serve. {why}", app.id));
             }

@@ -3,12 +3,13 @@
 mod apps;
 mod checks;
 mod copy;
+mod disks;
 mod ending;
 mod observe;
 mod orders;
 mod rescuable;
 
-use super::model::{HostRow, Ledger, Operator, Order, Overview, Verdict, VolumeId};
+use super::model::{Approvals, HostRow, Ledger, Operator, Order, Overview, Verdict, VolumeId};
 use ending::Phase;
 use rescuable::{Input, Rescuable};
 use serde::{Deserialize, Serialize};
@@ -59,6 +60,7 @@ pub(crate) struct SimulatedOperator {
     rng: Rng,
     operator: Operator,
     ledger: Ledger,
+    approvals: Approvals,
     phase: Phase,
     next_order_at: Duration,
     is_order_due: bool,
@@ -70,6 +72,9 @@ pub(crate) struct SimulatedOperator {
     /// The request without an answer. The operator gives one order at a time.
     open: Option<(u64, Option<Order>)>,
     copy: Option<copy::Copy>,
+    new_clone: Option<disks::NewClone>,
+    /// The volumes whose disks are not mounted, each with its host.
+    unmounted: BTreeMap<VolumeId, String>,
     /// The leader's count of launches after its last step, and the launches that were judged.
     launched: u64,
     judged: BTreeSet<TaskId>,
@@ -77,6 +82,8 @@ pub(crate) struct SimulatedOperator {
     started: BTreeSet<TaskId>,
     ended_at: BTreeMap<TaskId, Duration>,
     off_since: BTreeMap<String, Duration>,
+    /// How often the agent of each host had started at the last look.
+    starts: BTreeMap<String, u64>,
     /// Since when the leader has been subscribed without a break.
     informed_since: Duration,
     /// The volumes whose deletion has had an event, or may have lost it with a leader.
@@ -97,7 +104,9 @@ impl SimulatedOperator {
     fn look_at_hosts(&mut self, cx: &Context<'_>) {
         for host in &mut self.hosts {
             observe::update_host(cx, host);
-            if host.is_running {
+            // A host may have run for a moment between two looks.
+            let starts = cx.node(&host.name).map_or(0, |node| cx.starts_of(node));
+            if self.starts.insert(host.name.clone(), starts) != Some(starts) || host.is_running {
                 self.off_since.remove(&host.name);
             } else {
                 self.off_since.entry(host.name.clone()).or_insert(cx.now());
@@ -134,6 +143,7 @@ impl Users for SimulatedOperator {
             operator: Operator::new(rng.fork("orders")),
             rng,
             ledger: Ledger::new(keep_volumes),
+            approvals: Approvals::default(),
             phase: Phase::Random,
             next_order_at: Duration::ZERO,
             is_order_due: false,
@@ -143,11 +153,14 @@ impl Users for SimulatedOperator {
             backup: None,
             open: None,
             copy: None,
+            new_clone: None,
+            unmounted: BTreeMap::new(),
             launched: 0,
             judged: BTreeSet::new(),
             started: BTreeSet::new(),
             ended_at: BTreeMap::new(),
             off_since: BTreeMap::new(),
+            starts: BTreeMap::new(),
             informed_since: Duration::ZERO,
             reported: BTreeSet::new(),
         }
@@ -160,6 +173,8 @@ impl Users for SimulatedOperator {
             min_uptime: Duration::from_secs(1),
             keep_volumes: self.keep_volumes,
             reclaim: Reclaim::Never,
+            // Each check restores a scheduler, which lists all free ports.
+            service_ports: 10_000..=10_099,
             ..Config::default()
         }
     }
@@ -186,6 +201,9 @@ impl Users for SimulatedOperator {
         if !cx.is_subscribed() {
             self.informed_since = cx.now();
         }
+        if self.watch_clone(cx) {
+            return;
+        }
         let Some(leader) = cx.leader().filter(|_| self.open.is_none()) else {
             return;
         };
@@ -194,7 +212,7 @@ impl Users for SimulatedOperator {
         };
         let overview = self.overview(leader);
         if cx.is_stored() {
-            self.confirm_volumes(leader, &overview);
+            self.confirm(leader, &overview);
         }
         if let Some(copy) = self.copy.take() {
             return self.continue_copy(cx, copy, &overview);
@@ -228,6 +246,7 @@ impl Users for SimulatedOperator {
         if let Some(leader) = cx.leader().and_then(Rescuable::services) {
             let overview = self.overview(leader);
             self.ledger.acknowledge(&order, &overview);
+            self.approvals.acknowledge(&order, &overview);
         }
         if let Phase::Deploying(count) = self.phase
             && self.final_deploy.as_ref() == Some(&order)
@@ -287,21 +306,18 @@ impl Users for SimulatedOperator {
             let overview = self.overview(leader);
             self.ledger.allow(order, &overview, cx.now());
         }
+        if self.approvals.is_held() {
+            cx.probe("operator.upgrade-held");
+            let verdict = self.approvals.observe(&self.overview(leader));
+            enforce(cx, verdict);
+        }
         let verdict = self.check_launches(cx, leader);
         enforce(cx, verdict);
     }
 
-    fn on_process_start(&mut self, _cx: &mut Context<'_>, process: &Process) {
-        let task = &process.task;
-        self.started.insert(Task::instance_of(&task.task_id));
-        // The executor of a pod has its volumes.
-        let executor = task.executor.iter().map(|one| &one.resources);
-        for volume in executor
-            .chain([&task.resources])
-            .flat_map(observe::volume_ids)
-        {
-            self.ledger.write(volume, &process.hostname);
-        }
+    fn on_process_start(&mut self, cx: &mut Context<'_>, process: &Process) {
+        let verdict = self.open_volumes(cx, process);
+        enforce(cx, verdict);
     }
 
     fn on_process_end(&mut self, cx: &mut Context<'_>, process: &Process, _status: Option<i32>) {

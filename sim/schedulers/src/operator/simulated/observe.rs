@@ -1,13 +1,25 @@
 //! What the operator sees of the leader, and what the hosts really have.
 
 use super::Context;
-use crate::operator::model::{AppRow, DeploymentRow, HostRow, Overview, VolumeRow, Workload};
+use super::apps::build_number;
+use crate::operator::model::{
+    AppRow, DeploymentRow, HostRow, Overview, TaskRow, VolumeRow, Workload,
+};
 use std::collections::BTreeSet;
 use tepui_core::resources::{Resource, Resources};
-use tepui_services::{PathId, Retention, Services, VolumeState};
+use tepui_services::{PathId, Retention, Services, Task, VolumeState};
 
 fn workload(id: &PathId) -> Workload {
     Workload::of(id.as_str()).expect("the operator has made all apps")
+}
+
+fn task_row(task: &Task) -> TaskRow {
+    TaskRow {
+        id: task.id.to_string(),
+        build: build_number(&task.definition.app),
+        is_serving: task.is_serving(),
+        is_leaving: task.kill.is_some() || task.unreachable_since.is_some() || task.is_evacuating,
+    }
 }
 
 pub(super) fn overview(leader: &Services, hosts: &[HostRow]) -> Overview {
@@ -19,13 +31,16 @@ pub(super) fn overview(leader: &Services, hosts: &[HostRow]) -> Overview {
         overview.apps.push(AppRow {
             workload: workload(&view.definition.app.id),
             instances: view.instances,
-            tasks: view.tasks.keys().map(ToString::to_string).collect(),
+            build: build_number(&view.definition.app),
+            tasks: view.tasks.values().map(|task| task_row(task)).collect(),
         });
     }
     for view in leader.deployments() {
-        let created = (view.deployment.apps.iter()).filter(|app| app.before.is_none());
+        let apps = &view.deployment.apps;
+        let created = apps.iter().filter(|app| app.before.is_none());
         overview.deployments.push(DeploymentRow {
             id: view.deployment.id.to_string(),
+            apps: apps.iter().map(|app| workload(&app.id)).collect(),
             creates: created.map(|app| workload(&app.id)).collect(),
         });
     }

@@ -1,6 +1,6 @@
 //! Turns orders into requests to the scheduler, and into actions on the cluster.
 
-use super::apps::{definition, path};
+use super::apps::{definition, group, path};
 use super::copy::Copy;
 use super::rescuable::{Input, Rescuable};
 use super::{Context, SimulatedOperator};
@@ -9,7 +9,9 @@ use std::sync::Arc;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::message::operator::Request as MasterRequest;
 use tepui_core::model::DrainConfig;
-use tepui_services::{AppChange, Change, Changed, Control, DeploymentId, Mode, Request, Selection};
+use tepui_services::{
+    AppChange, Change, Changed, Control, DeploymentId, Mode, Ratio, Request, Selection,
+};
 use tepui_sim::replicated::Intervention;
 
 fn forced(change: Change) -> Request {
@@ -51,6 +53,10 @@ fn request(order: &Order) -> Option<Request> {
         }),
         Order::Restart(workload) => forced(Change::Restart(path(*workload))),
         Order::Destroy { workload, .. } => forced(Change::DeleteApp(path(*workload))),
+        Order::ScaleGroup { percent } => {
+            forced(Change::ScaleGroup(group(), Ratio::percent(*percent)))
+        }
+        Order::DestroyGroup => forced(Change::DeleteGroup(group())),
         Order::Steer(id, steering) => steer(DeploymentId::new(id), *steering),
         Order::Kill { task, wipe } => Request::Kill {
             tasks: Selection::Tasks(vec![task_id(task)]),
@@ -125,8 +131,14 @@ impl SimulatedOperator {
         if order == Order::Backup && !cx.is_stored() {
             return;
         }
+        if !self.can_clone(cx, &order) {
+            self.operator.end_clone();
+            return;
+        }
         cx.note(|| format!("{order:?}"));
         self.ledger.allow(&order, overview, cx.now());
+        self.approvals.allow(&order, overview);
+        self.change_disks(cx, &order);
         if let Some(request) = request(&order) {
             self.send(cx, Some(order), Input::Request(request));
         } else if let Some(intervention) = intervention(&order, cx) {

@@ -1,0 +1,126 @@
+//! A version spreads only after the operator has approved it.
+//!
+//! A hold begins when its order is acknowledged, and ends when an order that may end it is sent.
+
+use super::{AppRow, Order, Overview, Steering, Verdict, Workload};
+use std::collections::BTreeSet;
+
+const PROMISE: &str = "operator.versions-spread-by-order";
+
+/// Judges the launches of [`Workload::Web`] while its upgrade is paused or has a canary.
+#[derive(Debug, Default)]
+pub struct Approvals {
+    /// Whether the app has served with all its instances, so that it has a version to fall back to.
+    has_served: bool,
+    /// The build whose canary is not promoted.
+    canary: Option<u64>,
+    /// The build whose upgrade is paused.
+    paused: Option<u64>,
+    /// The tasks in earlier overviews. One that has ended can return with a new leader.
+    known: BTreeSet<String>,
+}
+
+impl Approvals {
+    /// Whether an upgrade is held now.
+    #[must_use]
+    pub fn is_held(&self) -> bool {
+        self.canary.is_some() || self.paused.is_some()
+    }
+
+    /// Call this when an order is sent.
+    pub fn allow(&mut self, order: &Order, overview: &Overview) {
+        use Workload::Web;
+        let is_last = |task: &String| {
+            let web = overview.app(Web).filter(|web| web.instances <= 1);
+            web.is_some_and(|web| web.tasks.iter().any(|one| one.id == *task))
+        };
+        match order {
+            Order::Deploy { build, .. } if build.workload == Web => {
+                self.has_served &= build.instances > 0;
+                self.canary = None;
+                self.paused = None;
+            }
+            Order::Steer(_, Steering::Resume) => self.paused = None,
+            Order::Steer(_, Steering::Promote) => self.canary = None,
+            // Its old and new tasks have one build, so the overview cannot tell them apart.
+            Order::Restart(Web) => *self = Approvals::default(),
+            Order::KillAndScale(task) if is_last(task) => *self = Approvals::default(),
+            Order::Scale {
+                workload: Web,
+                instances: 0,
+            }
+            | Order::ScaleGroup { percent: 0 }
+            | Order::Destroy { workload: Web, .. }
+            | Order::DestroyGroup
+            | Order::Steer(_, Steering::Rollback)
+            | Order::Rescue => *self = Approvals::default(),
+            _ => {}
+        }
+    }
+
+    /// Call this when the scheduler has accepted an order. `overview` is from after its answer.
+    pub fn acknowledge(&mut self, order: &Order, overview: &Overview) {
+        let Some(web) = overview.app(Workload::Web).filter(|_| self.has_served) else {
+            return;
+        };
+        let deployment = overview.deployment_of(Workload::Web).map(|one| &one.id);
+        match order {
+            Order::Deploy { build, .. } if build.number == web.build && build.canaries > 0 => {
+                self.canary = Some(web.build);
+            }
+            Order::Steer(id, Steering::Pause) if deployment == Some(id) => {
+                self.paused = Some(web.build);
+                (self.known).extend(web.tasks.iter().map(|task| task.id.clone()));
+            }
+            _ => {}
+        }
+    }
+
+    /// Call this between orders, when all that the overview shows is stored.
+    pub fn confirm(&mut self, overview: &Overview) {
+        let Some(web) = overview.app(Workload::Web) else {
+            return;
+        };
+        let current = web.tasks.iter().filter(|task| task.build == web.build);
+        let serving = current.filter(|task| task.is_serving).count();
+        let is_deployed = overview.deployment_of(Workload::Web).is_none();
+        self.has_served |= is_deployed && serving >= web.instances.max(1) as usize;
+    }
+
+    /// Judges the tasks that were launched since the last call.
+    ///
+    /// # Errors
+    /// If a task has a version that is held.
+    pub fn observe(&mut self, overview: &Overview) -> Verdict {
+        let Some(web) = overview.app(Workload::Web) else {
+            return Ok(());
+        };
+        // Without another version beside it, the upgrade may be complete.
+        let mut staying = web.tasks.iter().filter(|task| !task.is_leaving);
+        if staying.all(|task| task.build == web.build) {
+            self.canary = None;
+            self.paused = None;
+        }
+        let verdict = self.judge(web);
+        (self.known).extend(web.tasks.iter().map(|task| task.id.clone()));
+        verdict
+    }
+
+    fn judge(&self, web: &AppRow) -> Verdict {
+        let mut new = (web.tasks.iter()).filter(|task| !self.known.contains(&task.id));
+        let Some(task) = new.find(|task| task.build == web.build) else {
+            return Ok(());
+        };
+        if self.paused == Some(task.build) {
+            return Err((PROMISE, format!("{} has the paused version", task.id)));
+        }
+        let staying = web.tasks.iter().filter(|task| !task.is_leaving);
+        let count = staying.filter(|task| task.build == web.build).count();
+        // A canary that moves runs beside its successor, and the API does not show that.
+        if self.canary == Some(task.build) && count > 2 {
+            let found = format!("{count} tasks have a version that was not promoted");
+            return Err((PROMISE, found));
+        }
+        Ok(())
+    }
+}

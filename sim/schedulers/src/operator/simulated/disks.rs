@@ -1,0 +1,93 @@
+//! Hosts that boot from a cloned disk, or without the disk that has their volumes.
+
+use super::{Context, SimulatedOperator, observe};
+use crate::operator::model::{Order, Overview, Verdict};
+use std::time::Duration;
+use tepui_services::Task;
+use tepui_sim::replicated::{Intervention, Process};
+
+/// A clone that no leader has refused within this time is removed again.
+const REFUSED_WITHIN: Duration = Duration::from_secs(2);
+
+/// A clone that has booted, and is not known to be refused yet.
+#[derive(Debug)]
+pub(super) struct NewClone {
+    host: String,
+    booted_at: Duration,
+}
+
+impl SimulatedOperator {
+    /// A leader can tell a clone from its original only if that runs, as the guide on hosts says.
+    /// So hosts are cloned only then, and no fault begins until the clone was refused once.
+    pub(super) fn can_clone(&self, cx: &Context<'_>, order: &Order) -> bool {
+        let Order::CloneHost { of, to } = order else {
+            return true;
+        };
+        let usable = cx.usable_agents();
+        [of, to]
+            .iter()
+            .all(|host| usable.values().any(|one| one == host))
+    }
+
+    pub(super) fn change_disks(&mut self, cx: &mut Context<'_>, order: &Order) {
+        match order {
+            Order::CloneHost { of, to } => {
+                cx.intervene(Intervention::SuspendFaults(true));
+                let (of, to) = (of.clone(), to.clone());
+                self.new_clone = Some(NewClone {
+                    host: to.clone(),
+                    booted_at: cx.now(),
+                });
+                cx.intervene(Intervention::CloneHost { of, to });
+            }
+            Order::Unmount(host) | Order::Mount(host) => {
+                cx.intervene(Intervention::PowerOff(host.clone()));
+                cx.intervene(Intervention::PowerOn(host.clone()));
+                if matches!(order, Order::Mount(_)) {
+                    self.unmounted.retain(|_, own| own != host);
+                } else {
+                    let own = self.ledger.contents().clone().into_iter();
+                    self.unmounted.extend(own.filter(|(_, own)| own == host));
+                }
+            }
+            Order::ReplaceDisk(host) => self.unmounted.retain(|_, own| own != host),
+            _ => {}
+        }
+    }
+
+    /// Returns whether the operator still waits for the refusal of a clone.
+    pub(super) fn watch_clone(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some(clone) = &self.new_clone else {
+            return false;
+        };
+        if cx.now() < clone.booted_at + REFUSED_WITHIN {
+            return true;
+        }
+        if cx.is_refused_clone(&clone.host) {
+            cx.probe("operator.clone-refused");
+        } else if let Some(order) = self.operator.end_clone() {
+            self.give(cx, order, &Overview::default());
+        }
+        cx.intervene(Intervention::SuspendFaults(false));
+        self.new_clone = None;
+        false
+    }
+
+    /// Writes to the volumes of a process. As on a real agent, it fails if one is missing.
+    pub(super) fn open_volumes(&mut self, cx: &mut Context<'_>, process: &Process) -> Verdict {
+        let task = &process.task;
+        // The executor of a pod has its volumes.
+        let executor = task.executor.iter().map(|one| &one.resources);
+        let resources = executor.chain([&task.resources]);
+        for volume in resources.flat_map(observe::volume_ids) {
+            if self.unmounted.get(volume) == Some(&process.hostname) {
+                cx.probe("operator.volume-missing");
+                cx.end_process(&task.task_id, 1);
+                return Ok(());
+            }
+            self.ledger.write(volume, &process.hostname)?;
+        }
+        self.started.insert(Task::instance_of(&task.task_id));
+        Ok(())
+    }
+}
