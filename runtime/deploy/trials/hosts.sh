@@ -3,7 +3,8 @@
 #
 #   hosts_root PACKAGE..      gives the hosts further Debian packages; call it before hosts_up
 #   hosts_up N                boots host1..hostN at 10.77.0.1..N; the trial is at 10.77.0.254
-#   host_up N                 boots one more host, later
+#   host_up N                 boots one more host, or boots it again from its disk $HOSTS_DIR/hostN
+#   host_off N                cuts a host's power: kills all its processes, and keeps its disk
 #   hosts_ssh                 starts sshd on all hosts, for `ssh -F "$HOSTS_DIR/ssh_config"`
 #   on N COMMAND..            runs a command as root; a single argument is a line for the shell
 #   put N FILE PATH           copies a file to a host
@@ -127,15 +128,20 @@ hosts_up() {
 
 host_up() {
   ip netns add "host$1"
-  ip link add "host$1" type veth peer name eth0 netns "host$1"
+  # A host keeps its hardware address when it boots again, because its neighbours have cached it.
+  ip link add "host$1" type veth peer name eth0 netns "host$1" \
+    address "$(printf '02:00:0a:4d:00:%02x' "$1")"
   ip link set "host$1" master hosts up
   printf '%s\n' 'link set lo up' 'link set eth0 up' "address add 10.77.0.$1/24 dev eth0" \
     'route add default via 10.77.0.254' | ip -netns "host$1" -batch -
-  mkdir "$HOSTS_DIR/host$1"
+  mkdir -p "$HOSTS_DIR/host$1"
   # `ip netns exec` would hide the control groups. The subshell keeps the host from a plain `wait`.
-  (setsid flock --shared --close "$HOSTS_DIR/lock" nsenter "--net=/run/netns/host$1" \
-    sh "$hosts_scripts/host.sh" /run/tepui-hosts "$HOSTS_DIR/host$1" "host$1" unified \
-    <"$HOSTS_DIR/alive" >"$HOSTS_DIR/host$1.log" 2>&1 &)
+  # A host runs until its input ends, so `host_off` only has to kill the `cat`.
+  # shellcheck disable=SC2016 # The inner shell expands them.
+  (setsid sh -c 'echo $$ >"$0" && exec cat' "$HOSTS_DIR/host$1.power" <"$HOSTS_DIR/alive" |
+    setsid flock --shared --close "$HOSTS_DIR/lock" flock --close "$HOSTS_DIR/host$1.lock" \
+      nsenter "--net=/run/netns/host$1" sh "$hosts_scripts/host.sh" /run/tepui-hosts \
+      "$HOSTS_DIR/host$1" "host$1" unified &) >"$HOSTS_DIR/host$1.log" 2>&1
   until_ok 120 test -e "$HOSTS_DIR/host$1/enter" || fail "$(cat "$HOSTS_DIR/host$1.log")"
   # No name server or mirror can be reached, so requests to them must not wait for a timeout.
   # shellcheck disable=SC2016 # The host's shell expands them.
@@ -143,6 +149,15 @@ host_up() {
     for n in $(seq 253); do echo "10.77.0.$n host$n"; done >>/etc/hosts
     systemctl is-system-running --wait >/dev/null || systemctl --failed --no-legend'
   hosts_booted="$hosts_booted $1"
+}
+
+host_off() {
+  # The link goes first. Otherwise the kernel would tell the peers that the connections are closed.
+  ip link delete "host$1"
+  kill "$(cat "$HOSTS_DIR/host$1.power")"
+  flock -w 60 "$HOSTS_DIR/host$1.lock" true || fail "host$1 still runs 60 s after its power cut"
+  ip netns delete "host$1"
+  hosts_booted=$(for n in $hosts_booted; do [ "$n" = "$1" ] || echo "$n"; done)
 }
 
 hosts_ssh() {
