@@ -41,9 +41,13 @@ fn unavailable(why: String) -> Response {
     (StatusCode::SERVICE_UNAVAILABLE, retry, why).into_response()
 }
 
-/// In a secure cluster a request is passed on with this host's certificate alone. So if the leader
-/// refuses it, the caller is not at fault, and can ask another master.
-fn refused_by(leader: &MasterInfo) -> Response {
+/// As [`pass_on`], for a caller whom this master has authenticated. In a secure cluster the leader
+/// then sees only this host's certificate. If it refuses that, the caller can ask another master.
+pub async fn pass_on_authenticated(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Response {
+    let answer = pass_on(view, leader, asked).await;
+    if asked.caller.is_open() || answer.status() != StatusCode::UNAUTHORIZED {
+        return answer;
+    }
     let why = format!(
         "The leader, {}, refuses this master, whose host may have been revoked. Ask another \
          master.\n",
@@ -97,7 +101,6 @@ pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Respo
         }
         answer
     };
-    let is_secure = !asked.caller.is_open();
     let mut leaders = view.subscribe();
     let same = LeaderView::Other(leader.clone());
     let mut answer = Box::pin(tokio::time::timeout(TIMEOUT, answer));
@@ -117,9 +120,6 @@ pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Respo
             "The leader does not answer: cannot ask {}: {why}\n",
             leader.address
         )),
-        Ok(Ok(answer)) if is_secure && answer.status() == StatusCode::UNAUTHORIZED => {
-            refused_by(leader)
-        }
         Ok(Ok(answer)) => answer.map(|body| {
             let has_length = hyper::body::Body::size_hint(&body).exact().is_some();
             let changes = async move {

@@ -228,7 +228,9 @@ fn ending() -> Response {
 
 async fn answer_under(master: &MasterHttp, leader: &LeaderView, asked: &Asked) -> Response {
     match leader {
-        LeaderView::Other(leader) => forward::pass_on(&master.leader, leader, asked).await,
+        LeaderView::Other(leader) => {
+            forward::pass_on_authenticated(&master.leader, leader, asked).await
+        }
         LeaderView::Unknown => without_leader(master, asked).await,
         LeaderView::ThisMaster => lead(master, asked).await,
     }
