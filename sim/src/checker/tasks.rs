@@ -348,6 +348,11 @@ impl TaskChecker {
         if lacks_record && task.may_ask_again && task.told.is_some_and(is_final) {
             return Ok(());
         }
+        // A scheduler that has returned to a backup asks about ends that it had acknowledged.
+        let is_forgotten = task.may_be_unrecorded && (lacks_record || state == TaskState::Gone);
+        if is_forgotten && task.told.is_some_and(is_final) {
+            return Ok(());
+        }
         let before = task.told.replace(state);
         task.finished |= state == TaskState::Finished;
         self.changes += u64::from(before != Some(state));

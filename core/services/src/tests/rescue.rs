@@ -158,7 +158,7 @@ fn the_deadline_of_an_upgrade_stands_still_during_the_search() {
 fn mark_gone_does_not_start_an_app_anew_while_its_record_is_from_a_backup() {
     let config = Config {
         keep_volumes: Duration::ZERO,
-        ..super::hosts::config()
+        ..hosts::config()
     };
     let mut host = Host::with_config(config, &db("/db"));
     host.add("other");

@@ -230,7 +230,10 @@ impl Services {
         let cause = order.deletion.cause.name();
         let id = format!("{cause}.{}", UpdateId::draw(&mut self.shared.rng));
         let id = OperationId::new(&id).expect("it is short and plain");
-        if self.shared.pool.offers_volume(key, agent_id) == Some(true) {
+        // Without the order, a later offer of CPUs that were reserved before a teardown would look
+        // like another scheduler's. So the report of this operation must not end such an order.
+        let offered = self.shared.pool.offered(key, agent_id);
+        if offered.is_some_and(|one| one.is_of_this_framework && !one.volumes.is_empty()) {
             self.data.deletions.note_sent(key, &id);
         }
         self.shared.pool.destroy(key, agent_id, id);
