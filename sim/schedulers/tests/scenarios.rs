@@ -180,6 +180,18 @@ fn no_order_of_an_operator_loses_data() {
 }
 
 #[test]
+fn an_unconfirmed_volume_of_a_backup_is_awaited_while_its_host_is_away() {
+    let path = "scenarios/operator/everything.yaml";
+    check(path, &schedulers(), 4_004_893..=4_004_893);
+}
+
+#[test]
+fn a_wipe_after_a_teardown_frees_the_whole_reservation() {
+    let path = "scenarios/operator/everything.yaml";
+    check(path, &schedulers(), 7_006_899..=7_006_899);
+}
+
+#[test]
 fn services_keep_their_promises_under_random_faults() {
     let probes = ["services.successor-compared", "services.timeouts-examined"];
     reach("services/swarm", 10, &probes);
