@@ -49,7 +49,7 @@ impl Services {
         let hosts = &mut self.shared.hosts;
         let is_successor = match hosts.absence(home).map(|absence| absence.kind) {
             None => false,
-            // The master refuses a clone only while the original is in its registry.
+            // A clone that first boots after its original has left is accepted by the master.
             Some(AbsenceKind::Gone | AbsenceKind::Removed) if has_moved && is_used => {
                 // The original may return under a new id, and then become unreachable.
                 hosts.mark_copy(key, agent, turn.step);
