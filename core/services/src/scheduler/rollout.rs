@@ -184,7 +184,8 @@ impl Services {
         let why = self.why_failed(app, cause, turn.now);
         let service = &self.services[app];
         let is_upgrade = service.action() == Some(ActionKind::Restart);
-        let is_secret_restart = is_upgrade && service.is_secret_restart();
+        // This outlasts the restart if that has failed, so it can concern a later deployment.
+        let has_unproven_secrets = service.is_secret_restart();
         let mut reverts = self.reverts(app);
         // A version that only failed to get more instances is still good.
         if is_upgrade && let Some(config) = service.config() {
@@ -192,7 +193,7 @@ impl Services {
         }
         let targets = self.returns(plan, turn.now);
         reverts &= !targets.is_empty();
-        if is_secret_restart {
+        if is_upgrade && has_unproven_secrets {
             self.with(app, turn, |service, cx| service.blame_secrets(reverts, cx));
         }
         self.failure = Some(why.clone());
@@ -208,7 +209,7 @@ impl Services {
         for id in plan.apps.iter().map(|app| &app.id) {
             let mut outcome = Outcome::Failed;
             // If the cause is still in place, the app has not recovered.
-            let keeps_cause = is_secret_restart && id == app && !self.has_reverted_secrets(id);
+            let keeps_cause = has_unproven_secrets && id == app && !self.has_reverted_secrets(id);
             if successor.is_some()
                 && !keeps_cause
                 && let Ok(index) = targets.binary_search_by(|target| target.id.cmp(id))
