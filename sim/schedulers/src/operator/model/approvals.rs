@@ -84,7 +84,8 @@ impl Approvals {
         let current = web.tasks.iter().filter(|task| task.build == web.build);
         let serving = current.filter(|task| task.is_serving).count();
         let is_deployed = overview.deployment_of(Workload::Web).is_none();
-        self.has_served |= is_deployed && serving >= web.instances.max(1) as usize;
+        // A suspended app gets no canaries, even if its last task has not ended yet.
+        self.has_served |= is_deployed && web.instances > 0 && serving >= web.instances as usize;
     }
 
     /// Judges the tasks that were launched since the last call.
