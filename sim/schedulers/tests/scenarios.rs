@@ -192,6 +192,18 @@ fn a_wipe_after_a_teardown_frees_the_whole_reservation() {
 }
 
 #[test]
+fn canaries_start_although_the_previous_version_crashes() {
+    let path = "scenarios/operator/everything.yaml";
+    check(path, &schedulers(), 7_010_670..=7_010_670);
+}
+
+#[test]
+fn a_later_rollback_claims_no_recovery_from_a_failed_secret() {
+    let path = "scenarios/services/adaptive.yaml";
+    check(path, &schedulers(), 10_735..=10_735);
+}
+
+#[test]
 fn services_keep_their_promises_under_random_faults() {
     let probes = ["services.successor-compared", "services.timeouts-examined"];
     reach("services/swarm", 10, &probes);

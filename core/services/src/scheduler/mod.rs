@@ -215,14 +215,27 @@ impl Services {
             if self.budget == 0 {
                 break;
             }
-            if self.with(id, turn, |service, cx| service.place(offers, cx)) == Some(true) {
-                self.touched.insert(id.clone());
+            let is_refilling = self.services.get(id).and_then(Service::refill).is_some();
+            if self.place(id, offers, turn) && is_refilling {
+                // If the previous version keeps crashing, its tasks are missing again before the
+                // next offer comes. So the canaries get their turn on the same offers.
+                self.steer(turn);
+                self.place(id, offers, turn);
             }
         }
         self.reclaim(&queue, turn);
         if self.budget == 0 {
             self.shared.pool.wake();
         }
+    }
+
+    /// Returns whether the app has used an offer.
+    fn place(&mut self, id: &PathId, offers: &[Arc<Offer>], turn: &mut Turn<'_>) -> bool {
+        let has_acted = self.with(id, turn, |service, cx| service.place(offers, cx)) == Some(true);
+        if has_acted {
+            self.touched.insert(id.clone());
+        }
+        has_acted
     }
 }
 

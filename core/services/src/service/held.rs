@@ -122,23 +122,33 @@ impl Service {
         };
         let old_goal = wanted.saturating_sub(covered).min(capacity - goal);
         let lost = old_goal.saturating_sub(self.tasks.count(self.staying(app)));
-        let mut taken = self.tasks.count(|c| c.condition != Condition::Inactive);
+        let taken = self.tasks.count(|c| c.condition != Condition::Inactive);
+        let room = self.task_limit(min_healthy, capacity).saturating_sub(taken);
+        let missing_canaries = goal.saturating_sub(new);
+        // A lost task waits for a volume whose task is still ending, and leaves the others.
+        let mut room_for_lost = room.saturating_sub(self.upgraded_idle());
         self.is_refilling = lost > 0;
-        let missing = if self.is_refilling {
-            // A lost task waits for a volume whose task is still ending, and leaves the others.
-            taken += self.upgraded_idle();
-            lost
+        // Abandoned tasks stay until others serve. If the previous version never does, the two
+        // together would leave no room for the canaries.
+        if self.ends_abandoned(app) && self.tasks.count(is_abandoned) > 0 {
+            room_for_lost = room_for_lost.saturating_sub(missing_canaries);
+            self.is_refilling &= room_for_lost > 0;
+        }
+        self.missing = if self.is_refilling {
+            lost.min(room_for_lost)
         } else {
-            goal.saturating_sub(new)
+            missing_canaries.min(room)
         };
-        // As in an upgrade that is not held, equal limits allow one more task. Old tasks are not
-        // waited for, because they may never serve.
+    }
+
+    /// As in an upgrade that is not held, equal limits allow one more task. Old tasks are not
+    /// waited for, because they may never serve.
+    fn task_limit(&self, min_healthy: usize, capacity: usize) -> usize {
         let is_pending = |c: Class| match c.condition {
             Condition::Ending => true,
             condition => is_new(c) && condition != Condition::Serving,
         };
         let is_stuck = min_healthy == capacity && self.tasks.count(is_pending) == 0;
-        let limit = if is_stuck { capacity + 1 } else { capacity };
-        self.missing = missing.min(limit.saturating_sub(taken));
+        if is_stuck { capacity + 1 } else { capacity }
     }
 }

@@ -179,3 +179,14 @@ fn scaling_keeps_a_promotion() {
     control(&mut bench, Control::Resume);
     assert_eq!(versions(&bench), "2222");
 }
+
+#[test]
+fn a_lost_task_and_the_canary_start_on_the_same_offer() {
+    let mut bench = Bench::new();
+    bench.deploy(&web(1, "1"));
+    bench.change(put(&web(1, "2")));
+    let lost = bench.task_ids("/shop/web").remove(0);
+    bench.report(&lost, TaskState::Killed);
+    assert_eq!(bench.offer().len(), 2);
+    assert_eq!(versions(&bench), "1112");
+}
