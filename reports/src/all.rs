@@ -13,7 +13,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
-use tepui_show::Table;
+use tepui_render::Table;
 
 /// Which reports to make.
 #[derive(Args, Debug)]

@@ -5,7 +5,7 @@ use crate::setup::{Setup, host};
 use std::fmt::Write as _;
 use std::path::Path;
 use std::{fs, io};
-use tepui_show::{Page, Plot, Shape, Table, escape};
+use tepui_render::{Page, Plot, Shape, Table, escape};
 
 enum Part {
     Text(String),

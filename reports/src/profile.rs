@@ -4,7 +4,7 @@
 use crate::Report;
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
-use tepui_show::Table;
+use tepui_render::Table;
 
 /// The parts of a program: a text to search for in a stack, and the name of the part. A sample
 /// counts for the first entry that any function of its stack contains. So a part must come before

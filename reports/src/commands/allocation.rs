@@ -9,7 +9,7 @@ use tepui_benches::allocation::{
     GOAL_LARGE_MS, GOAL_TIMES_LESS, GOAL_UNCHANGED_MS, MESOS_ADD_AGENTS, MESOS_DECLINED_FOREVER,
     MESOS_FILTERED, MESOS_OFFERED, MESOS_USED, mesos_ms, mesos_offered_ms,
 };
-use tepui_show::{Plot, Series, Shape, Table};
+use tepui_render::{Plot, Series, Shape, Table};
 
 /// Whether to measure.
 #[derive(Args, Debug)]

@@ -5,7 +5,7 @@ use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
 use std::path::PathBuf;
-use tepui_show::Table;
+use tepui_render::Table;
 
 /// How to measure.
 #[derive(Args, Debug)]

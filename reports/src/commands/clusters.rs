@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::Duration;
-use tepui_show::Table;
+use tepui_render::Table;
 
 /// How often the memory of a run is read. Its peak can be missed by at most what the run allocates
 /// in this time.

@@ -5,7 +5,7 @@ use super::{Error, Figures, MESOS_ISOLATION, real_isolation};
 use crate::{Report, Setup};
 use clap::{Args, ValueEnum};
 use serde::Deserialize;
-use tepui_show::Table;
+use tepui_render::Table;
 
 /// How the leader is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

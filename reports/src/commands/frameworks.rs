@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
-use tepui_show::{Cell, Table};
+use tepui_render::{Cell, Table};
 use tepui_testkit::cluster::{Cluster, Plan};
 use tepui_testkit::node::Running;
 

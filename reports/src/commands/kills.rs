@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
-use tepui_show::Table;
+use tepui_render::Table;
 use tepui_testkit::contain::{Contained, contain};
 use tepui_testkit::containers::{self, Outcome};
 

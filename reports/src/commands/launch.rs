@@ -7,7 +7,7 @@ use serde::Deserialize;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use tepui_show::Table;
+use tepui_render::Table;
 
 /// How to measure.
 #[derive(Args, Debug)]

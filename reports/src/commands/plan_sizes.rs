@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 use tepui_core::rng::SplitMix64;
-use tepui_show::{Cell, Table};
+use tepui_render::{Cell, Table};
 
 /// How much is measured.
 #[derive(Args, Debug)]

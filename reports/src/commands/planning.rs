@@ -13,7 +13,7 @@ use tepui_plan::input::{Mapping, read, read_arrivals, read_order};
 use tepui_plan::parallel::in_parallel;
 use tepui_plan::place::Placer;
 use tepui_plan::replay::replay;
-use tepui_show::{Cell, Plot, Shape, Table};
+use tepui_render::{Cell, Plot, Shape, Table};
 
 /// Where the trace is, and how often each thing is measured.
 #[derive(Args, Debug)]

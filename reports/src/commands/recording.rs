@@ -5,7 +5,7 @@ use crate::profile::{self, Profile};
 use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
-use tepui_show::Table;
+use tepui_render::Table;
 
 /// The goal, for the time and for the master's CPU time.
 const PERCENT_MAX: f64 = 5.0;

@@ -8,7 +8,7 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
-use tepui_show::{Cell, Table};
+use tepui_render::{Cell, Table};
 
 /// How much is measured.
 #[derive(Args, Debug)]

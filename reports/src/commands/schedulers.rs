@@ -7,7 +7,7 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use tepui_show::Table;
+use tepui_render::Table;
 
 /// What to run.
 #[derive(Args, Debug)]

@@ -8,7 +8,7 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
-use tepui_show::Table;
+use tepui_render::Table;
 use tepui_testkit::ports::free_ports;
 
 /// The most that a secure cluster may take, as a multiple of an open one.

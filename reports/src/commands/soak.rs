@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use tepui_show::{Plot, Shape, Spread, Spreading, Table};
+use tepui_render::{Plot, Shape, Spread, Spreading, Table};
 use tepui_testkit::contain::{Contained, contain};
 use tepui_testkit::soak::recovery::Recovery;
 use tepui_testkit::soak::{self, Outcome, Seen};

@@ -7,7 +7,7 @@ use clap::Args;
 use std::fs;
 use std::process::Command;
 use tepui_benches::sim_speed::{GOAL_LOG_ONLY, GOAL_WHOLE_CLUSTER, LOG_ONLY, PEERS, WHOLE_CLUSTER};
-use tepui_show::Table;
+use tepui_render::Table;
 
 /// Whether to measure.
 #[derive(Args, Debug)]

@@ -5,7 +5,7 @@ use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
 use std::collections::BTreeMap;
-use tepui_show::Table;
+use tepui_render::Table;
 
 /// How large the cluster is.
 #[derive(Args, Debug)]

@@ -9,7 +9,7 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
-use tepui_show::Table;
+use tepui_render::Table;
 
 /// All scenarios whose faults are drawn at random: of the cluster, and of the schedulers.
 const SWARMS: [&str; 9] = [

@@ -4,7 +4,7 @@ use super::{Error, SIMULATED};
 use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
-use tepui_show::{Curve, Curves, Plot, Shape, Table};
+use tepui_render::{Curve, Curves, Plot, Shape, Table};
 
 /// How large the cluster is.
 #[derive(Args, Debug)]

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 use std::thread;
 use std::time::Duration;
-use tepui_show::Table;
+use tepui_render::Table;
 
 /// The scenarios in `reports/timings`.
 const SCENARIOS: [&str; 6] = [

@@ -4,9 +4,9 @@ use crate::credentials;
 use serde_json::Value;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
-use tepui_base::http::client;
-use tepui_base::net::find::Masters;
 use tepui_core::ids::AgentId;
+use tepui_node::http::client;
+use tepui_node::net::find::Masters;
 
 /// How long to wait for an answer at one of an agent's addresses before the next one is tried.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -2,8 +2,8 @@
 //! request to it would wait for its whole time-out.
 
 use std::time::Duration;
-use tepui_base::http::client;
-use tepui_base::net::find::Masters;
+use tepui_node::http::client;
+use tepui_node::net::find::Masters;
 use tokio::task::JoinSet;
 
 /// How long the first master has to answer before the others are asked too.

@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tepui_base::cli;
-use tepui_base::disk::replaced;
-use tepui_base::net::find::Masters;
+use tepui_node::cli;
+use tepui_node::disk::replaced;
+use tepui_node::net::find::Masters;
 
 /// The master that is asked if nothing names one.
 pub const HERE: &str = "127.0.0.1:5050";

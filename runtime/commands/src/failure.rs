@@ -87,8 +87,8 @@ impl From<Unreachable> for Failure {
     }
 }
 
-impl From<Failure> for tepui_base::cli::Failure {
+impl From<Failure> for tepui_node::cli::Failure {
     fn from(Failure { message, code }: Failure) -> Self {
-        tepui_base::cli::Failure { message, code }
+        tepui_node::cli::Failure { message, code }
     }
 }

@@ -4,7 +4,7 @@
 use crate::failure::{Failure, code};
 use crate::session::{API, Session};
 use std::time::Duration;
-use tepui_base::http::client;
+use tepui_node::http::client;
 use tepui_page::time::Moment;
 use tepui_page::view::{Masters, Overview};
 

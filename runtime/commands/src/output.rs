@@ -4,10 +4,10 @@ use super::agents::{allowed, find_agent};
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_base::cli::Failure;
-use tepui_base::http::client;
-use tepui_base::net::find::Masters;
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
+use tepui_node::cli::Failure;
+use tepui_node::http::client;
+use tepui_node::net::find::Masters;
 use tepui_page::encoded;
 use tokio::sync::{Notify, watch};
 

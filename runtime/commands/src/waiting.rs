@@ -3,12 +3,12 @@
 use super::leader_page;
 use crate::{command_line, plain};
 use std::time::Duration;
-use tepui_base::cli::report;
-use tepui_base::net::find::Masters;
 use tepui_core::model::FrameworkInfo;
 use tepui_core::resources::{Range, Ranges, Resource, Resources, Role, Value};
 use tepui_mesos::convert::framework;
 use tepui_mesos::v1;
+use tepui_node::cli::report;
+use tepui_node::net::find::Masters;
 use tepui_page::ASKS_FOR_LABEL;
 use tepui_page::encoded;
 use tepui_page::view::{Cause, Why};

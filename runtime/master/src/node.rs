@@ -13,13 +13,6 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use tepui_base::disk::{ReplacedFile, SavedMasters, Wal};
-use tepui_base::driver::{Ended, Handle, Ports};
-use tepui_base::net::Wire;
-use tepui_base::net::connection::converse;
-use tepui_base::net::framing::FrameError;
-use tepui_base::net::masters::{ClusterIdentity, MasterLinks};
-use tepui_base::net::{FrameReader, Hello, Kind, Links};
 use tepui_core::durable::WriteSequence;
 use tepui_core::ids::{FrameworkId, MasterId, Peer};
 use tepui_core::log::{self, ChangeState, Lane};
@@ -29,6 +22,13 @@ use tepui_core::message::{agent, scheduler};
 use tepui_core::model::MasterInfo;
 use tepui_core::registry::snapshot::Frozen;
 use tepui_core::time::Now;
+use tepui_node::disk::{ReplacedFile, SavedMasters, Wal};
+use tepui_node::driver::{Ended, Handle, Ports};
+use tepui_node::net::Wire;
+use tepui_node::net::connection::converse;
+use tepui_node::net::framing::FrameError;
+use tepui_node::net::masters::{ClusterIdentity, MasterLinks};
+use tepui_node::net::{FrameReader, Hello, Kind, Links};
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::{Notify, mpsc};
 
@@ -210,7 +210,7 @@ impl Ports<MasterNode> for MasterPorts {
     }
 
     fn persisted(&mut self) -> Result<Option<Input>, Ended> {
-        let failed = |error: tepui_base::disk::DiskError| Ended::Failed(error.to_string());
+        let failed = |error: tepui_node::disk::DiskError| Ended::Failed(error.to_string());
         let up_to = self.journal.durable().map_err(failed)?;
         if up_to > self.told_log {
             self.told_log = up_to;

@@ -8,16 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tepui_base::access::{Caller, Credential, Denied, Gate, How, Known};
-use tepui_base::cli::security;
-use tepui_base::driver::Handle;
-use tepui_base::net::{Hello, Kind};
 use tepui_core::access::{Access, HostId, Mode};
 use tepui_core::ids::{MasterId, Peer};
 use tepui_core::master::{Input, MasterNode, Subscriber};
 use tepui_core::message::agent::ToMaster;
 use tepui_core::message::scheduler;
 use tepui_http::secure::{self, Arrival, Name};
+use tepui_node::access::{Caller, Credential, Denied, Gate, How, Known};
+use tepui_node::cli::security;
+use tepui_node::driver::Handle;
+use tepui_node::net::{Hello, Kind};
 use tokio::sync::{Notify, watch};
 
 /// How often the mode and the expiry of tokens are checked. Changes of the registry are not polled.
@@ -440,7 +440,7 @@ pub(crate) fn call(
 mod tests {
     use super::*;
     use std::net::IpAddr;
-    use tepui_base::access::{Audit, Directory, Identifying};
+    use tepui_node::access::{Audit, Directory, Identifying};
 
     /// A master of `tepui init` is secure from its start, whatever its registry has yet.
     #[derive(Debug)]

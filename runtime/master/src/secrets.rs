@@ -16,9 +16,6 @@ use axum::routing::{get, post};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tepui_base::access::{Caller, Need};
-use tepui_base::http::refusal::IntoAnswer;
-use tepui_base::http::reply::{Parameters, empty, json, text};
 use tepui_core::access::{
     Access, Action, Change, Mode, Object, SECRET_BYTES_MAX, SECRET_HISTORY_MAX,
     SECRET_VERSION_LABEL, Sealed, Secret, check_secret_name,
@@ -27,6 +24,9 @@ use tepui_core::model::TaskInfo;
 use tepui_http::secure::Name;
 use tepui_mesos::secrets::names;
 use tepui_mesos::{protobuf, v1};
+use tepui_node::access::{Caller, Need};
+use tepui_node::http::refusal::IntoAnswer;
+use tepui_node::http::reply::{Parameters, empty, json, text};
 use tepui_security::seal::secret_context;
 use tepui_security::secrets::{self as api, Delete, Fetch, List, Listed, Set, Value, Values};
 

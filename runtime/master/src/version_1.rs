@@ -7,12 +7,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use tepui_base::net::Kind;
-use tepui_base::net::dial::CONNECT_TIMEOUT;
-use tepui_base::net::framing::opening_of_version_1;
 use tepui_core::ids::MasterId;
 use tepui_core::log::{Message, Status};
 use tepui_core::wire::VERSION;
+use tepui_node::net::Kind;
+use tepui_node::net::dial::CONNECT_TIMEOUT;
+use tepui_node::net::framing::opening_of_version_1;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 

@@ -1,6 +1,6 @@
 //! Plain texts that the pages and the command line share.
 
-pub use tepui_show::{is_plain, plain, symbol};
+pub use tepui_render::{is_plain, plain, symbol};
 
 /// A `tepui` command that can be pasted into a shell. Words with spaces or signs of the shell are
 /// quoted.

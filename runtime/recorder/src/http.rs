@@ -10,7 +10,7 @@ use axum::routing::get;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::PathBuf;
-use tepui_base::http::reply;
+use tepui_node::http::reply;
 
 /// Lists the segments. `ROUTE/NUMBER/OFFSET` has the next piece of one.
 pub const ROUTE: &str = "/debug/recording";

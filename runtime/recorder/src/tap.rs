@@ -12,8 +12,8 @@ use crate::writer::Writer;
 use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;
 use std::time::Duration;
-use tepui_base::driver::{Ended, Ports};
 use tepui_core::time::{Now, Time};
+use tepui_node::driver::{Ended, Ports};
 
 /// How many lines are kept each second, and how many characters of each.
 const LINES_PER_SECOND_MAX: u32 = 200;

@@ -10,11 +10,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::mpsc;
 use std::time::Duration;
-use tepui_base::driver::{Driven, Ended, NodeLoop, Ports};
 use tepui_core::machine::Machine;
 use tepui_core::model::CommandInfo;
 use tepui_core::outbox::Outbox;
 use tepui_core::time::{Now, Time};
+use tepui_node::driver::{Driven, Ended, NodeLoop, Ports};
 
 fn again<T: serde::Serialize + serde::de::DeserializeOwned>(value: &T, key: Option<Key>) -> T {
     let mut packer = Packer::new(key);

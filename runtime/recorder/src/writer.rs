@@ -100,7 +100,7 @@ impl Writer {
         packer.folder = Some(Box::new(Folder::new(recording.folder, size)));
         let header = Header {
             release: env!("CARGO_PKG_VERSION").to_owned(),
-            commit: tepui_base::http::version::commit().to_owned(),
+            commit: tepui_node::http::version::commit().to_owned(),
             role: recording.role.to_owned(),
             node: recording.node,
             started: wall(),

@@ -5,15 +5,15 @@ use crate::instance::{Command, Hosted, Leader, Owner, Release, Status, Unavailab
 use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::time::Duration;
-use tepui_base::driver::{Clock, Ended, Event, Handle, NodeLoop, Ports};
-use tepui_base::net::dial::{Call, dial};
-use tepui_base::net::find::Masters;
-use tepui_base::net::{FrameRoom, Kind, Links};
 use tepui_core::message::scheduler::ToMaster;
 use tepui_core::scheduler::replicated::{
     Effect, Failure, Input, Recordable, Replicated, ReplicatedNode,
 };
 use tepui_core::time::Now;
+use tepui_node::driver::{Clock, Ended, Event, Handle, NodeLoop, Ports};
+use tepui_node::net::dial::{Call, dial};
+use tepui_node::net::find::Masters;
+use tepui_node::net::{FrameRoom, Kind, Links};
 use tepui_recorder::{Recording, Tapped};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;

@@ -1,8 +1,8 @@
 //! What both APIs check before they store a definition.
 
-use tepui_base::access::Caller;
 use tepui_core::access::{Action, Object};
 use tepui_mesos::launch;
+use tepui_node::access::Caller;
 use tepui_workload::{ContainerKind, DefaultUser, TaskSpec};
 
 /// The end of the labels that name a secret with a certificate, as in `HAPROXY_0_TLS_SECRET`.

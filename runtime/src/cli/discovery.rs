@@ -4,11 +4,11 @@ use clap::Args;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
-use tepui_base::cli::flags::{EndWithParent, Logging};
-use tepui_base::cli::process::{self, Signals};
-use tepui_base::cli::{Failure, logging};
 use tepui_commands::Reach;
 use tepui_discovery::{dns, haproxy};
+use tepui_node::cli::flags::{EndWithParent, Logging};
+use tepui_node::cli::process::{self, Signals};
+use tepui_node::cli::{Failure, logging};
 use tepui_security::folder::Folder;
 
 #[derive(Debug, Args)]
@@ -109,7 +109,7 @@ fn until_signal(
             tokio::spawn(follow_renewals(folder));
         }
         let stopped = async {
-            tepui_base::cli::notify::ready();
+            tepui_node::cli::notify::ready();
             signals.next().await
         };
         tokio::select! {

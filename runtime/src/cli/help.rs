@@ -126,5 +126,5 @@ fn every_command_is_in_one_group_and_advice_hides_none() {
         assert!(program.find_subcommand(theirs).is_none(), "{theirs}");
         assert!(program.find_subcommand(ours).is_some(), "{ours}");
     }
-    tepui_show::with_both_spellings(program).debug_assert();
+    tepui_render::with_both_spellings(program).debug_assert();
 }

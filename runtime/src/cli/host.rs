@@ -27,12 +27,12 @@ use parts::Host;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use tepui_base::cli::Failure;
-use tepui_base::cli::process::{self, WorkDirLock};
-use tepui_base::disk::replaced;
-use tepui_base::http::secure::Name;
 use tepui_core::access::{Access, HostId};
 use tepui_master::cli::Member;
+use tepui_node::cli::Failure;
+use tepui_node::cli::process::{self, WorkDirLock};
+use tepui_node::disk::replaced;
+use tepui_node::http::secure::Name;
 
 /// Where a host has its files.
 #[derive(Clone, Debug, Args)]

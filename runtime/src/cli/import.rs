@@ -3,8 +3,8 @@
 use clap::Args;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use tepui_base::cli::Failure;
 use tepui_commands::Reach;
+use tepui_node::cli::Failure;
 use tepui_schedulers::marathon::import;
 
 #[derive(Debug, Args)]

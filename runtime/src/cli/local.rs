@@ -14,11 +14,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 use tepui_agent::cli::detect;
-use tepui_base::cli::flags::Logging;
-use tepui_base::cli::process::{self, WorkDirLock};
-use tepui_base::cli::{Failure, logging, report};
 use tepui_core::allocator::AgentOrder;
 use tepui_isolation::cgroup::Bounds;
+use tepui_node::cli::flags::Logging;
+use tepui_node::cli::process::{self, WorkDirLock};
+use tepui_node::cli::{Failure, logging, report};
 
 /// Flags of `tepui local`.
 #[derive(Clone, Debug, Args)]

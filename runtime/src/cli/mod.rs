@@ -15,9 +15,9 @@ use std::env::var_os;
 use std::ffi::OsStr;
 use std::process::ExitCode;
 use tepui_agent::container::keeper;
-use tepui_base::cli::{Failure, logging, report};
 use tepui_commands::{daily, exec, execute};
 use tepui_isolation::launch::{HELPER, helper};
+use tepui_node::cli::{Failure, logging, report};
 use tepui_schedulers::cli as schedulers;
 
 /// Runs your apps and jobs on a cluster of Linux hosts. To try it on this host: tepui local
@@ -148,7 +148,7 @@ fn arguments_given() -> Arguments {
         std::process::exit(2);
     }
     let command = with_variables();
-    let matches = help::grouped(tepui_show::with_both_spellings(command)).get_matches();
+    let matches = help::grouped(tepui_render::with_both_spellings(command)).get_matches();
     // No error is expected: the matches come from this same command.
     Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }

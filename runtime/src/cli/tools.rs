@@ -3,8 +3,8 @@
 use clap::Subcommand;
 use std::ffi::OsString;
 use std::process::ExitCode;
-use tepui_base::cli::process;
 use tepui_commands::{Access, Reach, leader_page};
+use tepui_node::cli::process;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
@@ -38,12 +38,12 @@ pub(super) fn run(command: Command) -> ExitCode {
 /// Runs `tepui sim`. What needs ports or processes is in packages above the simulator.
 fn sim(arguments: Vec<OsString>) -> ExitCode {
     let (schedulers, watch) = (tepui_definitions::schedulers(), &process::watch_interrupts);
-    if let Some(code) = tepui_real::run(&arguments, &schedulers) {
+    if let Some(code) = tepui_real_cluster::run(&arguments, &schedulers) {
         return code;
     }
     match arguments.first().and_then(|word| word.to_str()) {
         Some("gather" | "replay") => tepui_replay::run(arguments),
-        Some("serve") => tepui_serve::run(arguments.into_iter().skip(1), &schedulers, watch),
+        Some("serve") => tepui_sim_server::run(arguments.into_iter().skip(1), &schedulers, watch),
         _ => tepui_sim::cli::run_described(arguments, &schedulers, watch, describe_sim),
     }
 }

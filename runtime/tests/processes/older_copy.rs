@@ -6,11 +6,11 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
-use tepui_base::net::Kind;
-use tepui_base::net::dial::connect;
-use tepui_base::net::framing::encode_frame;
 use tepui_core::ids::MasterId;
 use tepui_core::log::{Ballot, Message, Position};
+use tepui_node::net::Kind;
+use tepui_node::net::dial::connect;
+use tepui_node::net::framing::encode_frame;
 use tokio::io::AsyncWriteExt;
 
 /// Three masters, whose marks are in the folder `state` of the cluster.

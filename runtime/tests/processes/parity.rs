@@ -9,7 +9,6 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::Path;
-use tepui_base::driver::{Driven, Ended, NodeLoop, Ports};
 use tepui_core::agent::{self, AgentNode};
 use tepui_core::executor::{self, CommandExecutor};
 use tepui_core::frameworks::execute::Execute;
@@ -20,6 +19,7 @@ use tepui_core::rng::Rng;
 use tepui_core::scheduler::{self, FrameworkNode};
 use tepui_core::time::{Now, Time};
 use tepui_core::wire;
+use tepui_node::driver::{Driven, Ended, NodeLoop, Ports};
 use tepui_sim::framework::Framework;
 use tepui_sim::machine::Spec;
 use tepui_sim::node::NodeIndex;

@@ -4,11 +4,11 @@ use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tepui_base::disk::replaced::Content;
-use tepui_base::disk::{Found, Marks, ReplacedFile, Wal};
 use tepui_core::durable::WriteSequence;
 use tepui_core::journal;
 use tepui_core::wire;
+use tepui_node::disk::replaced::Content;
+use tepui_node::disk::{Found, Marks, ReplacedFile, Wal};
 use tokio::sync::Notify;
 
 const SMALL: u64 = 4 << 10;

@@ -3,8 +3,6 @@
 
 use crate::support::PATIENCE;
 use std::sync::Arc;
-use tepui_base::net::framing::encode_frame;
-use tepui_base::net::{FrameReader, FrameRoom, Kind};
 use tepui_core::ids::{AgentId, ExecutorId, FrameworkId, MasterId, TaskId};
 use tepui_core::log::Ballot;
 use tepui_core::message::agent::{Reregistration, ToAgent, ToMaster};
@@ -12,6 +10,8 @@ use tepui_core::model::{
     Capabilities, CommandInfo, ExecutorInfo, FrameworkInfo, TaskInfo, TaskState, TaskStatus, Wants,
 };
 use tepui_core::resources::{Resources, Role};
+use tepui_node::net::framing::encode_frame;
+use tepui_node::net::{FrameReader, FrameRoom, Kind};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};

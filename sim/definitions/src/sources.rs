@@ -78,7 +78,7 @@ fn read(path: &Path) -> Result<Vec<Value>, String> {
     let file = File::open(path).map(|file| file.take(FILE_BYTES_MAX + 1));
     let read = file.and_then(|mut file| file.read_to_end(&mut bytes));
     match read.map_err(|error| format!("cannot be read: {error}"))? as u64 {
-        0..=FILE_BYTES_MAX => tepui_base::json_file::parse_or(&bytes, read_yaml),
+        0..=FILE_BYTES_MAX => tepui_node::json_file::parse_or(&bytes, read_yaml),
         _ => Err("it is over the limit of 64 MiB".into()),
     }
 }

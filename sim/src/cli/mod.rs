@@ -65,7 +65,7 @@ pub fn run_described(
     describe: fn(clap::Command) -> clap::Command,
 ) -> ExitCode {
     let name = std::iter::once(OsString::from("tepui sim"));
-    let command = tepui_show::with_both_spellings(describe(Arguments::command()));
+    let command = tepui_render::with_both_spellings(describe(Arguments::command()));
     let matches = command.try_get_matches_from(name.chain(arguments));
     match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(Arguments { command }) => match command {
@@ -74,7 +74,7 @@ pub fn run_described(
                 .map_or_else(refuse, Into::into),
             Command::Merge(arguments) => shards::merge(&arguments).map_or_else(refuse, Into::into),
             Command::Schema => {
-                tepui_show::say!("{}", crate::scenario::SCHEMA.trim_end());
+                tepui_render::say!("{}", crate::scenario::SCHEMA.trim_end());
                 ExitCode::SUCCESS
             }
         },

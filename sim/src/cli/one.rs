@@ -9,7 +9,7 @@ use crate::run::{Options, Outcome, Pacer, Plan, Run, Verdict};
 use std::path::Path;
 use std::time::Duration;
 use tepui_core::wire;
-use tepui_show::{say, say_part};
+use tepui_render::{say, say_part};
 
 /// With more events than this, the user has to wait for the explanation.
 const LONG_RUN: u64 = 1_000_000;
@@ -88,7 +88,7 @@ fn run(
     add_story(plan, &outcome, show, &filter, tracer.as_ref())?;
     // Users may create apps during a run, so a name cannot be checked before it.
     for app in timeline.unnamed_apps() {
-        let app = tepui_show::plain(app);
+        let app = tepui_render::plain(app);
         eprintln!("--app: no line of the timeline names '{app}'. Is it spelled right?");
     }
     Ok(outcome.verdict)

@@ -5,7 +5,7 @@ use crate::run::{Outcome, Verdict};
 use crate::units::show_duration;
 use std::time::Duration;
 use tepui_core::words::counted;
-use tepui_show::{plain, say};
+use tepui_render::{plain, say};
 
 /// The words for a verdict.
 #[must_use]

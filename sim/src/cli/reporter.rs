@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
-use tepui_show::{progress, say};
+use tepui_render::{progress, say};
 
 /// How often a line with the progress is printed if there is no terminal for a progress bar.
 const LINE_EVERY: Duration = Duration::from_secs(10);

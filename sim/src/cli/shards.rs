@@ -16,7 +16,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
-use tepui_show::say;
+use tepui_render::say;
 
 /// The beginning of a line with a result. The number is the version of its format.
 const MARK: &str = "tepui-shard-1 ";

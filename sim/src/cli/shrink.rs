@@ -8,7 +8,7 @@ use crate::run::Plan;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use tepui_show::{progress, say_part};
+use tepui_render::{progress, say_part};
 
 /// How often a line with the progress is printed if there is no terminal for a progress bar.
 const LINE_EVERY: Duration = Duration::from_secs(10);
@@ -45,7 +45,7 @@ pub(super) fn shrink(
         !interrupted.load(Ordering::Relaxed)
     });
     bar.finish_and_clear();
-    let shrunk = shrunk.map_err(|why| format!("{file}: {}", tepui_show::plain(&why)))?;
+    let shrunk = shrunk.map_err(|why| format!("{file}: {}", tepui_render::plain(&why)))?;
     say_part!("{}", shrunk.text);
     let end = match shrunk.is_complete {
         true => "No further change keeps the failure.",

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_core::words::counted;
-use tepui_show::say;
+use tepui_render::say;
 
 /// How many rows of counters are printed without `--verbose`.
 const ROWS_SHOWN: usize = 10;

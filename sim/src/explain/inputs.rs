@@ -8,7 +8,7 @@ use crate::world::{Delivery, Payload, World};
 use tepui_core::ids::Peer;
 use tepui_core::message::agent::ToAgent;
 use tepui_core::message::scheduler::{self, ToScheduler};
-use tepui_story::{Event, State};
+use tepui_explain::{Event, State};
 
 impl World {
     /// The node at the other end of an open connection.

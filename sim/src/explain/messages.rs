@@ -7,7 +7,7 @@ use tepui_core::log::{Message, Position};
 use tepui_core::message::scheduler::{Call, Event, ToScheduler};
 use tepui_core::message::{agent, executor};
 use tepui_core::model::{OfferOperation, TaskInfo, TaskState, TaskStatus};
-use tepui_story::{Input, Weight};
+use tepui_explain::{Input, Weight};
 
 /// The most items of a list that are named.
 const NAMED_MAX: usize = 24;

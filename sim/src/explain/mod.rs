@@ -5,7 +5,7 @@ mod messages;
 mod shrinker;
 
 pub use shrinker::shrink;
-pub use tepui_story::{Filter, Story};
+pub use tepui_explain::{Filter, Story};
 
 use crate::checker::CLUSTER_INVARIANTS;
 use crate::cli::print::word;
@@ -13,7 +13,7 @@ use crate::cli::seeds::{catch, run_quietly};
 use crate::observe::{Trace, Tracer};
 use crate::run::{Options, Outcome, Plan, Run, Verdict};
 use tepui_core::{agent, allocator, log, master, registry, scheduler};
-use tepui_story::{Failure, Recorder, Series};
+use tepui_explain::{Failure, Recorder, Series};
 
 /// For how many events before its discovery a broken invariant of a node is checked at each input.
 /// A check walks all nodes of the cluster, so this is divided by their number.

@@ -4,8 +4,8 @@ use crate::checker::known_invariants;
 use crate::framework::Schedulers;
 use crate::run::{Plan, Verdict};
 use std::path::Path;
-use tepui_story::shrink::{self, Cause, Drawn, Progress, Runner, Shrunk};
-use tepui_story::without_numbers;
+use tepui_explain::shrink::{self, Cause, Drawn, Progress, Runner, Shrunk};
+use tepui_explain::without_numbers;
 
 struct Candidates<'a> {
     file: &'a str,

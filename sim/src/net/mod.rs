@@ -14,7 +14,7 @@ use crate::time::SimTime;
 use crate::units::Chance;
 use std::time::Duration;
 use tepui_core::rng::Rng;
-use tepui_story::State;
+use tepui_explain::State;
 
 /// The normal behaviour of the network, without injected faults.
 #[derive(Clone, Copy, Debug)]

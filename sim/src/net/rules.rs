@@ -7,7 +7,7 @@ use crate::observe::Tracer;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tepui_story::State;
+use tepui_explain::State;
 
 /// What a rule does with a message that it matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

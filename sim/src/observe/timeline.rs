@@ -7,7 +7,7 @@ use std::fmt;
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_core::words::counted;
-use tepui_story::Filter;
+use tepui_explain::Filter;
 
 /// The most lines that are kept. Later lines are only counted.
 const LINES_MAX: usize = 20_000;

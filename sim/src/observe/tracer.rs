@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use tepui_core::ids::{Peer, TaskId};
 use tepui_core::time::Time;
-use tepui_story::{Recorder, State, Weight};
+use tepui_explain::{Recorder, State, Weight};
 
 /// Does nothing unless a run is explained. The caller keeps a clone, so a panic loses nothing.
 #[derive(Clone, Debug, Default)]

@@ -15,7 +15,7 @@ use tepui_core::agent::AgentNode;
 use tepui_core::master::MasterNode;
 use tepui_core::wire::Format;
 use tepui_core::{agent, log, master, scheduler};
-use tepui_story::State;
+use tepui_explain::State;
 
 /// How a process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use tepui_show::Table;
+use tepui_render::Table;
 
 /// The variable that names the binary to compare with.
 pub const FORMER: &str = "TEPUI_FORMER";

@@ -14,7 +14,7 @@ use crate::{Report, Setup};
 use clap::Args;
 use driver::{Driver, Work};
 use std::time::Duration;
-use tepui_show::Table;
+use tepui_render::Table;
 
 /// How to measure.
 #[derive(Args, Debug)]

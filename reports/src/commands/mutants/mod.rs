@@ -25,7 +25,7 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
-use tepui_show::Table;
+use tepui_render::Table;
 
 /// What to plant and how long to look.
 #[derive(Args, Debug)]

@@ -4,11 +4,11 @@ use rustix::thread::sched_getaffinity;
 use std::fs;
 use std::ops::RangeInclusive;
 use std::path::Path;
-use tepui_base::cli::Failure;
 use tepui_core::resources::{Reservation, Resources, Role};
 use tepui_isolation::cgroup::Bounds;
 use tepui_mesos::convert::resources;
 use tepui_mesos::{json, v1};
+use tepui_node::cli::Failure;
 
 /// How much memory is reserved for the host itself, as in Mesos. If the host has less than 2 GiB,
 /// it is half of that.

@@ -3,12 +3,12 @@
 use crate::container::sandbox::WorkDir;
 use crate::container::version_1::{checkpoint, end_tasks};
 use std::sync::Arc;
-use tepui_base::cli::Failure;
-use tepui_base::disk::{DiskError, Found, Wal, version_1};
 use tepui_core::agent::Write;
 use tepui_core::durable::WriteSequence;
 use tepui_core::resources::Resources;
 use tepui_core::wire::DecodeError;
+use tepui_node::cli::Failure;
+use tepui_node::disk::{DiskError, Found, Wal, version_1};
 use tokio::sync::Notify;
 
 /// The size in bytes of an agent's new journal file. The file grows when it is full.

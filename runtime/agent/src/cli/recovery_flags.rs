@@ -2,10 +2,10 @@
 
 use clap::{Args, ValueEnum};
 use std::time::Duration;
-use tepui_base::driver::Handle;
 use tepui_core::agent::{AgentNode, Checkpoint, Input, ReconfigurationPolicy, Write};
 use tepui_core::model::AgentInfo;
 use tepui_core::resources::Resources;
+use tepui_node::driver::Handle;
 
 /// How often, and with which pauses, to check whether the agent has registered. Without a leader,
 /// its tasks are ended after half a minute.

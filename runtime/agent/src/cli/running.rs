@@ -1,11 +1,11 @@
 //! What an agent does once it has started: it runs its node, and serves connections.
 
-use tepui_base::cli::process::{Ending, Signals};
-use tepui_base::driver::{Ended, Handle};
-use tepui_base::http;
-use tepui_base::net::listener::{Incoming, accept};
-use tepui_base::net::{FrameRoom, Hello};
 use tepui_core::agent::{AgentNode, Input};
+use tepui_node::cli::process::{Ending, Signals};
+use tepui_node::driver::{Ended, Handle};
+use tepui_node::http;
+use tepui_node::net::listener::{Incoming, accept};
+use tepui_node::net::{FrameRoom, Hello};
 use tokio::net::TcpListener;
 
 /// Runs the node until it ends by itself, or a signal ends it.

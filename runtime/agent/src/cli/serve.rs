@@ -18,14 +18,14 @@ use std::process::ExitCode;
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
 use std::{fs, io};
-use tepui_base::cli::process::{Signals, WorkDirLock};
-use tepui_base::cli::security::{Applicant, Part, Security};
-use tepui_base::cli::{Failure, exposure};
-use tepui_base::driver::{Clock, Ended, Handle, NodeLoop};
-use tepui_base::net::listener::listen;
-use tepui_base::node::fresh_rng;
 use tepui_core::agent::{AgentNode, Recovered, Write};
 use tepui_core::model::AgentInfo;
+use tepui_node::cli::process::{Signals, WorkDirLock};
+use tepui_node::cli::security::{Applicant, Part, Security};
+use tepui_node::cli::{Failure, exposure};
+use tepui_node::driver::{Clock, Ended, Handle, NodeLoop};
+use tepui_node::net::listener::listen;
+use tepui_node::node::fresh_rng;
 use tepui_recorder::Tapped;
 use tokio::sync::Notify;
 use tokio::sync::mpsc::Receiver;
@@ -87,7 +87,7 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let served = flags.limits.serve(router, flags.guard());
     let accepting = tokio::spawn(accept_all(listener, frames, served));
     tracing::info!(ip = %flags.listen.ip, port = flags.port, "agent serves");
-    tepui_base::cli::notify::ready();
+    tepui_node::cli::notify::ready();
     // As a task, the loop shares a thread with the connections and executors that wake it.
     let running = tokio::spawn(async move {
         let running = node_loop.run(clock, inputs, progress);

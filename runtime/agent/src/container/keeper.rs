@@ -27,9 +27,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tepui_base::driver::Handle;
 use tepui_core::agent::AgentNode;
 use tepui_isolation::network::{Networks, OwnChildren};
+use tepui_node::driver::Handle;
 
 /// The subcommand of a keeper. Its argument is how many milliseconds it waits for an agent. It runs
 /// in the folder with the files of containers.

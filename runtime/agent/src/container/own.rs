@@ -20,7 +20,6 @@ use super::tree::Tree;
 use rustix::process::Signal;
 use std::path::PathBuf;
 use std::sync::Arc;
-use tepui_base::driver::Handle;
 use tepui_core::agent::ContainerLaunch;
 use tepui_core::executor::CommandExecutor;
 use tepui_core::ids::{ContainerId, TaskId};
@@ -29,6 +28,7 @@ use tepui_docker::Running;
 use tepui_isolation::cgroup::Group;
 use tepui_isolation::launch::first_pid;
 use tepui_mesos::v1;
+use tepui_node::driver::Handle;
 use tokio::sync::watch;
 
 /// A task's container that was started.

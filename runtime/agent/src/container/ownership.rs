@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 use std::fs;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::Path;
-use tepui_base::access::objects::{Owner, Work};
-use tepui_base::http::amounts::role_of;
 use tepui_core::model::{CommandInfo, FrameworkInfo};
 use tepui_core::resources::Resources;
+use tepui_node::access::objects::{Owner, Work};
+use tepui_node::http::amounts::role_of;
 
 /// The most that file systems such as ext4 store in the attributes of a file.
 const ATTRIBUTE_BYTES_MAX: usize = 4_096;

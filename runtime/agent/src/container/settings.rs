@@ -18,8 +18,8 @@ use crate::node::history::SharedHistory;
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
-use tepui_base::net::find::Masters;
 use tepui_isolation::network::Networks;
+use tepui_node::net::find::Masters;
 
 /// The settings that all containers of an agent share.
 #[derive(Clone, Debug)]

@@ -9,10 +9,10 @@ use super::tree::Tree;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use tepui_base::driver::Handle;
 use tepui_core::executor::CommandExecutor;
 use tepui_core::ids::ContainerId;
 use tepui_isolation::cgroup::Group;
+use tepui_node::driver::Handle;
 
 /// The stage that a container has reached.
 #[derive(Clone, Debug)]

@@ -14,13 +14,13 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use rustix::process::Signal;
 use std::path::PathBuf;
-use tepui_base::http::hangup::Hangup;
-use tepui_base::http::reply::empty;
 use tepui_core::ids::ContainerId;
 use tepui_mesos::convert::status::raw_exit_status;
 use tepui_mesos::media::{Media, RECORDIO, Refusal};
 use tepui_mesos::v1::agent::call::Type;
 use tepui_mesos::v1::agent::{Call, Response as Answer, response};
+use tepui_node::http::hangup::Hangup;
+use tepui_node::http::reply::empty;
 
 use call::{Part, part};
 use output::output;

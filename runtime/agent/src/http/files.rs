@@ -11,12 +11,12 @@ use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
-use tepui_base::access::Caller;
-use tepui_base::http::file_query::{self, Portion};
-use tepui_base::http::refusal::IntoAnswer;
-use tepui_base::http::reply::{Parameters, json};
-use tepui_base::http::{download, ending};
 use tepui_core::access::{Action, Object};
+use tepui_node::access::Caller;
+use tepui_node::http::file_query::{self, Portion};
+use tepui_node::http::refusal::IntoAnswer;
+use tepui_node::http::reply::{Parameters, json};
+use tepui_node::http::{download, ending};
 
 /// The virtual path under which Mesos' tools read the agent's log.
 const LOG: &str = "/slave/log";

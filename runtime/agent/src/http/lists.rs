@@ -5,8 +5,6 @@ use super::model;
 use crate::container::kind::nested_id;
 use crate::container::nested::Name;
 use crate::node::history::{AgentHistory, ExecutorEntry, FrameworkEntry, TaskEntry};
-use tepui_base::access::Caller;
-use tepui_base::http::tasks::task_to_v1;
 use tepui_core::access::{Action, Object};
 use tepui_core::ids::FrameworkId;
 use tepui_core::model::TaskState;
@@ -16,6 +14,8 @@ use tepui_mesos::convert::{framework, ids, status};
 use tepui_mesos::v1;
 use tepui_mesos::v1::agent::{call, response};
 use tepui_mesos::v1::executor_info::Type;
+use tepui_node::access::Caller;
+use tepui_node::http::tasks::task_to_v1;
 
 /// All frameworks, the completed ones last.
 fn frameworks_of(history: &AgentHistory) -> impl Iterator<Item = (&FrameworkId, &FrameworkEntry)> {

@@ -8,16 +8,16 @@ use axum::extract::State;
 use axum::response::Response;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use tepui_base::histogram::OF_AGENT;
-use tepui_base::http::metrics::{amount, of_host};
-use tepui_base::http::prometheus;
-use tepui_base::http::reply::{Parameters, json};
 use tepui_core::model::TaskState;
 use tepui_core::resources::Resources;
+use tepui_node::histogram::OF_AGENT;
+use tepui_node::http::metrics::{amount, of_host};
+use tepui_node::http::prometheus;
+use tepui_node::http::reply::{Parameters, json};
 
 /// Answers `/metrics/snapshot`.
 pub async fn snapshot(State(agent): State<AgentHttp>, asked: Parameters) -> Response {
-    if let Some(refused) = tepui_base::http::reply::bad_timeout(&asked) {
+    if let Some(refused) = tepui_node::http::reply::bad_timeout(&asked) {
         return refused;
     }
     json(&all(&agent).await, asked.jsonp())

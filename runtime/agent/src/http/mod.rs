@@ -35,14 +35,14 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_base::access::Gate;
-use tepui_base::driver::Handle;
-use tepui_base::http::body::Bodies;
-use tepui_base::net::find::Masters;
-use tepui_base::verbosity::Verbosity;
 use tepui_core::agent::AgentNode;
 use tepui_core::ids::FrameworkId;
 use tepui_core::invariant::Cost;
+use tepui_node::access::Gate;
+use tepui_node::driver::Handle;
+use tepui_node::http::body::Bodies;
+use tepui_node::net::find::Masters;
+use tepui_node::verbosity::Verbosity;
 
 /// The state that all handlers share.
 #[derive(Clone, Debug)]
@@ -147,7 +147,7 @@ fn routes(agent: &AgentHttp, executors: &ExecutorApi) -> Router {
             .route(&format!("{path}.json"), handler);
     }
     router
-        .route("/version", get(tepui_base::http::version::answer))
+        .route("/version", get(tepui_node::http::version::answer))
         .route("/sandboxes", get(sandboxes::find))
         .route(volumes::LIST, get(volumes::list))
         .route(volumes::PATH, get(volumes::save).put(volumes::fill))
@@ -158,7 +158,7 @@ fn routes(agent: &AgentHttp, executors: &ExecutorApi) -> Router {
         .with_state(agent.clone())
         .merge(apis(""))
         .merge(apis(PREFIX))
-        .fallback(async || tepui_base::http::reply::not_found())
+        .fallback(async || tepui_node::http::reply::not_found())
 }
 
 async fn health() -> axum::http::StatusCode {
@@ -167,7 +167,7 @@ async fn health() -> axum::http::StatusCode {
 
 async fn invariants(State(agent): State<AgentHttp>) -> Response {
     let violations = agent.node.inspect(|agent| agent.check(Cost::Linear)).await;
-    violations.map_or_else(tepui_base::http::ending, |found| {
-        tepui_base::http::invariants(&found)
+    violations.map_or_else(tepui_node::http::ending, |found| {
+        tepui_node::http::invariants(&found)
     })
 }

@@ -6,10 +6,10 @@ use tepui_core::resources::{AttributeValue, Attributes, Resources, Role, Value a
 
 use crate::node::history::{ExecutorEntry, FrameworkEntry, TaskEntry};
 use std::path::Path;
-use tepui_base::http::amounts::{Counted, role_of, user_of};
 use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_mesos::convert::task::public;
 use tepui_mesos::{protobuf, v1};
+use tepui_node::http::amounts::{Counted, role_of, user_of};
 
 /// Resources that the pages always list, even if the amount is 0.
 const ALWAYS: [&str; 4] = ["disk", "mem", "gpus", "cpus"];
@@ -282,11 +282,11 @@ mod tests {
     use super::*;
     use crate::node::history::AgentHistory;
     use std::sync::Arc;
-    use tepui_base::http::tasks::task_to_v1;
     use tepui_core::agent::Write;
     use tepui_core::ids::{ContainerId, ExecutorId};
     use tepui_core::model::TaskInfo;
     use tepui_mesos::convert::task::{executor_to_core, to_core};
+    use tepui_node::http::tasks::task_to_v1;
 
     const TASK: &str = r#"{
         "name": "t",

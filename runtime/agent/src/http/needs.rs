@@ -4,10 +4,10 @@ use super::PREFIX;
 use super::answer::refused;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use tepui_base::access::{Caller, Need};
 use tepui_core::access::{Action, Object};
 use tepui_mesos::media::Refusal;
 use tepui_mesos::v1::agent::call::Type;
+use tepui_node::access::{Caller, Need};
 use tepui_security::api::NUDGE;
 
 /// The paths for which Mesos' ACLs have `get_endpoints`.

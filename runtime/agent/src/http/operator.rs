@@ -11,18 +11,18 @@ use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use std::time::Duration;
-use tepui_base::access::Caller;
-use tepui_base::http::file_query::Portion;
-use tepui_base::http::hangup::Hangup;
-use tepui_base::http::refusal::{IntoAnswer, media_headers};
-use tepui_base::http::reply::empty;
-use tepui_base::http::{body, ending, process};
 use tepui_core::access::{Action, Object};
 use tepui_core::resources::Role;
 use tepui_mesos::convert::{ids, operation, time};
 use tepui_mesos::media::{Media, Refusal, negotiate_streaming};
 use tepui_mesos::v1;
 use tepui_mesos::v1::agent::{Call, Response as Answer, call, call::Type, response};
+use tepui_node::access::Caller;
+use tepui_node::http::file_query::Portion;
+use tepui_node::http::hangup::Hangup;
+use tepui_node::http::refusal::{IntoAnswer, media_headers};
+use tepui_node::http::reply::empty;
+use tepui_node::http::{body, ending, process};
 
 /// How long a call's body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);

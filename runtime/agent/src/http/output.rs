@@ -8,7 +8,7 @@ use crate::container::output::{Kept, Piece};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use std::io::{self, Cursor, Read};
-use tepui_base::http::download;
+use tepui_node::http::download;
 
 fn sentence(missed: u64) -> String {
     format!("[{missed} bytes of output are no longer kept]")

@@ -4,11 +4,11 @@
 use super::answer::{inner, invalid};
 use axum::http::StatusCode;
 use axum::response::Response;
-use tepui_base::http::reply::empty;
 use tepui_mesos::media::Refusal;
 use tepui_mesos::v1::ResourceProviderInfo;
 use tepui_mesos::v1::agent::Call;
 use tepui_mesos::v1::agent::call::Type;
+use tepui_node::http::reply::empty;
 
 /// Serves one call.
 ///

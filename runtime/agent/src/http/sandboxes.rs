@@ -11,10 +11,10 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
-use tepui_base::access::Caller;
-use tepui_base::http::ending;
-use tepui_base::http::reply::{Parameters, json};
 use tepui_core::access::Action;
+use tepui_node::access::Caller;
+use tepui_node::http::ending;
+use tepui_node::http::reply::{Parameters, json};
 
 /// The most tasks in an answer.
 const FOUND_MAX: usize = 32;

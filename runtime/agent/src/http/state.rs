@@ -11,16 +11,16 @@ use axum::response::Response;
 use serde_json::{Map, Value, json as value};
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
-use tepui_base::access::Caller;
-use tepui_base::http::process::shown_flags;
-use tepui_base::http::refusal::IntoAnswer;
-use tepui_base::http::reply::{Parameters, json, text};
 use tepui_core::access::{Action, Object, Rights, Verb};
 use tepui_core::ids::{ContainerId, FrameworkId};
 use tepui_core::resources::{Resources, Role};
 use tepui_mesos::convert::agent::agent_capabilities;
 use tepui_mesos::convert::ids;
 use tepui_mesos::v1;
+use tepui_node::access::Caller;
+use tepui_node::http::process::shown_flags;
+use tepui_node::http::refusal::IntoAnswer;
+use tepui_node::http::reply::{Parameters, json, text};
 
 /// Seconds since the Unix epoch.
 #[must_use]
@@ -44,7 +44,7 @@ pub async fn state(State(agent): State<AgentHttp>, caller: Caller, asked: Parame
         (registered, node.drain(), node.total().clone())
     });
     let Some((registered, drain, total)) = seen.await else {
-        return tepui_base::http::ending();
+        return tepui_node::http::ending();
     };
     let building = tokio::task::spawn_blocking(move || {
         let history = agent.visible(caller.rights(), OF_STATE);
@@ -69,12 +69,12 @@ pub async fn state(State(agent): State<AgentHttp>, caller: Caller, asked: Parame
     });
     building
         .await
-        .unwrap_or_else(|_| tepui_base::http::ending())
+        .unwrap_or_else(|_| tepui_node::http::ending())
 }
 
 fn page(agent: &AgentHttp, history: &AgentHistory) -> Map<String, Value> {
     let mut page = Map::new();
-    if let Value::Object(version) = tepui_base::http::version::page() {
+    if let Value::Object(version) = tepui_node::http::version::page() {
         page.extend(version);
     }
     let mut add = |name: &str, value: Value| page.insert(name.to_owned(), value);

@@ -2,8 +2,8 @@
 
 use super::AgentHttp;
 use crate::node::history::{AgentHistory, ExecutorEntry, FrameworkEntry};
-use tepui_base::access::objects::{Owner, roles_of};
 use tepui_core::access::{Action, Rights};
+use tepui_node::access::objects::{Owner, roles_of};
 
 /// The actions for lists with executors and their tasks.
 pub(super) const OF_STATE: &[Action] = &[Action::ViewExecutors, Action::ViewTasks];

@@ -9,16 +9,16 @@ use crate::container::launch::Report;
 use crate::container::secrets;
 use crate::node::history::SharedHistory;
 use std::ops::ControlFlow;
-use tepui_base::disk::Wal;
-use tepui_base::driver::{Ended, Handle, Ports};
-use tepui_base::net::dial::{Call, dial};
-use tepui_base::net::find::Masters;
-use tepui_base::net::{FrameRoom, Kind, Links};
 use tepui_core::agent::{AgentNode, Effect, Input, Notice, Write};
 use tepui_core::durable::WriteSequence;
 use tepui_core::ids::Peer;
 use tepui_core::message::agent;
 use tepui_core::time::Now;
+use tepui_node::disk::Wal;
+use tepui_node::driver::{Ended, Handle, Ports};
+use tepui_node::net::dial::{Call, dial};
+use tepui_node::net::find::Masters;
+use tepui_node::net::{FrameRoom, Kind, Links};
 use tokio::sync::mpsc;
 
 /// Performs an agent's effects.

@@ -19,8 +19,6 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_base::driver::{Clock, Ended, Event, Handle, NodeLoop, Ports};
-use tepui_base::node::fresh_rng;
 use tepui_core::agent::{
     AgentNode, ContainerLaunch, FormerExecutor, Input as AgentInput, KillRecord,
 };
@@ -30,6 +28,8 @@ use tepui_core::model::{TaskInfo, TaskState};
 use tepui_core::rng::Rng;
 use tepui_core::time::Now;
 use tepui_mesos::v1;
+use tepui_node::driver::{Clock, Ended, Event, Handle, NodeLoop, Ports};
+use tepui_node::node::fresh_rng;
 use tokio::sync::{Notify, OnceCell, mpsc};
 use tokio::task::JoinHandle;
 

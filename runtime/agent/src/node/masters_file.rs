@@ -3,9 +3,9 @@
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
-use tepui_base::disk::replaced;
 use tepui_core::message::agent::ToAgent;
 use tepui_core::model::MasterInfo;
+use tepui_node::disk::replaced;
 use tokio::sync::watch;
 
 /// The latest list. It is not set in an agent without the flag.

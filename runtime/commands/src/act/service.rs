@@ -14,7 +14,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 use std::ops::ControlFlow;
 use std::time::Duration;
-use tepui_base::http::client::Expect;
+use tepui_node::http::client::Expect;
 use tepui_page::act::Preview;
 use tepui_page::schedulers::{Rows, Scheduler};
 use tepui_page::time::{Moment, SECOND};

@@ -13,9 +13,9 @@ use serde_json::json;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
-use tepui_base::cli::security::Hidden;
-use tepui_base::net::address;
 use tepui_core::access::Mode;
+use tepui_node::cli::security::Hidden;
+use tepui_node::net::address;
 use tepui_security::api::{
     self, Force, Issued, ListedHost, NewAuthority, Purpose, Status, some_of,
 };

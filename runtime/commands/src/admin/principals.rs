@@ -9,8 +9,8 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::json;
 use std::path::PathBuf;
-use tepui_base::cli::mesos_files::MesosFiles;
 use tepui_core::access::{self, Action, Object, Rights};
+use tepui_node::cli::mesos_files::MesosFiles;
 use tepui_security::api::{self, ListedPrincipal, NewToken, Purpose, SetPrincipal, Whoami};
 
 const EXAMPLES: &str = "\

@@ -6,9 +6,9 @@ use crate::answering;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tepui_base::disk::replaced;
-use tepui_base::http::client;
-use tepui_base::net::address;
+use tepui_node::disk::replaced;
+use tepui_node::http::client;
+use tepui_node::net::address;
 
 /// How long a command may be delayed by [`learn`].
 const PATIENCE: Duration = Duration::from_secs(2);

@@ -6,15 +6,15 @@ use hyper::{Request, Response, StatusCode};
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::time::Duration;
-use tepui_base::http::client;
-use tepui_base::http::records::Records;
-use tepui_base::net::socket::Patience;
 use tepui_http::Link;
 use tepui_mesos::media::{Codec, MESSAGE_ACCEPT, MESSAGE_CONTENT_TYPE, PROTOBUF, RECORDIO};
 use tepui_mesos::recordio;
 use tepui_mesos::v1::ContainerId;
 use tepui_mesos::v1::agent::call::{self, Type};
 use tepui_mesos::v1::agent::{Call, Response as Answer};
+use tepui_node::http::client;
+use tepui_node::http::records::Records;
+use tepui_node::net::socket::Patience;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 

@@ -2,9 +2,9 @@
 
 use super::super::leader_page;
 use serde::Deserialize;
-use tepui_base::net::find::Masters;
 use tepui_core::ids::AgentId;
 use tepui_mesos::v1::ContainerId;
+use tepui_node::net::find::Masters;
 use tepui_page::encoded;
 
 /// How many tasks are listed when several fit.

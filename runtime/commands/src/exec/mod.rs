@@ -21,9 +21,6 @@ use signals::EndSignals;
 use std::io::ErrorKind;
 use std::process::ExitCode;
 use std::time::Duration;
-use tepui_base::cli::{Failure, process};
-use tepui_base::net::find::Masters;
-use tepui_base::node::fresh_rng;
 use tepui_core::ids::UpdateId;
 use tepui_mesos::media::Codec;
 use tepui_mesos::recordio::Decoder;
@@ -33,6 +30,9 @@ use tepui_mesos::v1::agent::process_io::data;
 use tepui_mesos::v1::{
     CommandInfo, ContainerId, ContainerInfo, Environment, TtyInfo, container_info, environment,
 };
+use tepui_node::cli::{Failure, process};
+use tepui_node::net::find::Masters;
+use tepui_node::node::fresh_rng;
 use terminal::Raw;
 use tokio::time::timeout;
 

@@ -1,7 +1,7 @@
 //! The signals that end a command, or the program that `tepui exec` runs.
 
-use tepui_base::cli::Failure;
-use tepui_base::cli::process::UnlessIgnored;
+use tepui_node::cli::Failure;
+use tepui_node::cli::process::UnlessIgnored;
 use tokio::signal::unix::SignalKind;
 
 /// The number of the signal for a terminal that was closed.

@@ -2,7 +2,6 @@
 
 use clap::{Args, ValueEnum};
 use std::sync::Arc;
-use tepui_base::cli::Failure;
 use tepui_core::model::CommandInfo;
 use tepui_mesos::convert::task::command_to_v1;
 use tepui_mesos::v1::container_info::{DockerInfo, MesosInfo, Type, docker_info};
@@ -12,6 +11,7 @@ use tepui_mesos::v1::{
     AgentId, ContainerInfo, Image, NetworkInfo, TaskId, TaskInfo, Volume, image,
 };
 use tepui_mesos::{json, protobuf};
+use tepui_node::cli::Failure;
 
 /// What runs a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

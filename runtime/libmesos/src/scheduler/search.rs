@@ -8,8 +8,8 @@ use hyper::header::LOCATION;
 use std::collections::VecDeque;
 use std::io;
 use std::time::{Duration, Instant};
-use tepui_base::net::find::Masters;
 use tepui_mesos::v1::scheduler::{Event, event::Subscribed};
+use tepui_node::net::find::Masters;
 
 const STREAM_ID: &str = "mesos-stream-id";
 

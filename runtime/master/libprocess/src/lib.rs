@@ -9,7 +9,7 @@ extern crate alloc;
 // The macros of the v1 messages. They need `alloc` and `crate::reflect`.
 #[allow(unused_macros)]
 #[macro_use]
-#[path = "../../../../core/mesos/src/declare.rs"]
+#[path = "../../../../core/mesos-v1/src/declare.rs"]
 mod declare;
 
 mod from_driver;

@@ -4,9 +4,9 @@
 use crate::http::masters::Masters;
 use std::future::pending;
 use std::time::Duration;
-use tepui_base::driver::Handle;
 use tepui_core::ids::MasterId;
 use tepui_core::master::MasterNode;
+use tepui_node::driver::Handle;
 
 /// The pause between two checks.
 const PAUSE: Duration = Duration::from_millis(100);

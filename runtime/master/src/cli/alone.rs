@@ -2,8 +2,8 @@
 //! masters.
 
 use super::{Flags, Member, member};
-use tepui_base::cli::Failure;
-use tepui_base::disk::SavedMasters;
+use tepui_node::cli::Failure;
+use tepui_node::disk::SavedMasters;
 
 impl Flags {
     /// Call this if this master's disk is empty. If it was one of several masters before, checks

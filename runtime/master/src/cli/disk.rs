@@ -2,10 +2,10 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use tepui_base::cli::Failure;
-use tepui_base::disk::replaced::Content;
-use tepui_base::disk::{DiskError, Found, Marks, ReplacedFile, Wal, version_1};
 use tepui_core::log::{Damage, Recovered, Write};
+use tepui_node::cli::Failure;
+use tepui_node::disk::replaced::Content;
+use tepui_node::disk::{DiskError, Found, Marks, ReplacedFile, Wal, version_1};
 use tokio::sync::Notify;
 
 /// The size in bytes of a master's new journal file. The file grows when it is full. Never raise

@@ -2,8 +2,8 @@
 
 use super::Flags;
 use std::net::IpAddr;
-use tepui_base::cli::Failure;
-use tepui_base::net::address;
+use tepui_node::cli::Failure;
+use tepui_node::net::address;
 
 /// One master of the list.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,9 +5,9 @@ use crate::security::{Keeper, setting};
 use clap::Args;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_base::cli::mesos_files::MesosFiles;
-use tepui_base::cli::{Failure, security};
 use tepui_core::access::{Access, Change, Mode, Rights};
+use tepui_node::cli::mesos_files::MesosFiles;
+use tepui_node::cli::{Failure, security};
 use tepui_security::api::SetPrincipal;
 use tepui_security::token::is_password;
 

@@ -27,15 +27,6 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use tepui_base::cli::flags::{EndWithParent, Listen, Logging, WireVersion, domain};
-use tepui_base::cli::limits::Limits;
-use tepui_base::cli::process;
-use tepui_base::cli::security::SecurityFlags;
-use tepui_base::cli::{Failure, logging};
-use tepui_base::disk::{Marks, SavedMasters};
-use tepui_base::format;
-use tepui_base::http::browser::Guard;
-use tepui_base::net::masters::{ClusterIdentity, Myself};
 use tepui_core::allocator::AgentOrder;
 use tepui_core::ids::MasterId;
 use tepui_core::log::Recovered;
@@ -43,6 +34,15 @@ use tepui_core::master::Config;
 use tepui_core::model::{Domain, MasterInfo};
 use tepui_core::rng::Rng;
 use tepui_mesos::duration;
+use tepui_node::cli::flags::{EndWithParent, Listen, Logging, WireVersion, domain};
+use tepui_node::cli::limits::Limits;
+use tepui_node::cli::process;
+use tepui_node::cli::security::SecurityFlags;
+use tepui_node::cli::{Failure, logging};
+use tepui_node::disk::{Marks, SavedMasters};
+use tepui_node::format;
+use tepui_node::http::browser::Guard;
+use tepui_node::net::masters::{ClusterIdentity, Myself};
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::Notify;
 use tuning::Tuning;
@@ -142,7 +142,7 @@ pub struct Flags {
     /// zk://host:port[,host:port..]/path. The masters' elections do not need ZooKeeper.
     #[cfg(feature = "zookeeper")]
     #[arg(long, env = "TEPUI_ZK")]
-    pub(crate) zk: Option<tepui_base::zookeeper::Address>,
+    pub(crate) zk: Option<tepui_node::zookeeper::Address>,
     /// How long ZooKeeper waits for a silent master before it removes the master's node.
     #[cfg(feature = "zookeeper")]
     #[arg(

@@ -2,8 +2,8 @@
 
 use super::{Flags, Member, member};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
-use tepui_base::cli::Failure;
-use tepui_base::net::address;
+use tepui_node::cli::Failure;
+use tepui_node::net::address;
 
 /// One entry of `--masters`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -19,11 +19,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use tepui_base::cli::Failure;
-use tepui_base::disk::replaced;
-use tepui_base::driver::Handle;
-use tepui_base::zookeeper::{Address, Node, PREFIX};
 use tepui_core::master::MasterNode;
+use tepui_node::cli::Failure;
+use tepui_node::disk::replaced;
+use tepui_node::driver::Handle;
+use tepui_node::zookeeper::{Address, Node, PREFIX};
 use tokio::time::{sleep, timeout};
 use zookeeper_client::{Client, CreateMode, Error};
 
@@ -358,7 +358,7 @@ impl Registrar {
                 break roster;
             }
             // An operator starts the next master only after `systemctl start` has returned here.
-            tepui_base::cli::notify::ready();
+            tepui_node::cli::notify::ready();
             sleep(PAUSE).await;
         };
         self.enter(roster)

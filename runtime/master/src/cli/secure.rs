@@ -4,13 +4,13 @@ use super::Flags;
 use crate::node::MasterPorts;
 use crate::security::{Keeper, KeeperParts};
 use std::time::Duration;
-use tepui_base::access::Audit;
-use tepui_base::cli::Failure;
-use tepui_base::cli::security::{Applicant, Part, Security};
-use tepui_base::net::find::Masters;
 use tepui_core::ids::MasterId;
 use tepui_core::model::MasterInfo;
 use tepui_mesos::duration;
+use tepui_node::access::Audit;
+use tepui_node::cli::Failure;
+use tepui_node::cli::security::{Applicant, Part, Security};
+use tepui_node::net::find::Masters;
 
 /// Certificates count whole seconds, and a renewal takes up to one.
 const LIFETIME_MIN: Duration = Duration::from_secs(4);

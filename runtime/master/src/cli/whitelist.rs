@@ -8,10 +8,10 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_base::cli::Failure;
-use tepui_base::driver::Handle;
 use tepui_core::master::leading::Whitelist;
 use tepui_core::master::{Input, MasterNode};
+use tepui_node::cli::Failure;
+use tepui_node::driver::Handle;
 
 /// The time between two reads.
 const INTERVAL: Duration = Duration::from_secs(1);

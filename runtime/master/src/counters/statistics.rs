@@ -4,13 +4,13 @@ use super::frameworks::Frameworks;
 use super::timing::Timings;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
-use tepui_base::histogram::{ALLOCATION, INPUT, REGISTRY_STORE, TASK_LAUNCH};
 use tepui_core::ids::{FrameworkId, Peer, TaskId};
 use tepui_core::master::leading::{self, Probe};
 use tepui_core::master::{MasterNode, Notice};
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{OperationState, TaskState};
 use tepui_core::time::{Now, Time};
+use tepui_node::histogram::{ALLOCATION, INPUT, REGISTRY_STORE, TASK_LAUNCH};
 
 /// How many tasks are measured that do not run yet. Others are left out.
 const LAUNCHES_MAX: usize = 100_000;

@@ -6,9 +6,9 @@ use axum::Router;
 use axum::extract::State;
 use axum::response::Response;
 use axum::routing::get;
-use tepui_base::http::reply::not_found;
-use tepui_base::http::{ending, invariants};
 use tepui_core::invariant::Cost;
+use tepui_node::http::reply::not_found;
+use tepui_node::http::{ending, invariants};
 
 /// All endpoints of a master except the scheduler API.
 pub fn of_master(master: &MasterHttp) -> Router {

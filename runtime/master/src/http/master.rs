@@ -11,15 +11,15 @@ use axum::response::Response;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use tepui_base::access::Caller;
-use tepui_base::driver::{Clock, Handle};
-use tepui_base::http::body::Bodies;
-use tepui_base::http::ending;
-use tepui_base::verbosity::Verbosity;
 use tepui_core::log::ChangeState;
 use tepui_core::master::MasterNode;
 use tepui_core::master::leading::Snapshot;
 use tepui_core::registry::OperatorState;
+use tepui_node::access::Caller;
+use tepui_node::driver::{Clock, Handle};
+use tepui_node::http::body::Bodies;
+use tepui_node::http::ending;
+use tepui_node::verbosity::Verbosity;
 
 /// Facts that never change while a master runs.
 #[derive(Clone, Debug, Default)]

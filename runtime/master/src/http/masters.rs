@@ -10,17 +10,17 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-use tepui_base::access::Caller;
-use tepui_base::disk::replaced;
-use tepui_base::format;
-use tepui_base::http::ending;
-use tepui_base::http::reply::{json, method_not_allowed, text};
 use tepui_core::access::{Action, Object};
 use tepui_core::ids::MasterId;
 use tepui_core::log::{Change, ChangeState, Snapshot, Write};
 use tepui_core::master::{Input, MasterNode};
 use tepui_core::model::MasterInfo;
 use tepui_core::registry::snapshot;
+use tepui_node::access::Caller;
+use tepui_node::disk::replaced;
+use tepui_node::format;
+use tepui_node::http::ending;
+use tepui_node::http::reply::{json, method_not_allowed, text};
 
 /// The longest accepted request body.
 const BODY_BYTES_MAX: usize = 4 << 10;

@@ -4,8 +4,8 @@
 use super::classic::metrics::METRICS;
 use axum::http::Method;
 use axum::http::request::Parts;
-use tepui_base::access::Need;
 use tepui_core::access::Action;
+use tepui_node::access::Need;
 use tepui_page::{assets, login, routes};
 
 /// The master's table for its gate.

@@ -5,13 +5,13 @@ use super::cluster::{Cluster, include};
 use super::roles;
 use std::collections::HashMap;
 use std::sync::Arc;
-use tepui_base::access::Caller;
-use tepui_base::access::objects::{Owner, roles_of};
 use tepui_core::access::{Action, Object, Rights};
 use tepui_core::master::leading::{AgentPart, Leading, MaintenanceStatus, Snapshot};
 use tepui_core::model::{AgentInfo, FrameworkInfo, TaskInfo};
 use tepui_core::registry::OperatorState;
 use tepui_core::resources::{Resource, Resources, Role};
+use tepui_node::access::Caller;
+use tepui_node::access::objects::{Owner, roles_of};
 
 /// Whether a role may be viewed.
 #[must_use]

@@ -7,7 +7,6 @@ use super::routes::{Asked, Declined, Done, conflict, invalid};
 use crate::http::leader::LeaderView;
 use std::net::IpAddr;
 use std::time::Duration;
-use tepui_base::net::address;
 use tepui_core::access::{
     Access, Action, Change, Grant, Host, HostId, Mode, NAME_BYTES_MAX, Object, PATTERNS_MAX,
     why_revoked,
@@ -15,6 +14,7 @@ use tepui_core::access::{
 use tepui_core::ids::MasterId;
 use tepui_core::message::operator::Refusal;
 use tepui_http::secure::{Name, key_digest};
+use tepui_node::net::address;
 use tepui_security::api::{self, Identity, Joined, ListedHost};
 use tepui_security::bytes::unhex;
 use tepui_security::certificates::{self, Subject};

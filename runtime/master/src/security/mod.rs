@@ -24,12 +24,12 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_base::access::{Audit, Gate};
-use tepui_base::driver::Handle;
 use tepui_core::access::{Access, Change, HostId, Sealed};
 use tepui_core::master::{Input, MasterNode};
 use tepui_core::message::operator::{Refusal, Request};
 use tepui_core::model::MasterInfo;
+use tepui_node::access::{Audit, Gate};
+use tepui_node::driver::Handle;
 use tepui_security::folder::Folder;
 use tokio::sync::watch;
 
@@ -126,7 +126,7 @@ impl Keeper {
     /// How many previous values of a secret are kept. It is zero while a master of an earlier
     /// release answers, because that master could not read the change.
     pub async fn secret_history(&self) -> u8 {
-        let writes_as_earlier = tepui_base::format::get().version() < tepui_core::wire::VERSION;
+        let writes_as_earlier = tepui_node::format::get().version() < tepui_core::wire::VERSION;
         if self.parts.secret_history == 0 || writes_as_earlier {
             return 0;
         }

@@ -14,13 +14,13 @@ use axum::routing::any;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
-use tepui_base::access::{Caller, Need};
-use tepui_base::cli::security;
-use tepui_base::http::refusal::IntoAnswer;
-use tepui_base::http::reply::{Answered, json, method_not_allowed, text};
 use tepui_core::access::{Access, Action, Change, Mode, Object};
 use tepui_core::message::operator::Refusal;
 use tepui_http::secure::Arrival;
+use tepui_node::access::{Caller, Need};
+use tepui_node::cli::security;
+use tepui_node::http::refusal::IntoAnswer;
+use tepui_node::http::reply::{Answered, json, method_not_allowed, text};
 use tepui_security::api;
 
 /// The longest body of an administrator, who may import many principals, and of other callers.
@@ -192,7 +192,7 @@ async fn serve(State(master): State<MasterHttp>, request: Request) -> Answered {
     }
     let arrival = head.extensions.get().cloned();
     let asked = Asked {
-        arrival: arrival.ok_or_else(tepui_base::http::ending)?,
+        arrival: arrival.ok_or_else(tepui_node::http::ending)?,
         access: master.security.access(),
         master,
         caller,

@@ -5,12 +5,12 @@ use super::authority::pin;
 use super::directory::{Ticket, check_token};
 use super::routes::{Asked, Declined, Done, conflict, invalid};
 use std::time::Duration;
-use tepui_base::access::{Caller, Denied, Known, Whois};
 use tepui_core::access::{
     Access, Action, Change, Grant, HostId, Object, Principal, TokenId, why_revoked,
 };
 use tepui_core::message::operator::Refusal;
 use tepui_http::secure::Name;
+use tepui_node::access::{Caller, Denied, Known, Whois};
 use tepui_security::api::{self, Issued, ListedPrincipal, ListedToken, Purpose};
 use tepui_security::certificates;
 use tepui_security::token::{self, Terms, Token, seconds};

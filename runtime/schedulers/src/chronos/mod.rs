@@ -35,9 +35,9 @@ use route::Route;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_base::access::{Caller, Known};
 use tepui_core::time::Wall;
 use tepui_jobs::{Calendar, CatchUp, Jobs};
+use tepui_node::access::{Caller, Known};
 use tepui_workload::DefaultUser;
 
 /// The paths below which Chronos 2.4 and Chronos 3.0 serve their APIs.

@@ -6,9 +6,9 @@ use super::{Api, PREFIXES};
 use crate::rights::may_launch;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use tepui_base::access::{Caller, Need};
 use tepui_core::access::{Action, Object};
 use tepui_jobs::{Error, Job, JobName, Jobs, Request, Trigger};
+use tepui_node::access::{Caller, Need};
 
 /// A path for each request, below each of the prefixes.
 const BELOW: [&str; 25] = [

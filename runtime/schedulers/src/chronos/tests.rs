@@ -3,10 +3,10 @@ use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
-use tepui_base::access::Known;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
 use tepui_core::time::{Now, Time};
+use tepui_node::access::Known;
 
 const LATER: &str = "R5/2999-01-31T02:30:00Z/P1M";
 

@@ -14,15 +14,15 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::AsFd;
 use std::time::Duration;
-use tepui_base::access::{Gate, Need};
-use tepui_base::cli::{Failure, exposure};
-use tepui_base::http::browser::{Guard, Names};
-use tepui_base::http::connections::Connections;
-use tepui_base::http::{self, Served};
-use tepui_base::net::listener::{self, EXHAUSTED_PAUSE};
-use tepui_base::net::socket::Patience;
 use tepui_core::invariant::{self, Cost};
 use tepui_http::secure::Expect;
+use tepui_node::access::{Gate, Need};
+use tepui_node::cli::{Failure, exposure};
+use tepui_node::http::browser::{Guard, Names};
+use tepui_node::http::connections::Connections;
+use tepui_node::http::{self, Served};
+use tepui_node::net::listener::{self, EXHAUSTED_PAUSE};
+use tepui_node::net::socket::Patience;
 
 /// The largest number of HTTP connections. One more replaces the one that was idle for longest.
 const CONNECTIONS_MAX: u64 = 16_384;

@@ -7,8 +7,8 @@ use crate::chronos::{Defaults, Receiver, ReceiverKind, Settings};
 use clap::Args;
 use std::process::ExitCode;
 use std::time::Duration;
-use tepui_base::cli::Failure;
 use tepui_jobs::{Config, Jobs};
+use tepui_node::cli::Failure;
 
 /// Flags of `tepui cron`.
 #[derive(Clone, Debug, Args)]

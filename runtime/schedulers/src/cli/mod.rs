@@ -15,13 +15,13 @@ use flags::InstanceFlags;
 use std::num::NonZero;
 use std::process::ExitCode;
 use std::time::Duration;
-use tepui_base::access::Audit;
-use tepui_base::cli::process::{self, Signals};
-use tepui_base::cli::{Failure, logging};
-use tepui_base::driver::{Clock, Ended};
-use tepui_base::node::fresh_rng;
 use tepui_core::model::FrameworkInfo;
 use tepui_core::scheduler::replicated::{Config, Input, ReplicatedNode};
+use tepui_node::access::Audit;
+use tepui_node::cli::process::{self, Signals};
+use tepui_node::cli::{Failure, logging};
+use tepui_node::driver::{Clock, Ended};
+use tepui_node::node::fresh_rng;
 use tokio::net::TcpListener;
 
 /// The scheduler of services.
@@ -97,7 +97,7 @@ fn run<L: HostedRecordable>(
         let (clock, masters) = (Clock::start(), flags.master.addresses().to_vec());
         let machine = ReplicatedNode::<L>::new(node, config, info, &rng, masters, clock.now());
         let node = InstanceLoop::new(machine, clock, flags.master.clone(), owner, recording);
-        tepui_base::cli::notify::ready();
+        tepui_node::cli::notify::ready();
         until_stopped(node, signals).await
     })
 }

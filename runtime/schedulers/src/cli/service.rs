@@ -10,9 +10,9 @@ use clap::Args;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::ExitCode;
 use std::time::Duration;
-use tepui_base::cli::Failure;
-use tepui_base::net::address;
 use tepui_core::resources::Role;
+use tepui_node::cli::Failure;
+use tepui_node::net::address;
 use tepui_services::{Config, Reclaim, Services};
 
 /// Flags of `tepui service`.

@@ -2,7 +2,7 @@
 //! no effect.
 
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
-use tepui_base::cli::report;
+use tepui_node::cli::report;
 
 /// Groups of flags, each with the reason why it is not needed.
 const UNNEEDED: [(&[&str], &str); 5] = [

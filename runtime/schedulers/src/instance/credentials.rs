@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use ring::digest::{SHA256, digest};
 use std::fmt;
 use std::str::FromStr;
-use tepui_base::access::Caller;
+use tepui_node::access::Caller;
 
 /// The value of `--http_credentials`. Only its hash is kept.
 #[derive(Clone)]

@@ -11,9 +11,9 @@ use axum::response::Response;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use std::time::Duration;
-use tepui_base::access::Caller;
 use tepui_http::Link;
 use tepui_http::secure::Expect;
+use tepui_node::access::Caller;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 

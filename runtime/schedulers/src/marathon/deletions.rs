@@ -1,7 +1,7 @@
 //! Writes a line to the log and to the audit log for each volume that the scheduler deletes.
 
 use crate::instance::{Instance, Subscription, Update};
-use tepui_base::access::Audit;
+use tepui_node::access::Audit;
 use tepui_services::{Deletion, Event, Output, Services};
 
 /// One step can remove all apps, each instance with its volumes.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
-use tepui_base::cli::Failure;
+use tepui_node::cli::Failure;
 use toml::{Spanned, Value};
 
 /// The file's name in the work directory.
@@ -145,7 +145,7 @@ impl NodeConfig {
     }
 
     pub(super) fn write(&self, folder: &Path) -> Result<(), Failure> {
-        tepui_base::disk::replaced::write(&folder.join(FILE), self.text().as_bytes())
+        tepui_node::disk::replaced::write(&folder.join(FILE), self.text().as_bytes())
             .map_err(|error| Failure::run(error.to_string()))
     }
 

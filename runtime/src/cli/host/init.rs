@@ -10,7 +10,7 @@ use clap::Args;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use tepui_base::cli::{Failure, process, report};
+use tepui_node::cli::{Failure, process, report};
 use tepui_security::api::{self, Issued, Login, NewToken, OwnAuthority, Purpose};
 use tepui_security::certificates::LIFETIME;
 use tepui_security::folder::{self, Folder};

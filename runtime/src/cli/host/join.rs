@@ -10,9 +10,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket}
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use tepui_base::cli::{Failure, process};
-use tepui_base::http::secure::Name;
-use tepui_base::net::address;
+use tepui_node::cli::{Failure, process};
+use tepui_node::http::secure::Name;
+use tepui_node::net::address;
 use tepui_security::api::{Identity, Purpose};
 use tepui_security::certificates;
 use tepui_security::folder::{self, Folder, Refused};

@@ -19,7 +19,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown};
 use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::time::SystemTime;
-use tepui_base::cli::report;
+use tepui_node::cli::report;
 
 /// The `ExecCondition=` of a part: it fails if the host does not run that part. Errors are left to
 /// the part, because systemd would skip it, and show no failure.

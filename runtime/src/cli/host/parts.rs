@@ -6,9 +6,9 @@ use super::{shared, units};
 use crate::cli::supervisor::Part;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use tepui_base::cli::Failure;
-use tepui_base::http::secure::Name;
 use tepui_master::cli::member;
+use tepui_node::cli::Failure;
+use tepui_node::http::secure::Name;
 use tepui_security::folder::Folder;
 
 /// The file with the list of masters, in the work directory.

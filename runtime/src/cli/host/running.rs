@@ -9,10 +9,10 @@ use serde::de::DeserializeOwned;
 use std::cell::Cell;
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime};
-use tepui_base::cli::{Failure, report, security};
-use tepui_base::http::client::{self, Answer};
-use tepui_base::http::secure::Expect;
 use tepui_master::http::masters::{Masters, Progress, Reply, Wanted};
+use tepui_node::cli::{Failure, report, security};
+use tepui_node::http::client::{self, Answer};
+use tepui_node::http::secure::Expect;
 use tepui_schedulers::cli::{CRON, SERVICE};
 use tokio::task::JoinSet;
 

@@ -10,10 +10,10 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use tepui_base::cli::process::WorkDirLock;
-use tepui_base::cli::{Failure, report};
-use tepui_base::net::address;
 use tepui_core::resources::{self, Attributes, Resources};
+use tepui_node::cli::process::WorkDirLock;
+use tepui_node::cli::{Failure, report};
+use tepui_node::net::address;
 
 /// The folder with the host's identity, in the work directory.
 pub(super) const SECURITY: &str = "security";

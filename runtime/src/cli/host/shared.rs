@@ -4,9 +4,9 @@
 use super::config::{self, NodeConfig, Role};
 use serde::Deserialize;
 use std::collections::BTreeMap;
-use tepui_base::cli::report;
 use tepui_core::master::leading;
 use tepui_mesos::duration;
+use tepui_node::cli::report;
 
 /// What `tepui init` sets. Clusters that were made without one of these keep its flag's default.
 const NEW_CLUSTER: &[(Role, &str, &str)] = &[

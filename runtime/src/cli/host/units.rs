@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::time::{Duration, SystemTime};
-use tepui_base::cli::{Failure, process, report};
+use tepui_node::cli::{Failure, process, report};
 
 /// The work directory of the units.
 const FOLDER: &str = "/var/lib/tepui/node";

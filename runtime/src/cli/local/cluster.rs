@@ -4,8 +4,8 @@ use super::ports::Ports;
 use super::{Flags, folder};
 use crate::cli::supervisor::{Part, READY_PAUSE, Supervisor, WATCH_PAUSE};
 use std::path::Path;
-use tepui_base::cli::{Failure, report};
-use tepui_base::http::client;
+use tepui_node::cli::{Failure, report};
+use tepui_node::http::client;
 use tepui_schedulers::cli::CRON;
 
 /// Makes an agent report the end of its former tasks, leave the cluster, and exit. An agent with

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use tepui_base::cli::exposure::is_beyond_loopback;
-use tepui_base::cli::{process, report};
+use tepui_node::cli::exposure::is_beyond_loopback;
+use tepui_node::cli::{process, report};
 
 /// Warns, and names the addresses of this host if the cluster listens on all of them.
 pub(super) fn announce(ip: IpAddr, port: u16) {

@@ -2,8 +2,8 @@
 
 use super::Flags;
 use std::net::{IpAddr, SocketAddr, TcpListener};
-use tepui_base::cli::Failure;
-use tepui_base::net::listener::for_many_clients;
+use tepui_node::cli::Failure;
+use tepui_node::net::listener::for_many_clients;
 use tepui_schedulers::cli::{CRON, Kind, SERVICE};
 
 /// How many ports are tried to find free ones for the agents. They start after the masters' ports.

@@ -2,9 +2,9 @@
 
 use super::{Cluster, PAUSE, show};
 use std::time::Instant;
-use tepui_base::cli::Failure;
 use tepui_master::cli::Member;
 use tepui_master::http::masters::{Progress, Reply, Wanted};
+use tepui_node::cli::Failure;
 
 pub(super) fn add(master: &Member) -> Wanted {
     Wanted::Add {

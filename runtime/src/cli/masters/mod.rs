@@ -13,13 +13,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_base::cli::Failure;
-use tepui_base::cli::process;
-use tepui_base::http::client;
 use tepui_commands::credentials::refusal;
 use tepui_commands::{Access, Reach, daily};
 use tepui_master::http::masters::Masters;
 use tepui_mesos::duration;
+use tepui_node::cli::Failure;
+use tepui_node::cli::process;
+use tepui_node::http::client;
 use tokio::task::JoinSet;
 
 use tepui_master::cli::{Member, member};

@@ -7,12 +7,6 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
-use tepui_base::cli::Failure;
-use tepui_base::cli::process::WorkDirLock;
-use tepui_base::disk::replaced::{self, Content};
-use tepui_base::disk::{DiskError, Wal, peek, version_1};
-use tepui_base::driver::Clock;
-use tepui_base::node::fresh_rng;
 use tepui_core::durable::WriteSequence;
 use tepui_core::ids::MasterId;
 use tepui_core::log::{Damage, Incarnation, Recovered, Snapshot, Write, rescue};
@@ -20,7 +14,13 @@ use tepui_core::master::rescue::{Rescued, registry};
 use tepui_core::model::MasterInfo;
 use tepui_master::cli::owner;
 use tepui_master::cli::{JOURNAL_BYTES, Member, records};
-use tepui_show::say;
+use tepui_node::cli::Failure;
+use tepui_node::cli::process::WorkDirLock;
+use tepui_node::disk::replaced::{self, Content};
+use tepui_node::disk::{DiskError, Wal, peek, version_1};
+use tepui_node::driver::Clock;
+use tepui_node::node::fresh_rng;
+use tepui_render::say;
 use tokio::sync::Notify;
 
 #[allow(clippy::needless_pass_by_value)] // As `map_err` calls it.

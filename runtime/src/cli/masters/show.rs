@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_master::http::masters::Masters;
 use tepui_master::http::ui::releases;
-use tepui_show::say;
+use tepui_render::say;
 
 /// How long a master may take to report its release. It may answer the leader, but not this host.
 const TIMEOUT: Duration = Duration::from_millis(500);

@@ -4,7 +4,7 @@ use crate::support::PATIENCE;
 use crate::support::secure::{SecureCluster, basic};
 use crate::support::until;
 use serde_json::{Value, json};
-use tepui_base::access::PLACES_MAX;
+use tepui_node::access::PLACES_MAX;
 use tepui_testkit::http::{Connection, IN_JSON, Response, read_record};
 use tepui_testkit::identity::Identity;
 

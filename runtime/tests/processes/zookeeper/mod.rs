@@ -17,7 +17,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
-use tepui_base::zookeeper::{Address, leader};
+use tepui_node::zookeeper::{Address, leader};
 use zookeeper_client::{Acls, Client, CreateMode, Error};
 
 /// The folder in which Debian, and distributions based on it, install ZooKeeper and its libraries.

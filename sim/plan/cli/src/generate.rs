@@ -4,7 +4,7 @@
 //! one, as in published traces. The same seed gives the same lists.
 
 use tepui_core::rng::SplitMix64;
-use tepui_show::{Cell, Table};
+use tepui_render::{Cell, Table};
 
 /// The number of machines in a rack, and of racks in a zone.
 const MACHINES_PER_RACK: usize = 5;

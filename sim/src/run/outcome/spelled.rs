@@ -7,8 +7,8 @@ use crate::run::{Plan, Run};
 use crate::time::SimTime;
 use std::time::Duration;
 use tepui_core::message::operator::Amount;
-use tepui_story::Filter;
-use tepui_story::shrink::Drawn;
+use tepui_explain::Filter;
+use tepui_explain::shrink::Drawn;
 
 /// The kinds of random faults that do something which no step can do.
 const UNSPELLED: [&str; 6] = [

@@ -11,7 +11,7 @@ use needs::{NEEDS, Need};
 use std::io::{Write, stdout};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use tepui_base::cli::{Failure, process};
+use tepui_node::cli::{Failure, process};
 
 /// Flags of `tepui doctor`.
 #[derive(Clone, Debug, Args)]

@@ -28,8 +28,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
-use tepui_base::driver::Handle;
 use tepui_core::agent::{AgentNode, Input};
+use tepui_node::driver::Handle;
 use trash::Trash;
 
 /// How often free space is measured.

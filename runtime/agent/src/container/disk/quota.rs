@@ -6,10 +6,10 @@ use crate::container::launch::Containers;
 use std::collections::BTreeSet;
 use std::mem;
 use std::time::Duration;
-use tepui_base::driver::Handle;
 use tepui_core::agent::{AgentNode, Input};
 use tepui_core::model::{Reason, Termination};
 use tepui_mesos::v1::DiskStatistics;
+use tepui_node::driver::Handle;
 
 /// Checks all containers from time to time, until the node ends. They are measured every
 /// `interval`.

@@ -15,11 +15,11 @@ use controller::Controller;
 use estimator::{Estimator, Sample};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
-use tepui_base::driver::Handle;
 use tepui_core::agent::{AgentNode, Input};
 use tepui_core::ids::ContainerId;
 use tepui_core::model::{Reason, Termination};
 use tepui_core::resources::{Resource, Resources};
+use tepui_node::driver::Handle;
 
 /// How often containers are measured, unless estimates are wanted more often.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);

@@ -18,10 +18,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
-use tepui_base::access::{Caller, Gate, How, Known};
-use tepui_base::disk::replaced;
 use tepui_core::agent::Write;
 use tepui_core::resources::Resources;
+use tepui_node::access::{Caller, Gate, How, Known};
+use tepui_node::disk::replaced;
 
 /// The [`Ledger`], in the work directory.
 const LEDGER: &str = "meta/volumes";

@@ -12,14 +12,14 @@ use axum::response::Response;
 use http_body_util::BodyExt;
 use std::collections::VecDeque;
 use std::time::Duration;
-use tepui_base::http::refusal::IntoAnswer;
-use tepui_base::http::reply::empty;
 use tepui_mesos::media::{Codec, Media, RECORDIO, Refusal};
 use tepui_mesos::recordio::Decoder;
 use tepui_mesos::v1::agent::call::{AttachContainerInput, Type, attach_container_input as input};
 use tepui_mesos::v1::agent::process_io::{self, control, data};
 use tepui_mesos::v1::agent::{Call, ProcessIo};
 use tepui_mesos::v1::tty_info::WindowSize;
+use tepui_node::http::refusal::IntoAnswer;
+use tepui_node::http::reply::empty;
 
 /// For how long a request is read after the program has ended. A client that sees its connection
 /// close while it still sends would report an error.

@@ -10,13 +10,13 @@ use axum::response::Response;
 use std::future::Future;
 use std::pin::pin;
 use std::time::Duration;
-use tepui_base::http::hangup::Hangup;
-use tepui_base::http::records::Records;
 use tepui_mesos::media::{Codec, Media};
 use tepui_mesos::recordio;
 use tepui_mesos::v1;
 use tepui_mesos::v1::agent::ProcessIo;
 use tepui_mesos::v1::agent::process_io::{self, control, data};
+use tepui_node::http::hangup::Hangup;
+use tepui_node::http::records::Records;
 use tokio::sync::mpsc;
 
 /// An answer that streams a container's output until it ends. `own` names the container that was

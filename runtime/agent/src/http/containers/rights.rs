@@ -7,12 +7,12 @@ use super::call::Part;
 use crate::container::ownership::Ownership;
 use axum::http::request::Parts;
 use std::sync::Arc;
-use tepui_base::access::Caller;
 use tepui_core::access::{Action, Launch, Object};
 use tepui_core::ids::ContainerId;
 use tepui_mesos::launch::{of_parts, of_task};
 use tepui_mesos::media::Refusal;
 use tepui_mesos::v1::agent::call::Type;
+use tepui_node::access::Caller;
 
 /// The sender of a call.
 #[derive(Clone, Debug)]

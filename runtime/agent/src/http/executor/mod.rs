@@ -21,13 +21,6 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_base::access::Caller;
-use tepui_base::driver::Handle;
-use tepui_base::http::body::{self, Bodies};
-use tepui_base::http::refusal::{IntoAnswer, media_headers};
-use tepui_base::http::reply::empty;
-use tepui_base::net::Links;
-use tepui_base::net::listener::InboundNames;
 use tepui_core::access::{Action, Object};
 use tepui_core::agent::{AgentNode, ExecutorState, Input};
 use tepui_core::ids::{ContainerId, ExecutorId, FrameworkId, Peer};
@@ -36,6 +29,13 @@ use tepui_mesos::convert::executor::call_to_core;
 use tepui_mesos::media::{Codec, Refusal, answer_codec, request_codec};
 use tepui_mesos::v1;
 use tepui_mesos::v1::executor_info::Type;
+use tepui_node::access::Caller;
+use tepui_node::driver::Handle;
+use tepui_node::http::body::{self, Bodies};
+use tepui_node::http::refusal::{IntoAnswer, media_headers};
+use tepui_node::http::reply::empty;
+use tepui_node::net::Links;
+use tepui_node::net::listener::InboundNames;
 
 /// The state that the executor API needs.
 #[derive(Clone, Debug)]

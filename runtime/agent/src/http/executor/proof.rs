@@ -15,11 +15,11 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_base::access::{Caller, Gate, How, Known};
 use tepui_core::access::{Mode, Rights, Verb};
 use tepui_core::ids::ContainerId;
 use tepui_http::secure::Arrival;
 use tepui_isolation::network::client_socket;
+use tepui_node::access::{Caller, Gate, How, Known};
 use tokio::sync::Semaphore;
 
 /// How many searches for the owner of a socket run at once. Any client can cause one.

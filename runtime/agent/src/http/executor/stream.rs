@@ -5,13 +5,13 @@ use axum::body::{Body, Bytes};
 use axum::http::{StatusCode, header};
 use axum::response::Response;
 use std::time::Duration;
-use tepui_base::http::records::Records;
-use tepui_base::net::connection::Requests;
 use tepui_core::message::executor::Event;
 use tepui_mesos::convert::executor::event_to_v1;
 use tepui_mesos::media::Codec;
 use tepui_mesos::recordio;
 use tepui_mesos::v1;
+use tepui_node::http::records::Records;
+use tepui_node::net::connection::Requests;
 use tokio::sync::mpsc;
 
 /// How many encoded records wait for the connection. Further events wait unencoded, because they

@@ -12,9 +12,9 @@ use crate::node::executor;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use tepui_base::driver::Handle;
 use tepui_core::agent::{AgentNode, Effect, Input, Write};
 use tepui_core::ids::ContainerId;
+use tepui_node::driver::Handle;
 
 /// Performs the effects on containers and executors.
 #[derive(Clone, Debug)]

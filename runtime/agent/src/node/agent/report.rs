@@ -1,10 +1,10 @@
 //! Keeps the message in which an agent registers again within the size of a frame.
 
 use std::sync::Arc;
-use tepui_base::net::framing::FRAME_BYTES_MAX;
 use tepui_core::message::agent::ToMaster;
 use tepui_core::model::{CommandInfo, TaskInfo};
 use tepui_core::wire;
+use tepui_node::net::framing::FRAME_BYTES_MAX;
 
 /// How large the descriptions of all tasks may be. The rest of the frame is for their statuses.
 const DESCRIPTIONS_BYTES_MAX: usize = FRAME_BYTES_MAX / 2;

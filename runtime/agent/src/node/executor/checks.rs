@@ -7,8 +7,6 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_base::driver::Handle;
-use tepui_base::http::client;
 use tepui_core::executor::{CheckKind, CheckPolicy, CommandExecutor, HealthPolicy, Input, Watch};
 use tepui_core::ids::TaskId;
 use tepui_core::model::CommandInfo;
@@ -16,6 +14,8 @@ use tepui_mesos::convert::task::command_to_core;
 use tepui_mesos::convert::{ids, time};
 use tepui_mesos::protobuf;
 use tepui_mesos::v1::{self, check_info, check_status_info, network_info};
+use tepui_node::driver::Handle;
+use tepui_node::http::client;
 
 /// How many causes of failed health checks are written to a sandbox. They count towards its quota.
 const CAUSES_MAX: usize = 100;

@@ -126,7 +126,7 @@ fn read(file: &Path) -> Result<Vec<Change>, Failure> {
             "it has 1 MiB or more; post it to the scheduler's API".into(),
         ));
     }
-    let documents = tepui_base::json_file::parse_or(&bytes, read_yaml).map_err(invalid)?;
+    let documents = tepui_node::json_file::parse_or(&bytes, read_yaml).map_err(invalid)?;
     let definitions = documents.into_iter().flat_map(|document| match document {
         Value::Array(several) => several,
         one => vec![one],

@@ -18,11 +18,11 @@ use std::io::{self, Read, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tepui_base::http::client::Expect;
-use tepui_base::http::records::Records;
-use tepui_base::net::socket::Patience;
 use tepui_core::ids::AgentId;
 use tepui_http::Link;
+use tepui_node::http::client::Expect;
+use tepui_node::http::records::Records;
+use tepui_node::net::socket::Patience;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 

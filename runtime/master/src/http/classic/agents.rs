@@ -5,7 +5,6 @@ use crate::http::cluster::{Cluster, UsageSums, place};
 use crate::http::operator::settings::drain_to_v1;
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
-use tepui_base::http::amounts::{Amounts, Named, by_role};
 use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_core::master::leading::AgentPart;
 use tepui_core::model::{AgentInfo, TaskState};
@@ -13,6 +12,7 @@ use tepui_core::resources::Resources;
 use tepui_mesos::convert::agent::{AGENT_PATH, MESOS_VERSION, agent_capabilities};
 use tepui_mesos::convert::resources::{Form, to_v1};
 use tepui_mesos::convert::time::wall_to_seconds;
+use tepui_node::http::amounts::{Amounts, Named, by_role};
 
 /// The agent's libprocess address, e.g. `slave(1)@10.0.0.7:5051`.
 #[must_use]

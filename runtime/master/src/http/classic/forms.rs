@@ -10,9 +10,6 @@ use axum::http::Method;
 use axum::http::request::Parts;
 use axum::response::Response;
 use std::time::Duration;
-use tepui_base::access::Caller;
-use tepui_base::http::refusal::IntoAnswer;
-use tepui_base::http::reply::{Answered, Parameters, json, method_not_allowed};
 use tepui_core::master::MasterNode;
 use tepui_core::message::operator::Request;
 use tepui_core::model::ResourceOperation;
@@ -21,6 +18,9 @@ use tepui_mesos::json::{self as codec, JsonError, Shown};
 use tepui_mesos::media::Refusal;
 use tepui_mesos::v1;
 use tepui_mesos::v1::quota::QuotaRequest;
+use tepui_node::access::Caller;
+use tepui_node::http::refusal::IntoAnswer;
+use tepui_node::http::reply::{Answered, Parameters, json, method_not_allowed};
 
 /// How long a body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);

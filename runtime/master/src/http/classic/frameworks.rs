@@ -5,7 +5,6 @@ use super::tasks::{Each, Executor, List, Offered, Task};
 use crate::http::cluster::{Cluster, UsageSums, include};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
-use tepui_base::http::amounts::Amounts;
 use tepui_core::ids::FrameworkId;
 use tepui_core::master::leading::{EndedPart, FrameworkPart, TaskPart};
 use tepui_core::model::FrameworkInfo;
@@ -16,6 +15,7 @@ use tepui_mesos::convert::time::wall_to_seconds;
 use tepui_mesos::convert::{restore, wants};
 use tepui_mesos::json::Shown;
 use tepui_mesos::v1;
+use tepui_node::http::amounts::Amounts;
 
 /// The framework's id. Every framework of a leader has one.
 #[must_use]

@@ -12,11 +12,6 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::SystemTime;
-use tepui_base::access::Caller;
-use tepui_base::histogram::OF_MASTER;
-use tepui_base::http::metrics::{amount, of_host};
-use tepui_base::http::reply::{Parameters, json};
-use tepui_base::http::{ending, prometheus};
 use tepui_core::access::{Action, Object, Verb};
 use tepui_core::allocator::Figures;
 use tepui_core::ids::AgentId;
@@ -28,6 +23,11 @@ use tepui_core::placement::Mix;
 use tepui_core::registry::Registrar;
 use tepui_core::resources::Role;
 use tepui_core::wire;
+use tepui_node::access::Caller;
+use tepui_node::histogram::OF_MASTER;
+use tepui_node::http::metrics::{amount, of_host};
+use tepui_node::http::reply::{Parameters, json};
+use tepui_node::http::{ending, prometheus};
 
 /// The metrics in any form. Mesos' ACLs know them by this path.
 pub const METRICS: &str = "/metrics/snapshot";
@@ -38,7 +38,7 @@ pub async fn snapshot(
     caller: Caller,
     asked: Parameters,
 ) -> Response {
-    if let Some(refused) = tepui_base::http::reply::bad_timeout(&asked) {
+    if let Some(refused) = tepui_node::http::reply::bad_timeout(&asked) {
         return refused;
     }
     match all(&master, &caller).await {

@@ -20,13 +20,13 @@ use axum::response::Response;
 use axum::routing::{MethodRouter, any};
 use serde_json::json as value;
 use std::sync::Arc;
-use tepui_base::access::Caller;
-use tepui_base::http::metrics::system_page;
-use tepui_base::http::process::shown_flags;
-use tepui_base::http::reply::{Parameters, empty, json, method_not_allowed, text, written};
-use tepui_base::http::{ending, version};
 use tepui_core::access::{Action, Object};
 use tepui_mesos::duration;
+use tepui_node::access::Caller;
+use tepui_node::http::metrics::system_page;
+use tepui_node::http::process::shown_flags;
+use tepui_node::http::reply::{Parameters, empty, json, method_not_allowed, text, written};
+use tepui_node::http::{ending, version};
 
 /// Mesos' prefix for a master's endpoints.
 const PREFIX: &str = "/master";

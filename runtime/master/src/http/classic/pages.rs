@@ -8,15 +8,15 @@ use crate::http::master::About;
 use crate::http::roles::{self, RoleSums};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
-use tepui_base::http::amounts::Counted;
-use tepui_base::http::process::shown_flags;
-use tepui_base::http::reply::Parameters;
-use tepui_base::http::version;
 use tepui_core::resources;
 use tepui_core::time::Wall;
 use tepui_mesos::convert::agent::{master_to_v1, split_address};
 use tepui_mesos::convert::time::wall_to_seconds;
 use tepui_mesos::json::to_vec;
+use tepui_node::http::amounts::Counted;
+use tepui_node::http::process::shown_flags;
+use tepui_node::http::reply::Parameters;
+use tepui_node::http::version;
 
 /// The default `limit` of `/tasks`.
 const TASKS_SHOWN: usize = 100;

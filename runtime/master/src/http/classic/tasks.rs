@@ -3,7 +3,6 @@
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use std::sync::Arc;
-use tepui_base::http::amounts::{Amounts, Counted, role_of, user_of};
 use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_core::master::leading::{EndedTaskPart, TaskPart};
 use tepui_core::model::{ExecutorInfo, Offer, TaskInfo, TaskState, TaskStatus};
@@ -12,6 +11,7 @@ use tepui_mesos::convert::task::{labels_to_v1, public, public_executor};
 use tepui_mesos::convert::time::wall_to_seconds;
 use tepui_mesos::json::Shown;
 use tepui_mesos::v1;
+use tepui_node::http::amounts::{Amounts, Counted, role_of, user_of};
 
 /// A task, whether it has ended or not.
 #[derive(Clone, Copy, Debug)]

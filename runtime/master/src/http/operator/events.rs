@@ -13,7 +13,6 @@ use hyper::body::Bytes;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use tepui_base::driver::Clock;
 use tepui_core::access::Rights;
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::master::leading::{AgentPart, FrameworkPart, KnownTask, Leading, Notice as Of};
@@ -25,6 +24,7 @@ use tepui_mesos::media::Codec;
 use tepui_mesos::recordio;
 use tepui_mesos::v1;
 use tepui_mesos::v1::master::{Event, event};
+use tepui_node::driver::Clock;
 use tokio::sync::{Notify, mpsc};
 
 /// How many events wait to be encoded. If there are more, all listeners are disconnected, because

@@ -5,7 +5,6 @@ use super::settings::drain_to_v1;
 use crate::http::classic::agents::pid;
 use crate::http::cluster::{Cluster, UsageSums};
 use crate::http::roles;
-use tepui_base::http::tasks;
 use tepui_core::ids::FrameworkId;
 use tepui_core::master::leading::{AgentPart, EndedPart, FrameworkPart};
 use tepui_core::model::AgentInfo;
@@ -16,6 +15,7 @@ use tepui_mesos::convert::time::wall_to_v1;
 use tepui_mesos::convert::{agent, framework, ids, offer, status, task, wants};
 use tepui_mesos::v1::master::response::{get_agents, get_executors, get_frameworks};
 use tepui_mesos::v1::{self, value};
+use tepui_node::http::tasks;
 
 pub use crate::http::classic::frameworks::id_of;
 pub use crate::http::classic::tasks::Task;

@@ -30,12 +30,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use document::Document;
 use std::time::Duration;
-use tepui_base::access::Caller;
-use tepui_base::http::body::Bodies;
-use tepui_base::http::file_query::Portion;
-use tepui_base::http::refusal::{IntoAnswer, media_headers};
-use tepui_base::http::reply::{empty, text};
-use tepui_base::http::{body, ending, process};
 use tepui_core::access::Action;
 use tepui_core::master::leading::MaintenanceStatus;
 use tepui_core::master::{Input, MasterNode};
@@ -48,6 +42,12 @@ use tepui_mesos::media::{self, Codec, Headers, Refusal};
 use tepui_mesos::v1::master::{
     Call, Response as Answer, call::Type, response, response::Type as T,
 };
+use tepui_node::access::Caller;
+use tepui_node::http::body::Bodies;
+use tepui_node::http::file_query::Portion;
+use tepui_node::http::refusal::{IntoAnswer, media_headers};
+use tepui_node::http::reply::{empty, text};
+use tepui_node::http::{body, ending, process};
 
 /// How long a call's body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);

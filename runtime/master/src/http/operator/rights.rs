@@ -4,14 +4,14 @@
 use crate::http::classic::metrics::METRICS;
 use crate::http::master::MasterHttp;
 use std::sync::Arc;
-use tepui_base::access::Caller;
-use tepui_base::access::objects::{Owner, roles_of};
 use tepui_core::access::{Action, Object};
 use tepui_core::ids::{FrameworkId, TaskId};
 use tepui_core::message::operator::Request;
 use tepui_core::model::{FrameworkInfo, ResourceOperation, TaskInfo};
 use tepui_core::resources::Resources;
 use tepui_mesos::v1::master::call::Type;
+use tepui_node::access::Caller;
+use tepui_node::access::objects::{Owner, roles_of};
 
 /// The right that a call needs. `None` for a change: [`MasterHttp::authorize`] checks its objects.
 /// Views of roles, frameworks and tasks are filtered afterwards.

@@ -12,14 +12,14 @@ use axum::response::{IntoResponse, Response};
 use hyper::body::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_base::access::Caller;
-use tepui_base::http::ending;
-use tepui_base::http::hangup::Hangup;
-use tepui_base::http::records::Records;
-use tepui_base::http::reply::text;
 use tepui_mesos::media::Codec;
 use tepui_mesos::recordio;
 use tepui_mesos::v1::master::{Event, event};
+use tepui_node::access::Caller;
+use tepui_node::http::ending;
+use tepui_node::http::hangup::Hangup;
+use tepui_node::http::records::Records;
+use tepui_node::http::reply::text;
 use tokio::sync::{Notify, mpsc};
 
 /// The interval of the heartbeats, as in Mesos.

@@ -23,13 +23,6 @@ use axum::routing::any;
 use axum::{Extension, Router};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_base::access::{Caller, Credential, WatchedByHandler};
-use tepui_base::driver::Handle;
-use tepui_base::http::body::Bodies;
-use tepui_base::http::hangup::Hangup;
-use tepui_base::http::refusal::{IntoAnswer, media_headers};
-use tepui_base::net::Kind;
-use tepui_base::net::listener::InboundNames;
 use tepui_core::access::{Action, Object};
 use tepui_core::ids::{FrameworkId, Peer};
 use tepui_core::master::{Input, MasterNode, Subscriber};
@@ -39,6 +32,13 @@ use tepui_http::secure::Arrival;
 use tepui_mesos::convert::scheduler::{Called, call_to_core};
 use tepui_mesos::media::{self, Codec, Headers, Refusal};
 use tepui_mesos::v1::scheduler::{Call as Wire, call::Type};
+use tepui_node::access::{Caller, Credential, WatchedByHandler};
+use tepui_node::driver::Handle;
+use tepui_node::http::body::Bodies;
+use tepui_node::http::hangup::Hangup;
+use tepui_node::http::refusal::{IntoAnswer, media_headers};
+use tepui_node::net::Kind;
+use tepui_node::net::listener::InboundNames;
 
 /// How long a call's body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -111,7 +111,7 @@ async fn read(
     let media = media::negotiate(Headers { accept, ..headers });
     let codec = media.map_err(IntoAnswer::into_answer)?.request;
     let body = bodies.read(body, BODY_TIMEOUT).await?;
-    let decoding = tepui_base::http::body::aside(body.len(), move || {
+    let decoding = tepui_node::http::body::aside(body.len(), move || {
         let call: Wire = codec.decode(&body)?;
         let converted = call_to_core(&call);
         let head = Head {
@@ -159,7 +159,7 @@ impl SchedulerHttp {
         let hangup = parts.extensions.get::<Hangup>().cloned();
         let (stream, name) = self.open(peer, hangup, codec);
         let Some(admitted) = self.admitted(peer, parts) else {
-            return tepui_base::http::ending();
+            return tepui_node::http::ending();
         };
         let answer = match call {
             Ok(called) => self.begin(peer, &admitted, called).await,
@@ -172,7 +172,7 @@ impl SchedulerHttp {
             }
             Some(Err(why @ (Reject::NotLeading { .. } | Reject::Busy(_)))) => refusal(&why, parts),
             Some(Err(why)) => streaming(stream.refused(why.to_string()), &name, codec),
-            None => tepui_base::http::ending(),
+            None => tepui_node::http::ending(),
         }
     }
 
@@ -303,7 +303,7 @@ impl SchedulerHttp {
             .await
         {
             true => StatusCode::ACCEPTED.into_response(),
-            false => tepui_base::http::ending(),
+            false => tepui_node::http::ending(),
         }
     }
 
@@ -348,7 +348,7 @@ impl SchedulerHttp {
             .node
             .inspect(move |node| node.leading()?.is_subscribed(&framework_id));
         match connected.await {
-            None => tepui_base::http::ending(),
+            None => tepui_node::http::ending(),
             Some(None) => bad_request("Framework cannot be found"),
             Some(Some(false)) => not_subscribed(),
             Some(Some(true)) => {

@@ -6,13 +6,13 @@ use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use tepui_base::driver::{Clock, Handle};
 use tepui_core::ids::Peer;
 use tepui_core::master::{Input, MasterNode};
 use tepui_core::message::scheduler::Event;
 use tepui_mesos::convert::scheduler::event_to_v1;
 use tepui_mesos::media::Codec;
 use tepui_mesos::recordio;
+use tepui_node::driver::{Clock, Handle};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 

@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use std::mem::size_of;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use tepui_base::http::hangup::Hangup;
 use tepui_core::ids::{FrameworkId, Peer, UpdateId};
 use tepui_core::message::Reject;
 use tepui_core::message::scheduler::{CallId, Event, ToScheduler};
 use tepui_core::model::Capabilities;
 use tepui_core::rng::Rng;
+use tepui_node::http::hangup::Hangup;
 use tokio::sync::{mpsc, oneshot};
 
 /// An answer of the core that an HTTP request waits for.

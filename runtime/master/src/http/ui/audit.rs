@@ -6,11 +6,11 @@ use axum::http::HeaderName;
 use axum::http::request::Parts;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use tepui_base::access;
-use tepui_base::http::client::USER;
 use tepui_core::message::operator::{Amount, QuotaConfig, Request};
 use tepui_core::model::MachineId;
 use tepui_http::secure::Name;
+use tepui_node::access;
+use tepui_node::http::client::USER;
 use tepui_page::model::{Event, EventKind};
 use tepui_page::rights::Caller;
 

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tepui_base::histogram::{JOURNAL_SYNC, Window};
-use tepui_base::http::client;
-use tepui_base::http::reply::json;
+use tepui_node::histogram::{JOURNAL_SYNC, Window};
+use tepui_node::http::client;
+use tepui_node::http::reply::json;
 use tepui_page::model;
 
 /// Where a master tells about its disk.

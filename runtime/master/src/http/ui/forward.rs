@@ -12,10 +12,10 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tepui_base::http::client;
 use tepui_core::model::MasterInfo;
 use tepui_http::Link;
 use tepui_http::secure::Expect;
+use tepui_node::http::client;
 
 /// How long the leader may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(30);

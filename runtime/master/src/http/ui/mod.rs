@@ -42,10 +42,10 @@ use rights::CallerPolicy;
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use tepui_base::access::Caller;
-use tepui_base::http::reply::{Parameters, json, method_not_allowed};
 use tepui_core::access::{Action, Object};
 use tepui_http::server::prometheus;
+use tepui_node::access::Caller;
+use tepui_node::http::reply::{Parameters, json, method_not_allowed};
 use tepui_page::faults::Severity;
 use tepui_page::faults::notes::{RESERVE_HOST, RESERVE_RACK, RESERVE_UNCHECKED, RESERVE_UPGRADE};
 use tepui_page::model::Cluster;
@@ -223,7 +223,7 @@ async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
 
 /// The answer of a master that stops. With this header, a follower waits for the next leader.
 fn ending() -> Response {
-    ([(header::RETRY_AFTER, "1")], tepui_base::http::ending()).into_response()
+    ([(header::RETRY_AFTER, "1")], tepui_node::http::ending()).into_response()
 }
 
 async fn answer_under(master: &MasterHttp, leader: &LeaderView, asked: &Asked) -> Response {

@@ -1,9 +1,9 @@
 //! The caller's rights, in the terms of the page.
 
 use parking_lot::Mutex;
-use tepui_base::access::Caller;
-use tepui_base::access::objects::{Owner, Work};
 use tepui_core::access::{Action, Object};
+use tepui_node::access::Caller;
+use tepui_node::access::objects::{Owner, Work};
 use tepui_page::model::{Cluster, Framework, Task, Visible};
 use tepui_page::rights::{self, Object as Named, Policy, Verb};
 

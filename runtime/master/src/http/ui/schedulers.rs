@@ -12,8 +12,8 @@ use axum::body::Bytes;
 use axum::http::{HeaderValue, Request, header};
 use http_body_util::{BodyExt, Full, Limited};
 use std::time::Duration;
-use tepui_base::access::Caller;
-use tepui_base::http::client;
+use tepui_node::access::Caller;
+use tepui_node::http::client;
 use tepui_page::schedulers::{Call, Calls, Reply};
 use tokio::sync::Semaphore;
 

@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
-use tepui_base::http::client;
 use tepui_core::master::Notice;
 use tepui_core::master::leading::Notice as Of;
 use tepui_core::model::{DrainState, TaskState};
 use tepui_core::time::Wall;
+use tepui_node::http::client;
 use tepui_page::model::{Cluster, Event, EventKind};
 use tepui_page::time::Moment;
 

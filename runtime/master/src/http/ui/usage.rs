@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tepui_base::http::client;
+use tepui_node::http::client;
 use tepui_page::model::{Amounts, Cluster, Measured};
 
 /// The pause between two turns.

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_base::access::Caller;
+use tepui_node::access::Caller;
 
 /// An empty line is sent after this much silence. Proxies and clients close silent connections.
 const HEARTBEAT: Duration = Duration::from_secs(10);

@@ -14,8 +14,8 @@ use axum::response::{IntoResponse, Response};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use tepui_base::access::Caller;
 use tepui_core::time::Now;
+use tepui_node::access::Caller;
 use tepui_services::{App, Change, Changed, PathId, Reply, Request, Services};
 
 pub type Answer = Result<Response, Error>;
@@ -68,7 +68,7 @@ impl Call {
         read: impl FnOnce(&Value) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let body = self.body.clone();
-        let read = move || read(&tepui_base::json_file::parse(&body).map_err(Error::malformed)?);
+        let read = move || read(&tepui_node::json_file::parse(&body).map_err(Error::malformed)?);
         aside(self.body.len(), read).await?
     }
 

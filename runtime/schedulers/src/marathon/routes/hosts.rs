@@ -6,8 +6,8 @@
 use crate::rights::{TLS_SECRET, secret_name};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tepui_base::access::Caller;
 use tepui_core::access::{Action, Object};
+use tepui_node::access::Caller;
 use tepui_services::{Definition, PathId, Services};
 use tepui_workload::TaskSpec;
 

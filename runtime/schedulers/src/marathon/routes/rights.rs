@@ -8,8 +8,8 @@ use crate::rights::may_launch;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use std::sync::Arc;
-use tepui_base::access::{Caller, Need};
 use tepui_core::access::{Action, Object};
+use tepui_node::access::{Caller, Need};
 use tepui_services::{Change, Group, Guard, PathId, Selection};
 
 /// A path for each [`Route`], for the list of a server's routes.

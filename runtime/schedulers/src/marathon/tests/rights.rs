@@ -6,8 +6,8 @@ use axum::Extension;
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use tepui_base::access::{Caller, How, Known};
 use tepui_core::access::{Rights, Verb};
+use tepui_node::access::{Caller, How, Known};
 
 /// The same scheduler for an administrator, and for the team of `/shop`.
 pub(super) fn both(verb: Verb) -> (Api, Api) {

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use std::ops::RangeInclusive;
 use tepui_core::allocator::AgentOrder;
 use tepui_plan::churn::{Options, Point, Run, run_all};
+use tepui_render::say_part;
 use tepui_scenario::units::parse_seeds;
-use tepui_show::say_part;
 
 /// The default budget of a run, for each machine and each second of `--mean`.
 const STEPS_EACH: u64 = 450;

@@ -20,8 +20,8 @@ use tepui_plan::compact::spread::violations;
 use tepui_plan::compact::{Compaction, Soft, nearest_rank, soften};
 use tepui_plan::input::Given;
 use tepui_plan::place::usual_policies;
+use tepui_render::say_part;
 use tepui_scenario::units::parse_seeds;
-use tepui_show::say_part;
 
 /// The load that stands for all arrivals. No user gives a percentage this high.
 const ALL: u32 = u32::MAX;

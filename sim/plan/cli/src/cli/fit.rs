@@ -18,7 +18,7 @@ use tepui_plan::cluster::{Demand, ModelNames, Workload, shape_in_words};
 use tepui_plan::fit::{self, Cause, Found, Headroom, explain, place_all};
 use tepui_plan::grow::{mix_left, usual_steps};
 use tepui_plan::input::{Given, Platform, Wanted};
-use tepui_show::{say, say_part};
+use tepui_render::{say, say_part};
 
 #[derive(Debug, Args)]
 #[command(

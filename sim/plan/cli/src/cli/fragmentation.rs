@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use tepui_core::placement::Policy;
 use tepui_plan::cluster::shape_in_words;
 use tepui_plan::fit::stranded::{self, Kind, RESOURCES};
-use tepui_show::{say, say_part};
+use tepui_render::{say, say_part};
 
 #[derive(Debug, Args)]
 pub(super) struct Fragmentation {

@@ -22,7 +22,7 @@ use tepui_plan::grow::{
 };
 use tepui_plan::input::{Given, Platform, Wanted};
 use tepui_plan::place::usual_policies;
-use tepui_show::{say, say_part};
+use tepui_render::{say, say_part};
 
 #[derive(Debug, Args)]
 #[command(

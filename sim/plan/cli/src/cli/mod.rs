@@ -31,7 +31,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, ask: Ask<'_>) -> ExitC
     let name = std::iter::once(OsString::from("tepui plan"));
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     let typed = outputs::command(&arguments);
-    let command = tepui_show::with_both_spellings(Arguments::command());
+    let command = tepui_render::with_both_spellings(Arguments::command());
     let matches = command.try_get_matches_from(name.chain(arguments));
     let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
@@ -63,7 +63,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, ask: Ask<'_>) -> ExitC
         Err(error) => {
             // An error continues on lines that are indented. Other breaks come from names.
             let text = error.to_string().replace("\n\n  ", "\n  ");
-            let lines: Vec<_> = text.split("\n  ").map(tepui_show::plain).collect();
+            let lines: Vec<_> = text.split("\n  ").map(tepui_render::plain).collect();
             eprintln!("tepui plan: {}", lines.join("\n  "));
             ExitCode::from(EXIT_BAD)
         }

@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 use tepui_plan::PlanError;
 use tepui_plan::parallel::in_parallel;
 use tepui_plan::replay::{ReplayPolicy, Replayed, replay, replay_offers};
+use tepui_render::{Cell, Table, say, say_part};
 use tepui_scenario::units::parse_seeds;
-use tepui_show::{Cell, Table, say, say_part};
 
 /// About how many steps of a budget a policy takes for one task.
 const ARRIVAL_STEPS: u64 = 200;

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use tepui_plan::PlanError;
 use tepui_plan::budget::{Budget, Watch};
 use tepui_plan::input::Ask;
-use tepui_show::{plain, say};
+use tepui_render::{plain, say};
 
 /// The exit status if the requested tasks do not fit.
 const EXIT_DOES_NOT_FIT: u8 = 2;

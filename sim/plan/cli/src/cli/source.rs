@@ -237,7 +237,7 @@ impl Source {
         let given = inputs.read()?;
         // Doubts are printed with the answer.
         for note in given.notes.iter().filter(|one| !given.doubts.contains(one)) {
-            eprintln!("tepui plan: {}", tepui_show::plain(note));
+            eprintln!("tepui plan: {}", tepui_render::plain(note));
         }
         Ok(given)
     }

@@ -20,8 +20,8 @@ use tepui_plan::PlanError;
 use tepui_plan::cluster::{ModelNames, Snapshot};
 use tepui_plan::input::files::read_text;
 use tepui_plan::input::{Given, Wanted};
+use tepui_render::{say, say_part};
 use tepui_scenario::units::parse_seeds;
-use tepui_show::{say, say_part};
 use tepui_what_if::{
     Addition, Answer, BestCase, Changes, Growth, Loss, QuotaChange, Settings, Simulator,
     WeightChange, any, losing_too, unsure,

@@ -6,7 +6,7 @@ use super::{Columns, Figure, Part, Report};
 use std::collections::BTreeSet;
 use tepui_core::allocator::AgentOrder;
 use tepui_plan::churn::{Outcome, Run};
-use tepui_show::{Cell, Shape, Table};
+use tepui_render::{Cell, Shape, Table};
 
 /// Reads one value from the outcome of a run.
 type Value = fn(&Outcome) -> f64;

@@ -1,6 +1,6 @@
 //! Builds a table column by column, so that each header stands beside its values.
 
-use tepui_show::{Cell, Table};
+use tepui_render::{Cell, Table};
 
 /// A table with a row for each item.
 pub(crate) struct Columns<T> {

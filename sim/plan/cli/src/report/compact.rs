@@ -5,7 +5,7 @@ use super::{Columns, Figure, Part, Report};
 use tepui_core::placement::Policy;
 use tepui_plan::compact::nearest_rank;
 use tepui_plan::place::bounds::Bound;
-use tepui_show::{Cell, Shape, Spread, Spreading, Table};
+use tepui_render::{Cell, Shape, Spread, Spreading, Table};
 
 /// How many machines one policy needs.
 #[derive(Clone, Debug, PartialEq, Eq)]

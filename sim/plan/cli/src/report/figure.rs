@@ -1,6 +1,6 @@
 //! The pictures of reports.
 
-use tepui_show::{Curve, Curves, Groups, Plot, Row, Shape, Stacks, Tone};
+use tepui_render::{Curve, Curves, Groups, Plot, Row, Shape, Stacks, Tone};
 
 /// A picture.
 #[derive(Clone, Debug)]

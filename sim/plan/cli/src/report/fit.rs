@@ -5,7 +5,7 @@ use super::words::{count, counted, number, percent};
 use super::{Columns, Figure, Part, Report};
 use std::collections::BTreeMap;
 use tepui_plan::grow::MixLeft;
-use tepui_show::{Cell, Table};
+use tepui_render::{Cell, Table};
 
 /// The most shapes of tasks in a picture.
 const SHOWN_MAX: usize = 16;

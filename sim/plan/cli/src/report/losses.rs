@@ -5,7 +5,7 @@ use super::words::{count, counted, listed};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use tepui_core::words::by_number;
-use tepui_show::{Cell, Table};
+use tepui_render::{Cell, Table};
 use tepui_what_if::{BestCase, TooFew};
 
 /// The most losses to name together.

@@ -27,7 +27,7 @@ pub use headline::{Baseline, Headline, Placed, Step};
 use std::fs;
 use std::path::Path;
 use tepui_plan::PlanError;
-use tepui_show::{Page, Table};
+use tepui_render::{Page, Table};
 
 /// One section of a report: text, then pictures, then tables.
 #[derive(Clone, Debug, Default)]

@@ -9,7 +9,7 @@ use tepui_plan::cluster::{Snapshot, shape_in_words};
 use tepui_plan::compact::defragment::{Defragmented, Figures, Goal};
 use tepui_plan::compact::room::RoomMade;
 use tepui_plan::compact::spread::{Violation, least_moves};
-use tepui_show::{Cell, Table};
+use tepui_render::{Cell, Table};
 
 /// The most violations that a sentence names, and the most numbers of each.
 const NAMED_MAX: (usize, usize) = (3, 8);

@@ -8,7 +8,7 @@ use tepui_core::placement::{Dimension, Policy};
 use tepui_plan::cluster::{Machine, Snapshot, Task, shape_in_words};
 use tepui_plan::compact::drain::{Drainable, Drained};
 use tepui_plan::compact::moves::Move;
-use tepui_show::{Cell, Table, Tone};
+use tepui_render::{Cell, Table, Tone};
 
 /// The machines that could be switched off.
 #[derive(Clone, Copy, Debug)]

@@ -5,7 +5,7 @@ use super::words::{count, counted, extremes, joined, listed, mean, number};
 use super::{Columns, Figure, Part, Report};
 use std::collections::BTreeMap;
 use tepui_plan::replay::{AtLoad, ReplayPolicy, Replayed};
-use tepui_show::{Cell, Curve, Curves, Shape, Table};
+use tepui_render::{Cell, Curve, Curves, Shape, Table};
 
 /// The loads that tables show, in percent of all GPUs, if enough tasks arrive to reach them.
 const SHOWN: [u32; 4] = [80, 90, 100, 130];

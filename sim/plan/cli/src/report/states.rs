@@ -2,7 +2,7 @@
 
 use super::Columns;
 use super::words::joined;
-use tepui_show::{Cell, Table};
+use tepui_render::{Cell, Table};
 use tepui_what_if::{Answer, RoleState, State};
 
 /// The tables for one simulation.

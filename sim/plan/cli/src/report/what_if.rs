@@ -6,7 +6,7 @@ use super::words::{counted, first_of};
 use super::{Columns, Figure, Part, Report};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use tepui_show::{Table, Tone};
+use tepui_render::{Table, Tone};
 use tepui_what_if::{Answer, BestCase, Waiting};
 
 pub use super::states::tables;

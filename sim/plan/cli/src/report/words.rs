@@ -2,7 +2,7 @@
 
 use tepui_plan::cluster::roles::ANY;
 use tepui_plan::cluster::{Demand, shape_in_words};
-use tepui_show::Cell;
+use tepui_render::Cell;
 
 /// A number with separators of thousands.
 pub(super) fn number(value: f64, decimals: usize) -> String {

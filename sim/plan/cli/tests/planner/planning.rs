@@ -13,7 +13,7 @@ use tepui_plan::cluster::{Order, Workload};
 use tepui_plan::input::{Mapping, read};
 use tepui_plan::replay::replay;
 use tepui_plan_cli::{cli, generate};
-use tepui_show::{Cell, Table};
+use tepui_render::{Cell, Table};
 
 /// The seed and the sizes of the trace: `tepui plan generate --seed 4 --out scenarios/capacity`.
 const SEED: u64 = 4;

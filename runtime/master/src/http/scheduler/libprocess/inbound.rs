@@ -13,11 +13,11 @@ use hyper_util::rt::TokioIo;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_base::http::connections::Watched;
-use tepui_base::http::hangup::Hangup;
-use tepui_base::http::{Served, serve as serve_http};
-use tepui_base::net::Wire;
 use tepui_libprocess::PATH_START;
+use tepui_node::http::connections::Watched;
+use tepui_node::http::hangup::Hangup;
+use tepui_node::http::{Served, serve as serve_http};
+use tepui_node::net::Wire;
 use tokio::io::{copy, duplex, join, sink, split};
 use tokio::time::timeout;
 

@@ -29,13 +29,13 @@ use refusals::Cause;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use tepui_base::access::Credential;
-use tepui_base::cli::flags::Listen;
-use tepui_base::cli::mesos_files::MesosFiles;
-use tepui_base::http::reply::{empty, text};
 use tepui_core::access::Mode;
 use tepui_http::secure::Arrival;
 use tepui_libprocess::{MessageName, Pid};
+use tepui_node::access::Credential;
+use tepui_node::cli::flags::Listen;
+use tepui_node::cli::mesos_files::MesosFiles;
+use tepui_node::http::reply::{empty, text};
 use tokio::sync::mpsc;
 
 /// The answer to a libprocess message that is not served.

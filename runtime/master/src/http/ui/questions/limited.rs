@@ -1,8 +1,8 @@
 //! Keeps the names of other teams out of the answer to a caller with limited rights.
 
 use super::super::{Mirror, rights};
-use tepui_base::access::Caller;
 use tepui_core::access::{Action, Object};
+use tepui_node::access::Caller;
 use tepui_page::model::Cluster;
 use tepui_page::view::{Cause, WhyQuestion};
 

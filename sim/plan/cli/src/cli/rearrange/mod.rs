@@ -25,7 +25,7 @@ use tepui_plan::compact::spread::{Violation, least_moves, spread, violations};
 use tepui_plan::compact::{Soft, soften, usual_steps};
 use tepui_plan::fit::demands;
 use tepui_plan::input::{Given, Platform, Wanted};
-use tepui_show::{Table, say, say_part};
+use tepui_render::{Table, say, say_part};
 
 /// The most tasks for which `--for-shape` makes room.
 const COUNT_MAX: usize = 100_000;

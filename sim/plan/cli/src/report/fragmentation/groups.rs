@@ -5,7 +5,7 @@ use super::{Fragmented, NAMES, OfMachine, Sum, amount, blamed, is, kinds, reason
 use crate::report::Columns;
 use std::collections::BTreeMap;
 use tepui_plan::fit::stranded::{COUNT, GPUS, RESOURCES};
-use tepui_show::{Cell, Table};
+use tepui_render::{Cell, Table};
 
 impl Fragmented<'_> {
     /// For each attribute, such as `rack`, the sums over the machines with each value.

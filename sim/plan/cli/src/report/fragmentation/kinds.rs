@@ -5,7 +5,7 @@ use crate::report::words::{count, first_of};
 use crate::report::{Columns, Part};
 use tepui_plan::cluster::shape_in_words;
 use tepui_plan::fit::stranded::Kind;
-use tepui_show::Table;
+use tepui_render::Table;
 
 /// The most kinds of tasks in the table on the page.
 const SHOWN_MAX: usize = 30;

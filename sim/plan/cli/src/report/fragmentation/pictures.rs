@@ -5,7 +5,7 @@ use crate::report::figure::{groups, row};
 use crate::report::words::{count, counted, joined, number, percent};
 use crate::report::{Figure, Part};
 use std::collections::BTreeMap;
-use tepui_show::{Row, Shape, Stacks, Tone};
+use tepui_render::{Row, Shape, Stacks, Tone};
 
 /// The most bars in a picture.
 pub(super) const BARS_MAX: usize = 24;

@@ -8,7 +8,7 @@ use super::{Columns, Figure, Part, Report};
 use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::placement::Dimension;
 use tepui_plan::grow::{AfterMoves, Best, Exchange, MachineType, NO_HOST, NotEnough, Point};
-use tepui_show::{Cell, Table};
+use tepui_render::{Cell, Table};
 
 /// The most kinds of tasks that a sentence names.
 const KINDS_NAMED_MAX: usize = 6;

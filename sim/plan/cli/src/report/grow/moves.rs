@@ -3,7 +3,7 @@
 use super::Grown;
 use crate::report::{Columns, words::count};
 use tepui_plan::grow::AfterMoves;
-use tepui_show::{Cell, Table};
+use tepui_render::{Cell, Table};
 
 impl Grown<'_> {
     /// A table with up to `most` moves of each of these purchases.

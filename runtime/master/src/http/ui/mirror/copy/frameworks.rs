@@ -104,7 +104,7 @@ fn framework_alone(info: &FrameworkInfo, texts: &mut Texts) -> Framework {
         webui_url: texts.share(short(info.webui_url.as_deref().unwrap_or_default())),
         asks_for: texts.share(short(&label(info, ASKS_FOR_LABEL).unwrap_or_default())),
         api: None,
-        is_exposed: label(info, tepui_base::cli::exposure::LABEL).is_some(),
+        is_exposed: label(info, tepui_node::cli::exposure::LABEL).is_some(),
         roles,
         suppressed: Arc::default(),
         capabilities,

@@ -27,7 +27,7 @@ impl Describe for Description {
     }
 
     fn user(&self) -> Option<&str> {
-        tepui_base::http::amounts::user_of(&self.0).map(String::as_str)
+        tepui_node::http::amounts::user_of(&self.0).map(String::as_str)
     }
 }
 

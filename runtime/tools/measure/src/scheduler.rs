@@ -1,0 +1,67 @@
+//! A probe as a process of its own, which can be killed and started again.
+
+use super::probe::{Running, Template};
+use clap::Args;
+use std::io::BufRead;
+use std::path::PathBuf;
+use std::time::Duration;
+use tepui_core::model::CommandInfo;
+use tepui_core::resources::{Resources, Role};
+use tepui_node::net::find::Masters;
+use tokio::sync::mpsc;
+
+/// Flags of `tepui measure scheduler`.
+#[derive(Clone, Debug, Args)]
+pub struct Flags {
+    /// Where the leader is found.
+    #[arg(long)]
+    master: Masters,
+    /// The ledger: a file to which the scheduler appends what it does and receives, and from which
+    /// it continues after a restart.
+    #[arg(long)]
+    ledger: PathBuf,
+    /// What each task uses.
+    #[arg(long, default_value = "cpus:0.1;mem:16")]
+    resources: String,
+    /// The shell command of each task. It finds the task's id in the variable MESOS_TASK_ID.
+    #[arg(long)]
+    command: String,
+}
+
+/// Runs until its standard input ends. Each line of it is a number of tasks to launch, or
+/// `teardown`.
+///
+/// # Errors
+/// When the ledger cannot be used, or the framework ended by itself.
+pub async fn run(flags: &Flags) -> Result<(), String> {
+    let template = Template {
+        resources: Resources::parse(&flags.resources, &Role::any())
+            .map_err(|error| format!("--resources: {error}"))?,
+        command: CommandInfo::shell(&flags.command),
+    };
+    let ledger = Some(flags.ledger.as_path());
+    let running = Running::recover(flags.master.clone(), template, ledger);
+    let mut running =
+        running.map_err(|error| format!("--ledger={}: {error}", flags.ledger.display()))?;
+    let (lines_out, mut lines) = mpsc::channel(16);
+    std::thread::spawn(move || {
+        for line in std::io::stdin().lock().lines().map_while(Result::ok) {
+            if lines_out.blocking_send(line).is_err() {
+                return;
+            }
+        }
+    });
+    while let Some(line) = lines.recv().await {
+        if line == "teardown" {
+            running.teardown().await;
+            // There is nothing to wait for but the end of the framework.
+            let _ = running.until(Duration::from_secs(60), |_, _| false).await;
+            return Ok(());
+        }
+        let more = line.parse();
+        let more = more.map_err(|error| format!("'{line}' is no number of tasks: {error}"))?;
+        running.launch(more).await;
+        running.catch_up();
+    }
+    Ok(())
+}

@@ -1,0 +1,109 @@
+//! The stand-in for the program of an app. It answers on its ports while it is healthy, and records
+//! when it begins and ceases to serve.
+
+use crate::stand_in::{FOLDER, STARTS};
+use serde_json::json;
+use std::env::var;
+use std::error::Error;
+use std::fs::{self, File};
+use std::io::Write;
+use std::path::Path;
+use std::time::Duration;
+use tepui_core::frameworks::Script;
+use tepui_sim::scenario::Behaviour;
+use tepui_sim::units::SpanRange;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+/// The command of a health check.
+pub(crate) const CHECK: &str = "test -e \"$MESOS_SANDBOX/healthy\"";
+
+/// Begins a line in the file of starts with a process id, and its app while it serves.
+pub(crate) const SERVES: &str = "serves ";
+
+/// The ranges in ms of when it becomes healthy, hangs and exits, and of how long it takes to stop.
+/// Then its exit status, and how many of a billion exits have status 1 instead.
+type Described = ([Option<(u64, u64)>; 4], u8, u64);
+
+/// The argument of [`run`], which has only numbers. `script` is the app's command, if it is one.
+pub(crate) fn describe(how: &Behaviour, script: Option<Script>) -> String {
+    let exactly = |time| SpanRange(time, time);
+    // Without `..`, the compiler names each new key.
+    #[rustfmt::skip]
+    let Behaviour {
+        healthy_after, never_healthy, hangs_after, runs_for, fails, stops_after,
+    } = *how;
+    let script = script.filter(|_| runs_for.is_none());
+    let healthy = healthy_after.unwrap_or(exactly(Duration::from_secs(1)));
+    let ranges = [
+        Some(healthy).filter(|_| !never_healthy),
+        hangs_after,
+        runs_for.or(script.and_then(|script| script.runs_for).map(exactly)),
+        Some(stops_after),
+    ];
+    let millis = |SpanRange(low, high)| (low.as_millis() as u64, high.as_millis() as u64);
+    let code = script.map_or(0, |it| it.exit_code);
+    json!([ranges.map(|it| it.map(millis)), code, fails.per_billion()]).to_string()
+}
+
+/// Returns the exit status.
+pub(crate) async fn run(described: &str) -> Result<u8, Box<dyn Error>> {
+    let (ranges, code, fails): Described = serde_json::from_str(described)?;
+    let mut rng = tepui_node::node::fresh_rng("stand-in")?;
+    let [healthy, hangs, exits, stops] = ranges.map(|range| {
+        let range = range.map(|(low, high)| [low, high].map(Duration::from_millis));
+        range.map_or(Duration::MAX, |[low, high]| rng.between(low, high))
+    });
+    let mut terminate = signal(SignalKind::terminate())?;
+    let life = async {
+        // The timeout is the normal end of serving.
+        timeout(hangs, serve(healthy)).await.unwrap_or(Ok(()))?;
+        record("")?;
+        std::future::pending::<Result<u8, Box<dyn Error>>>().await
+    };
+    let (code, stops) = tokio::select! {
+        failed = life => return failed,
+        () = sleep(exits) => (code.max(rng.chance(fails, 1_000_000_000).into()), Duration::ZERO),
+        _ = terminate.recv() => (128 + 15, stops),
+    };
+    record("")?;
+    sleep(stops).await;
+    Ok(code)
+}
+
+/// Records that this process serves `app`, or nothing if that is empty.
+fn record(app: &str) -> Result<(), Box<dyn Error>> {
+    let healthy = Path::new(&var("MESOS_SANDBOX")?).join("healthy");
+    match app {
+        // The file is missing if this process has not served.
+        "" => drop(fs::remove_file(healthy)),
+        _ => fs::write(healthy, "")?,
+    }
+    let starts = Path::new(&var(FOLDER)?).join(STARTS);
+    let line = format!("{SERVES}{} {app}\n", std::process::id());
+    let mut file = File::options().append(true).open(starts)?;
+    Ok(file.write_all(line.as_bytes())?)
+}
+
+/// Answers every request with 200, from the time `after` until it is dropped.
+async fn serve(after: Duration) -> Result<(), Box<dyn Error>> {
+    sleep(after).await;
+    let mut ports = JoinSet::new();
+    for port in var("PORTS").unwrap_or_default().split_terminator(',') {
+        // The network is that of this agent's namespace.
+        let listener = TcpListener::bind(format!("0.0.0.0:{port}")).await?;
+        ports.spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                // A check by TCP sends nothing, and a partition may end a request at any point.
+                let _ = timeout(Duration::from_millis(200), stream.read(&mut [0; 4_096])).await;
+                let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
+                let _ = stream.write_all(answer).await;
+            }
+        });
+    }
+    record(&var("MARATHON_APP_ID")?)?;
+    std::future::pending().await
+}

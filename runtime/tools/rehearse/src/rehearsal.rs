@@ -1,0 +1,205 @@
+//! The order of runs: a few for the first answer, then the rest, then smaller ones if any failed.
+//!
+//! Seeds run in batches of fixed sizes, so that the answer does not depend on the number of cores.
+
+use crate::change::Change;
+use crate::remedies::SEEDS_MAX;
+use crate::runs::{Played, Player, Wrong};
+use crate::words;
+use std::cmp::Reverse;
+use std::time::{Duration, Instant};
+use tepui_node::cli::Failure;
+
+/// Receives lines of output.
+pub type Say<'a> = &'a mut dyn FnMut(&str);
+
+/// The runs before the first answer. Large clusters have half as many.
+const FIRST: u64 = 4;
+const AGENTS_LARGE: usize = 200;
+
+/// The runs between two checks whether to go on.
+const BATCH: u64 = 32;
+
+/// How often a log receives a line about the progress. A terminal has a bar instead.
+const PROGRESS_EVERY: Duration = Duration::from_secs(10);
+
+/// All that was found about a change.
+pub struct Rehearsal {
+    /// The smallest part of the change that goes wrong, or the whole change.
+    pub change: Change,
+    /// The runs of `change`; at least one.
+    runs: Vec<Played>,
+    /// How many runs the answer counts, and how many of them went wrong.
+    pub count: usize,
+    pub wrong: usize,
+    /// Sentences that follow the answer.
+    pub notes: Vec<String>,
+}
+
+impl Rehearsal {
+    /// `None` if Ctrl-C came before the first run.
+    pub fn play(
+        player: &Player<'_>,
+        mut change: Change,
+        runs: u64,
+        say: Say<'_>,
+    ) -> Result<Option<Rehearsal>, Failure> {
+        let is_large = player.twin.snapshot.machines.len() > AGENTS_LARGE;
+        let first = 1..=(FIRST >> u8::from(is_large)).min(runs);
+        if let Some([alone, _]) = change.parts() {
+            // The rest happens in the middle of the first part, so its duration is needed.
+            let played = player.many(&alone, &first)?;
+            if played.iter().any(|run| run.wrong.is_some()) {
+                let mut all = Rehearsal::of(alone, played);
+                all.notes
+                    .push("So the hosts that go in the middle of it were not tried.".into());
+                return Ok(Some(all));
+            }
+            change.span = played.iter().map(|run| run.took).max().unwrap_or_default();
+        }
+        let played = player.many(&change, &first)?;
+        if played.is_empty() {
+            return Ok(None);
+        }
+        let mut all = Rehearsal::of(change, played);
+        if all.goes_on(runs) {
+            say(&format!("So far: {}", all.answer()));
+        }
+        if let Some(lost) = all.with_rivals(player, runs)? {
+            return Ok(Some(lost));
+        }
+        if all.goes_on(runs) {
+            all = all.with_more(player, runs)?;
+        }
+        all.reduce(player)?;
+        Ok(Some(all))
+    }
+
+    /// Runs in which instances that wait already compete, if one of them goes wrong. There are few,
+    /// because each lasts until its deadline if these instances find no room.
+    fn with_rivals(&self, player: &Player<'_>, runs: u64) -> Result<Option<Rehearsal>, Failure> {
+        let mut change = self.change.clone();
+        let rivals = change.rivals(player.twin);
+        if self.wrong > 0 || rivals.is_empty() {
+            return Ok(None);
+        }
+        change.has_rivals = true;
+        let played = player.many(&change, &(1..=FIRST.min(runs)))?;
+        let mut all = Rehearsal::of(change, played);
+        all.notes.push(format!(
+            "Instances of {} wait already, and take room that the change needs.",
+            words::some(&rivals)
+        ));
+        Ok((all.wrong > 0).then_some(all))
+    }
+
+    fn of(change: Change, runs: Vec<Played>) -> Rehearsal {
+        let wrong = runs.iter().filter(|run| run.wrong.is_some()).count();
+        let notes = Vec::from_iter((wrong > 0).then(|| words::how_often(&change, &runs)));
+        Rehearsal {
+            count: runs.len(),
+            change,
+            runs,
+            wrong,
+            notes,
+        }
+    }
+
+    /// After a failure, only the losses that were not tried yet are of interest.
+    fn goes_on(&self, runs: u64) -> bool {
+        (self.count as u64) < runs && (self.wrong == 0 || self.count < self.change.losses.len())
+    }
+
+    fn with_more(mut self, player: &Player<'_>, runs: u64) -> Result<Rehearsal, Failure> {
+        let (bar, mut logged) = (
+            tepui_render::progress::bar("rehearse", runs, "runs"),
+            Instant::now(),
+        );
+        while self.goes_on(runs) && !player.is_interrupted() {
+            let done = self.count as u64;
+            bar.set_position(done);
+            if bar.is_hidden() && logged.elapsed() >= PROGRESS_EVERY {
+                eprintln!("{done} of {runs} runs, {} went wrong", self.wrong);
+                logged = Instant::now();
+            }
+            let last = if self.wrong > 0 {
+                runs.min(self.change.losses.len() as u64)
+            } else {
+                runs
+            };
+            let more = player.many(&self.change, &(done + 1..=last.min(done + BATCH)))?;
+            self.wrong += more.iter().filter(|run| run.wrong.is_some()).count();
+            self.runs.extend(more);
+            self.count = self.runs.len();
+        }
+        bar.finish_and_clear();
+        Ok(Rehearsal::of(self.change, self.runs))
+    }
+
+    /// Leaves out the first part of the change, if the rest goes wrong in the same way without it.
+    /// No agent or app is left out, because the run must remain one of the user's cluster.
+    fn reduce(&mut self, player: &Player<'_>) -> Result<(), Failure> {
+        let Some([_, rest]) = self.change.parts().filter(|_| self.wrong > 0) else {
+            return Ok(());
+        };
+        let kind = |run: &Played| run.wrong.as_ref().map(std::mem::discriminant);
+        let (mut smaller, mut is_harmless) = (Vec::new(), false);
+        for run in self.failed().into_iter().take(SEEDS_MAX) {
+            let again = player.one(&rest, run.seed)?;
+            if kind(&again) != kind(run) {
+                is_harmless = again.wrong.is_none();
+                break;
+            }
+            smaller.push(again);
+        }
+        if !smaller.is_empty() {
+            self.notes
+                .push("The rest of the change is not needed for that.".into());
+            (self.change, self.runs) = (rest, smaller);
+        } else if is_harmless {
+            let alone = words::what(&rest, self.shown().seed);
+            self.notes.push(format!("By itself, {alone} goes well."));
+        }
+        Ok(())
+    }
+
+    /// The runs that went wrong: the most serious kind first, and of that the smallest.
+    pub fn failed(&self) -> Vec<&Played> {
+        let mut all: Vec<&Played> = self.runs.iter().filter(|run| run.wrong.is_some()).collect();
+        all.sort_by_key(|run| match run.wrong {
+            Some(Wrong::Broken(_)) => (0, run.events),
+            Some(Wrong::NotDone(_) | Wrong::Failed(_)) => (1, run.events),
+            _ => (2, run.events),
+        });
+        all
+    }
+
+    /// The smallest run that went wrong. Otherwise the longest of those in which the fewest served.
+    pub fn shown(&self) -> &Played {
+        let share = |run| words::weakest(run).map(|(_, one, size)| words::share(one.least, size));
+        let worst = self
+            .runs
+            .iter()
+            .min_by_key(|run| (share(run).unwrap_or(u64::MAX), Reverse(run.took)));
+        self.failed()
+            .first()
+            .copied()
+            .or(worst)
+            .expect("there is a run")
+    }
+
+    /// The median and the longest time until the change is done. `None` if a run went wrong.
+    pub fn times(&self) -> Option<[Duration; 2]> {
+        let mut times: Vec<Duration> = self.runs.iter().map(|run| run.took).collect();
+        times.sort_unstable();
+        (self.wrong == 0).then(|| [times[times.len() / 2], times[times.len() - 1]])
+    }
+
+    pub fn answer(&self) -> String {
+        let run = self.shown();
+        match &run.wrong {
+            Some(wrong) => words::goes_wrong(&self.change, run, wrong),
+            None => words::fits(run, self.count, self.times().unwrap_or_default()),
+        }
+    }
+}

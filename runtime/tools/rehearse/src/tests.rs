@@ -1,0 +1,428 @@
+//! Rehearsals on saved copies.
+
+use crate::{Change, Flags, Twin, copy, rehearse};
+use clap::Parser;
+use serde_json::{Value, json};
+use std::ffi::OsString;
+use std::process::ExitCode;
+use tempfile::TempDir;
+use tepui_node::cli::Failure;
+
+/// Saved from a real cluster, and never changed: later releases must read it. There are four agents
+/// with 4 CPUs in two racks. `/shop` has four instances with 2.5 CPUs, `/api` has one in each rack,
+/// and the job `backup` can run on `127.0.0.14` only.
+const VERSION_1: &str = include_str!("copy_version_1.json");
+
+#[derive(Parser)]
+struct Arguments {
+    #[command(flatten)]
+    flags: Flags,
+}
+
+/// A folder with `copy.json`.
+struct Folder(TempDir);
+
+impl Folder {
+    fn with(edit: impl FnOnce(&mut Value)) -> Folder {
+        let folder = Folder(TempDir::new().unwrap());
+        let mut copy = serde_json::from_str(VERSION_1).unwrap();
+        edit(&mut copy);
+        folder.write("copy.json", &copy);
+        folder
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.0.path().join(name).display().to_string()
+    }
+
+    fn write(&self, name: &str, value: &Value) {
+        std::fs::write(self.path(name), value.to_string()).unwrap();
+    }
+
+    fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.path(name)).unwrap()
+    }
+
+    /// The exit code and the output. `@` stands for the folder.
+    fn run(&self, words: &str) -> (u8, String) {
+        let runs = if words.contains("--runs") {
+            ""
+        } else {
+            "--runs 2 "
+        };
+        let words = format!("rehearse --from @copy.json {runs}{words}");
+        let words = words
+            .split(' ')
+            .map(|word| word.replace('@', &self.path("")));
+        let mut out = String::new();
+        let say = &mut |line: &str| out += &format!("{line}\n");
+        match rehearse(&Arguments::parse_from(words).flags, say, &|_| {}) {
+            Ok(code) => (code, out),
+            Err(failure) => (failure.code, failure.message),
+        }
+    }
+
+    #[track_caller]
+    fn expect(&self, words: &str, code: u8, parts: &[&str]) {
+        let (found, out) = self.run(words);
+        assert_eq!(found, code, "{out}");
+        for part in parts {
+            assert!(out.contains(part), "no '{part}' in:\n{out}");
+        }
+    }
+
+    fn repeat(&self, name: &str) -> ExitCode {
+        let words = ["run", &self.path(name), "--seeds", "1..2"].map(OsString::from);
+        tepui_sim::cli::run_with(&tepui_definitions::schedulers(), words)
+    }
+}
+
+fn shop(least: f64) -> Value {
+    json!({
+        "id": "/shop", "cmd": "serve --key=hunter2", "cpus": 2.5, "mem": 256, "instances": 4,
+        "env": { "PASSWORD": "hunter2" }, "labels": { "token": "hunter2" },
+        "fetch": [{ "uri": "https://user:hunter2@example.com/a" }],
+        "healthChecks": [{ "protocol": "HTTP", "path": "/?key=hunter2", "intervalSeconds": 2 }],
+        "upgradeStrategy": { "minimumHealthCapacity": least },
+    })
+}
+
+#[test]
+fn an_upgrade_without_room_gets_remedies_and_its_scenario_fails_too() {
+    let folder = Folder::with(|_| {});
+    folder.write("shop.json", &shop(1.0));
+    let parts = [
+        "Goes wrong: the change of /shop is not over after 5 min",
+        "minimumHealthCapacity to 0.75",
+        "Add 1 agent like",
+    ];
+    let words = "@shop.json --within 5min --scenario @s.yaml --html @s.html";
+    folder.expect(words, 1, &parts);
+    assert_eq!(folder.repeat("s.yaml"), ExitCode::from(4));
+    assert!(folder.read("s.html").contains(parts[0]));
+    assert!(!(folder.read("s.yaml") + &folder.read("s.html")).contains("hunter2"));
+}
+
+#[test]
+fn an_upgrade_that_fits_is_answered_first_and_the_same_on_any_number_of_cores() {
+    let folder = Folder::with(|_| {});
+    folder.write("shop.json", &shop(0.75));
+    let parts = [
+        "So far: Fits. At least 3 of 4 instances of /shop serve in all 4 runs",
+        "\nFits. At least 3 of 4 instances of /shop serve in all 6 runs, and it is done after",
+    ];
+    folder.expect("@shop.json --runs 6 --scenario @s.yaml", 0, &parts);
+    assert_eq!(folder.repeat("s.yaml"), ExitCode::SUCCESS);
+    let (_, json) = folder.run("@shop.json --json --jobs 1");
+    assert_eq!(json, folder.run("@shop.json --json --jobs 3").1);
+    let json: Value = serde_json::from_str(&json).unwrap();
+    assert_eq!(json["verdict"], "fits");
+    assert_eq!(json["run"]["apps"][0]["least_serving"], 3);
+    folder.expect(
+        "@shop.json --at-least /shop=4",
+        1,
+        &["only 3 of 4 instances"],
+    );
+}
+
+#[test]
+fn new_versions_that_do_not_work_go_wrong() {
+    let folder = Folder::with(|_| {});
+    folder.write("shop.json", &shop(0.75));
+    folder.expect(
+        "--restart /api --healthy-after 20s",
+        1,
+        &["Add a health check"],
+    );
+    folder.expect(
+        "@shop.json --never-healthy --within 5min",
+        1,
+        &["is not over"],
+    );
+    // This deployment is done before the first crash.
+    folder.expect("--restart /api --crashes-after 1min", 1, &["of /api serve"]);
+    folder.expect(
+        "--restart /api --crashes-after 0s --within 5min",
+        1,
+        &["is not over"],
+    );
+}
+
+/// Gives each agent 8 CPUs.
+fn with_room(copy: &mut Value) {
+    for agent in crate::strip::items_at(copy, "/slaves") {
+        let all = crate::strip::items_at(agent, "/unreserved_resources_full");
+        let cpus = all.iter_mut().find(|one| one["name"] == "cpus").unwrap();
+        cpus["scalar"]["value"] = 8.into();
+    }
+}
+
+#[test]
+fn each_host_is_lost_and_jobs_that_need_it_are_found() {
+    let folder = Folder::with(with_room);
+    let parts = ["with 1 of 4 losses: 127.0.0.14.", "backup"];
+    folder.expect("--lose-any host --runs 100 --within 5min", 1, &parts);
+    folder.expect("--drain 127.0.0.11", 0, &["Fits."]);
+    folder.expect(
+        "--lose rack=r1 --within 5min",
+        1,
+        &["/api: 1 of 2 instances serve"],
+    );
+}
+
+#[test]
+fn a_loss_in_the_middle_of_a_change_is_shown_alone_if_that_is_enough() {
+    let words = "--restart /api --lose 127.0.0.11 --within 5min";
+    let parts = [
+        "Goes wrong: the loss of 127.0.0.11 is not over",
+        "is not needed for that",
+    ];
+    Folder::with(|_| {}).expect(words, 1, &parts);
+    Folder::with(with_room).expect(words, 0, &["Fits."]);
+}
+
+#[test]
+fn tasks_that_are_not_simulated_count_for_the_quota() {
+    let folder = Folder::with(|copy| {
+        copy["roles"] = json!([{ "name": "web", "quota": { "limit": { "cpus": 12 } } }]);
+        for framework in crate::strip::items_at(copy, "/frameworks") {
+            framework["roles"] = json!(["web"]);
+            let tasks = crate::strip::items_at(framework, "/tasks").iter_mut();
+            tasks.for_each(|task| task["role"] = "web".into());
+        }
+    });
+    let app = |count: u32| json!({ "id": "new", "cmd": "x", "cpus": 0.5, "instances": count });
+    folder.write("two.json", &app(2));
+    folder.expect("@two.json", 0, &["Fits."]);
+    folder.write("three.json", &app(3));
+    let parts = ["Set instances to 2", "Lift the limit of role web"];
+    folder.expect("@three.json --within 5min", 1, &parts);
+}
+
+#[test]
+fn bad_input_is_refused() {
+    let folder = Folder::with(|_| {});
+    folder.expect("--scale /nothing=1", 3, &["there is no app /nothing"]);
+    folder.expect("--drain rack=r9", 3, &["no machine has rack=r9"]);
+    folder.expect("--scale /api=60000", 2, &["at most 50000 instances"]);
+    folder.expect("--scale /api=1 --never-healthy", 2, &["use --restart"]);
+    folder.write(
+        "bad.json",
+        &json!({ "id": "/a", "cmd": "x", "cpus": "many" }),
+    );
+    folder.expect("@bad.json", 2, &["bad.json", "cpus"]);
+    let later = Folder::with(|copy| copy["tepui_copy"] = 2.into());
+    later.expect("--restart /api", 2, &["version 2"]);
+    let other = Folder::with(|copy| *copy = json!([]));
+    other.expect("--restart /api", 2, &["no copy of a cluster"]);
+}
+
+#[test]
+fn a_copy_has_its_version_and_no_values_that_could_be_secret() {
+    let mut state: Value = serde_json::from_str(VERSION_1).unwrap();
+    state["flags"] = json!({ "zk": "hunter2" });
+    let task = &mut crate::strip::items_at(&mut state, "/frameworks")[0]["tasks"];
+    *task = json!([{ "id": "a", "labels": [{ "key": "token", "value": "hunter2" }] }]);
+    let job = json!({ "name": "j", "command": "hunter2", "arguments": ["hunter2"] });
+    let get = &mut |path: &str| {
+        let page = match path.split('?').next() {
+            Some("/tepui/v1/apps") => json!({ "items": [{ "definition": shop(1.0) }] }),
+            Some("/tepui/v1/jobs") => json!({ "items": [{ "definition": job }] }),
+            _ => state.clone(),
+        };
+        Ok::<_, Failure>(page.to_string().into_bytes())
+    };
+    let (copy, _) = copy::take(get, ["", ""]).unwrap();
+    assert_eq!(copy["tepui_copy"], 1);
+    assert_eq!(copy["slaves"], state["slaves"]);
+    assert_eq!(copy["apps"]["items"][0]["definition"]["cpus"], 2.5);
+    assert!(!copy.to_string().contains("hunter2"), "{copy}");
+}
+
+#[test]
+fn a_job_must_find_room_for_one_run() {
+    let folder = Folder::with(|_| {});
+    for (cpus, code, answer) in [(1, 0, "Fits."), (2, 1, "Add 1 agent")] {
+        folder.write(
+            "job.json",
+            &json!({ "name": "report", "command": "x", "cpus": cpus }),
+        );
+        folder.expect("@job.json --within 5min", code, &[answer]);
+    }
+}
+
+#[test]
+fn a_group_replaces_its_apps_in_all_forms_of_definitions() {
+    let folder = Folder::with(|_| {});
+    let docker =
+        json!({ "image": "a", "network": "BRIDGE", "portMappings": [{ "containerPort": 80 }] });
+    let volumes = json!([
+        { "containerPath": "data", "mode": "RW", "persistent": { "size": 10 } },
+        { "containerPath": "/etc/a", "mode": "RO", "hostPath": "/hunter2" },
+    ]);
+    // These fit only because the group removes /shop.
+    let group = json!({ "id": "/", "groups": [{ "id": "new", "apps": [
+        { "id": "web", "cpus": 2, "container": { "docker": docker }, "dependencies": ["../db"],
+          "healthChecks": [{ "intervalSeconds": 2 }] },
+        { "id": "db", "cmd": "x", "cpus": 2, "container": { "volumes": volumes } },
+        { "id": "logs", "args": ["x"], "cpus": 0.1, "labels": { "TEPUI_EVERY_AGENT": "true" } },
+    ]}], "apps": [] });
+    folder.write("group.json", &group);
+    folder.expect("@group.json --scenario @s.yaml", 0, &["Fits."]);
+    assert!(!folder.read("s.yaml").contains("hunter2"));
+}
+
+fn add_app(copy: &mut Value, definition: &Value) {
+    let apps = copy["apps"]["items"].as_array_mut().unwrap();
+    apps.push(json!({ "definition": definition, "status": "waiting" }));
+}
+
+#[test]
+fn an_instance_that_waits_already_takes_the_room_that_an_upgrade_frees() {
+    for (cpus, code, part) in [(2.5, 1, "Scale /batch down"), (5.0, 0, "Fits.")] {
+        let batch = json!({ "id": "/batch", "cpus": cpus });
+        let folder = Folder::with(|copy| add_app(copy, &batch));
+        folder.write("shop.json", &shop(0.75));
+        folder.expect("@shop.json --within 2min", code, &[part]);
+    }
+}
+
+#[test]
+fn a_random_port_of_a_placed_instance_does_not_keep_out_a_fixed_one() {
+    let folder = Folder::with(|copy| {
+        copy["slaves"][0]["resources"]["ports"] = "[28125-28129]".into();
+        let shop = &mut copy["apps"]["items"][1]["definition"];
+        (shop["requirePorts"], shop["portDefinitions"]) = (true.into(), json!([{ "port": 28125 }]));
+        let tasks = copy["frameworks"][1]["tasks"].as_array_mut().unwrap();
+        tasks.retain(|task| task["slave_id"] == "f15de2fb-1.1-S0");
+    });
+    let words = "--scale /api=2 --at-least /shop=1 --runs 12 --within 1min";
+    folder.expect(words, 0, &["Fits."]);
+}
+
+#[test]
+fn each_setting_of_a_health_check_replaces_instances() {
+    let old = shop(1.0);
+    let twin = Twin::of("copy", &serde_json::from_str(VERSION_1).unwrap()).unwrap();
+    let flags = Arguments::parse_from(["rehearse", "shop.json"]).flags;
+    let originals = [("/shop".to_owned(), old.clone())].into();
+    let stripped = |file: &Value| {
+        let change = Change::of(&flags, Some(file), &twin, Some(&originals));
+        change.unwrap().definitions
+    };
+    for (key, value) in [
+        ("ignoreHttp1xx", json!(true)),
+        ("ipProtocol", json!("IPv6")),
+    ] {
+        let mut new = old.clone();
+        new["healthChecks"][0][key] = value;
+        assert_ne!(stripped(&new), stripped(&old), "{key}");
+    }
+}
+
+#[test]
+fn a_broken_version_undoes_itself_and_canaries_are_promoted() {
+    let folder = Folder::with(with_room);
+    let mut shop = shop(1.0);
+    shop["rollout"] = json!({ "deadlineSeconds": 30, "canaries": 1 });
+    folder.write("shop.json", &shop);
+    let parts = ["Undoes itself", "At least 4 of 4 of /shop", "within 30 s"];
+    folder.expect("@shop.json --never-healthy", 0, &parts);
+    folder.expect(
+        "@shop.json",
+        0,
+        &["Fits.", "Canaries of /shop are promoted"],
+    );
+    let full = Folder::with(|_| {});
+    full.write("shop.json", &shop);
+    let parts = ["fails, and undoes itself", "too few cpus", "Add 1 agent"];
+    full.expect("@shop.json", 1, &parts);
+}
+
+#[test]
+fn an_app_that_scales_by_load_keeps_its_instances() {
+    let rules = json!({ "maxInstances": 6, "cpu": 0.5 });
+    let folder = Folder::with(|copy| {
+        with_room(copy);
+        let item = &mut copy["apps"]["items"][1];
+        (item["definition"]["autoscale"], item["scaled_to"]) = (rules.clone(), 4.into());
+        item["definition"]["instances"] = 1.into();
+    });
+    let mut shop = shop(1.0);
+    (shop["autoscale"], shop["instances"]) = (rules, 1.into());
+    folder.write("shop.json", &shop);
+    folder.expect(
+        "@shop.json",
+        0,
+        &["At least 4 of 4", "No load is simulated"],
+    );
+    folder.expect("--scale /shop=7", 2, &["allows 1 to 6"]);
+}
+
+/// The copy, in which `/api` has the definition `api`, as the leader lists it.
+fn listing(api: &Value, progress: &Value, edit: impl FnOnce(&mut Value)) -> Folder {
+    Folder::with(|copy| {
+        edit(copy);
+        let state = copy.clone();
+        let get = &mut |path: &str| {
+            let page = match path.starts_with("/tepui/v1/apps") {
+                true => json!({ "items": [{ "definition": api, "progress": progress }] }),
+                false => state.clone(),
+            };
+            Ok::<_, Failure>(page.to_string().into_bytes())
+        };
+        copy["apps"]["items"][0] = copy::take(get, ["", ""]).unwrap().0["apps"]["items"][0].take();
+    })
+}
+
+#[test]
+fn a_pod_from_a_yaml_file_needs_room_for_all_its_containers() {
+    let container = |name| {
+        json!({ "name": name, "image": { "kind": "DOCKER", "id": "hunter2" },
+        "resources": { "cpus": 0.2 } })
+    };
+    let spec = json!({ "id": "/api", "containers": [container("a"), container("b")] });
+    let listed = json!({ "id": "/api", "instances": 2 });
+    let folder = listing(&listed, &json!({ "spec": spec }), |copy| {
+        let tasks = copy["frameworks"][1]["tasks"].as_array_mut().unwrap();
+        for mut task in tasks.clone() {
+            if let Some(id) = task["id"].as_str().filter(|id| id.starts_with("api.")) {
+                (task["id"], task["resources"]) = (format!("{id}_b").into(), json!({ "mem": 1 }));
+                tasks.push(task);
+            }
+        }
+    });
+    assert!(!folder.read("copy.json").contains("hunter2"));
+    for (cpus, code, part) in [(0.3, 0, "At least 2 of 2"), (0.8, 1, "too few cpus")] {
+        let container = |name| {
+            format!(
+                "- name: {name}\n  exec: {{ command: {{ shell: x }} }}\n  \
+                 resources: {{ cpus: {cpus} }}\n"
+            )
+        };
+        let pod = format!(
+            "id: /api\nscaling: {{ instances: 2 }}\ncontainers:\n{}{}",
+            container("a"),
+            container("b")
+        );
+        let text = pod + "---\nid: /other\ncmd: x\ncpus: 0.1\n";
+        std::fs::write(folder.path("pod.yaml"), text).unwrap();
+        folder.expect("@pod.yaml --within 1min", code, &[part, "2 apps"]);
+    }
+}
+
+#[test]
+fn an_app_with_a_volume_grows_only_if_its_hosts_have_room() {
+    let db = |cpus: f64| {
+        let volume = json!({ "containerPath": "data", "mode": "RW", "persistent": { "size": 10 } });
+        json!({ "id": "/api", "cmd": "x", "instances": 2, "cpus": cpus,
+            "container": { "volumes": [volume] } })
+    };
+    let folder = listing(&db(0.5), &Value::Null, |copy| {
+        copy["frameworks"][1]["roles"] = json!(["web"]);
+    });
+    for (cpus, code, part) in [(1.0, 0, "Fits."), (2.0, 1, "waits for another 1.5 cpus")] {
+        folder.write("db.json", &db(cpus));
+        folder.expect("@db.json --within 1min", code, &[part]);
+    }
+}

@@ -1,0 +1,190 @@
+//! How each kind of node is replayed, and how its state is described.
+
+use crate::decide::{Decided, Order, decide};
+use crate::incident::Segment;
+use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use tepui_core::agent::{self, AgentNode};
+use tepui_core::allocator::Wanted;
+use tepui_core::master::leading::{FrameworkPart, Leading, Waiting};
+use tepui_core::master::{self, MasterNode};
+use tepui_core::message::agent::{ToAgent, ToMaster};
+use tepui_core::model::TaskState;
+use tepui_core::scheduler::replicated::ReplicatedNode;
+use tepui_core::time::Now;
+use tepui_core::words::counted;
+use tepui_node::driver::Driven;
+use tepui_recorder::Recorded;
+use tepui_recorder::unpack::Unreadable;
+
+/// What to tell about the state.
+#[derive(Debug)]
+pub struct Query {
+    /// The moment.
+    pub at: i64,
+    /// What a task of each framework needs.
+    pub wanted: Option<Wanted>,
+    /// Lists the tasks whose ids contain this.
+    pub task: Option<String>,
+}
+
+impl Query {
+    pub fn lists(&self, id: &str) -> bool {
+        self.task.as_ref().is_some_and(|part| id.contains(part))
+    }
+}
+
+/// A state machine whose recording can be replayed.
+pub trait Replayed:
+    Recorded<Input: DeserializeOwned + Clone + Debug, Effect: Debug> + Driven + DeserializeOwned
+{
+    /// Connects an unpacked state to the tape.
+    fn prepare(&mut self) {}
+
+    /// Connects an unpacked input to the tape.
+    fn attach(input: Self::Input) -> Self::Input {
+        input
+    }
+
+    /// Whether the input is too frequent for the page.
+    fn is_routine(input: &Self::Input) -> bool;
+
+    /// The state, and why something waits.
+    fn describe(&self, now: Now, query: &Query) -> Vec<String>;
+}
+
+/// Replays a segment of any kind of node.
+pub fn decide_any(segment: &Segment, order: Order<'_>) -> Result<Decided, Unreadable> {
+    match segment.header.role.as_str() {
+        "master" => decide::<MasterNode>(segment, order),
+        "agent" => decide::<AgentNode>(segment, order),
+        "service" => decide::<ReplicatedNode<tepui_services::Services>>(segment, order),
+        "cron" => decide::<ReplicatedNode<tepui_jobs::Jobs>>(segment, order),
+        _ => Err(Unreadable),
+    }
+}
+
+fn by_state(states: &mut dyn Iterator<Item = TaskState>) -> String {
+    let mut counts = BTreeMap::<TaskState, usize>::new();
+    states.for_each(|state| *counts.entry(state).or_default() += 1);
+    let parts = counts
+        .iter()
+        .map(|(state, count)| format!("{count} {state}"));
+    let parts: Vec<String> = parts.collect();
+    match parts.is_empty() {
+        true => String::from("no tasks"),
+        false => parts.join(", "),
+    }
+}
+
+impl Replayed for MasterNode {
+    fn prepare(&mut self) {
+        tepui_recorder::read_through_tape(self);
+    }
+
+    fn is_routine(input: &master::Input) -> bool {
+        use master::Input::{FromAgent, FromMaster, FromPrincipal, FromScheduler, Persisted, Tick};
+        use tepui_core::message::{replicated::ToMaster::Ping, scheduler::Call::Replicated};
+        match input {
+            FromAgent { message, .. } => matches!(message, ToMaster::Pong),
+            FromScheduler { message, .. } | FromPrincipal { message, .. } => {
+                matches!(&message.call, Replicated(call) if matches!(**call, Ping { .. }))
+            }
+            input => matches!(input, Tick | Persisted { .. } | FromMaster { .. }),
+        }
+    }
+
+    fn describe(&self, now: Now, query: &Query) -> Vec<String> {
+        let standing = match (self.leading(), self.leader()) {
+            (Some(leading), _) => format!("leads under ballot {}", leading.ballot()),
+            (None, Some(leader)) => format!("follows {}", leader.id),
+            (None, None) => String::from("has no leader"),
+        };
+        let (position, version) = (self.applied().0, self.registry().version());
+        let mut lines = vec![format!(
+            "{standing}; log position {position}, registry version {version}"
+        )];
+        let Some(leading) = self.leading() else {
+            return lines;
+        };
+        let state = leading.snapshot();
+        lines.push(format!(
+            "{} registered, {} not back since the election",
+            counted(&state.agents.len(), "agent"),
+            state.agents_recovered.len()
+        ));
+        for agent in state.agents.iter().filter(|agent| !agent.connected) {
+            lines.push(format!(
+                "  {} on {} is disconnected",
+                agent.id, agent.info.hostname
+            ));
+        }
+        let lost = state.agents_unreachable.iter();
+        lines.extend(lost.map(|agent| format!("  {} is unreachable", agent.id)));
+        for framework in &state.frameworks {
+            describe_framework(leading, framework, now, query, &mut lines);
+        }
+        lines
+    }
+}
+
+fn describe_framework(
+    leading: &Leading,
+    framework: &FrameworkPart,
+    now: Now,
+    query: &Query,
+    lines: &mut Vec<String>,
+) {
+    let info = &framework.info;
+    let tasks = by_state(&mut framework.tasks.iter().map(|task| task.state));
+    let offers = counted(&framework.offers.len(), "offer");
+    lines.push(format!("framework {}: {tasks}; holds {offers}", info.name));
+    for role in &info.roles {
+        let waiting = Waiting {
+            framework_id: info.id.clone(),
+            role: role.clone(),
+            wanted: query.wanted.clone(),
+        };
+        if let Some(why) = leading.explain(&waiting, now) {
+            let sentences = why.findings.iter().map(|one| why.sentence(one, now.wall));
+            lines.extend(sentences.map(|sentence| format!("  why in role {role}: {sentence}")));
+        }
+    }
+    let live = (framework.tasks.iter()).map(|task| (&task.info, task.state, task.statuses()));
+    let ended = framework.tasks_ended.iter();
+    let all = live.chain(ended.map(|task| (task.info(), task.state(), task.statuses())));
+    for (task, state, statuses) in all.filter(|(task, ..)| query.lists(task.task_id.as_str())) {
+        let (id, agent) = (&task.task_id, &task.agent_id);
+        let message = statuses.last().map_or("", |status| &status.message);
+        lines.push(format!("  task {id} on {agent}: {state} {message}"));
+        if let Some(command) = &task.command {
+            let variables = command.environment.iter();
+            lines.extend(variables.map(|(name, value)| format!("    {name}={value}")));
+        }
+    }
+}
+
+impl Replayed for AgentNode {
+    fn is_routine(input: &agent::Input) -> bool {
+        use agent::Input::{FromMaster, Persisted, Tick};
+        match input {
+            FromMaster { message, .. } => {
+                matches!(message, ToAgent::Ping { .. } | ToAgent::Alive { .. })
+            }
+            input => matches!(input, Tick | Persisted { .. }),
+        }
+    }
+
+    fn describe(&self, _: Now, query: &Query) -> Vec<String> {
+        let standing = match (self.agent_id(), self.registered_with()) {
+            (Some(id), Some(ballot)) => format!("is registered as {id} under ballot {ballot}"),
+            _ if self.is_recovering() => String::from("waits for its executors"),
+            _ => String::from("is not registered"),
+        };
+        let tasks = by_state(&mut self.tasks().map(|(.., state)| state));
+        let listed = self.tasks().filter(|(_, id, _)| query.lists(id.as_str()));
+        let listed = listed.map(|(_, id, state)| format!("  task {id}: {state}"));
+        [standing, tasks].into_iter().chain(listed).collect()
+    }
+}

@@ -1,0 +1,134 @@
+//! `tepui sim serve`: answers the scheduler API on a real port, from a simulated cluster. The guide
+//! is `sim/docs/serve.md`.
+//!
+//! The real master's handlers serve the `port`. What they would pass to a master's state machine
+//! travels over simulated connections instead (`links`), from a node that stands for the scheduler.
+//! The `bridge` exchanges both at the pace of the wall clock.
+
+mod bridge;
+mod demands;
+mod links;
+mod port;
+mod program;
+
+use bridge::Bridge;
+use clap::{Args, CommandFactory, FromArgMatches, Parser, value_parser};
+use port::Port;
+use std::ffi::OsString;
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_node::cli::report;
+use tepui_sim::author::Schedulers;
+use tepui_sim::cli::{Show, WatchInterrupts, exit_code, run_one};
+use tepui_sim::run::Plan;
+use tepui_sim::scenario;
+use tepui_sim::units::{parse_duration, show_duration};
+
+const EXIT_BAD: u8 = 2;
+
+/// Answer the scheduler API on a real port, from a simulated cluster with a scenario's faults.
+#[derive(Debug, Parser)]
+#[command(
+    name = "tepui sim serve",
+    max_term_width = 100,
+    after_help = "Simulated time starts when the scheduler subscribes. The commands of its tasks \
+                  do not run. The exit status is that of `tepui sim run`."
+)]
+struct Arguments {
+    /// The scenario. Its workload `outside` names the scheduler, and says what is demanded of it.
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// The address to listen on. The port has no authentication.
+    #[arg(long, default_value_t = Ipv4Addr::LOCALHOST.into())]
+    ip: IpAddr,
+    /// The port to listen on. By default 5050, or a free one if a command is given.
+    #[arg(long)]
+    port: Option<u16>,
+    /// The seed of all random decisions in the cluster; by default that of the scenario, or 1.
+    #[arg(long, value_name = "N")]
+    seed: Option<u64>,
+    #[command(flatten)]
+    pacing: Pacing,
+    #[command(flatten)]
+    show: Show,
+}
+
+#[derive(Clone, Debug, Args)]
+struct Pacing {
+    /// How many times faster than the wall clock simulated time may pass, from 1 to 1000.
+    #[arg(long, value_name = "N", default_value_t = 1,
+          value_parser = value_parser!(u32).range(1..=1000))]
+    speed: u32,
+    /// How long simulated time stands still for the scheduler to answer an offer, to acknowledge an
+    /// update, or to subscribe again.
+    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = parse_duration)]
+    patience: Duration,
+    /// Starts the scheduler, so that faults can kill and pause it. It finds the address in
+    /// TEPUI_MASTER, and in place of {master} in its arguments.
+    #[arg(last = true, value_name = "COMMAND")]
+    command: Vec<String>,
+}
+
+/// The flags as a shell reads them, each with a space before it.
+impl fmt::Display for Pacing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let patience = show_duration(self.patience);
+        write!(f, " --speed {} --patience {patience}", self.speed)?;
+        if !self.command.is_empty() {
+            f.write_str(" --")?;
+        }
+        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=".contains(letter);
+        self.command.iter().try_for_each(|word| {
+            match !word.is_empty() && word.chars().all(is_plain) {
+                true => write!(f, " {word}"),
+                false => write!(f, " '{}'", word.replace('\'', r"'\''")),
+            }
+        })
+    }
+}
+
+/// Runs `tepui sim serve ARGUMENTS`. Scenarios may also start the simulated `schedulers`.
+#[must_use]
+pub fn run(
+    arguments: impl IntoIterator<Item = OsString>,
+    schedulers: &Schedulers,
+    watch_interrupts: WatchInterrupts<'_>,
+) -> ExitCode {
+    let name = std::iter::once(OsString::from("tepui sim serve"));
+    let command = tepui_render::with_both_spellings(Arguments::command());
+    let matches = command.try_get_matches_from(name.chain(arguments));
+    let arguments = matches.and_then(|matches| Arguments::from_arg_matches(&matches));
+    let arguments = arguments.unwrap_or_else(|error| error.exit());
+    serve(&arguments, schedulers, watch_interrupts).unwrap_or_else(|why| {
+        report(why);
+        ExitCode::from(EXIT_BAD)
+    })
+}
+
+fn serve(
+    arguments: &Arguments,
+    schedulers: &Schedulers,
+    watch_interrupts: WatchInterrupts<'_>,
+) -> Result<ExitCode, String> {
+    let (file, pacing) = (arguments.file.display(), arguments.pacing.clone());
+    let has_command = !pacing.command.is_empty();
+    let mut scenario = scenario::load(&arguments.file).map_err(|bad| bad.to_string())?;
+    let demands = demands::take(&mut scenario, has_command);
+    let demands = demands.map_err(|why| format!("{file}: {why}"))?;
+    let schedulers = schedulers.clone().run_by("tepui sim serve");
+    let plan = Plan::new(&file.to_string(), scenario, &schedulers);
+    let plan = plan.map_err(|bad| bad.to_string())?;
+
+    let usual = if has_command { 0 } else { 5050 };
+    let port = Port::open(arguments.ip, arguments.port.unwrap_or(usual))?;
+    let interrupted = Arc::default();
+    watch_interrupts(Arc::clone(&interrupted));
+    let bridge = Box::new(Bridge::new(port, pacing, demands, interrupted));
+    let seed = arguments.seed.or(plan.scenario.seed).unwrap_or(1);
+    let verdict = run_one(&plan, seed, &arguments.show, Some(bridge))?;
+    Ok(exit_code(verdict).into())
+}

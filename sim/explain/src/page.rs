@@ -1,0 +1,162 @@
+//! One self-contained page about a run: the answer, its causes, the chart, and the messages.
+
+use crate::chart::View;
+use crate::text::{Link, OTHER_FAULTS};
+use crate::words::moment;
+use crate::{Event, Explanation, Filter, Story, Weight};
+use tepui_render::{Page, escape, plain};
+
+/// The most events that the list of messages has. Three quarters may be from before the failure.
+const MESSAGES_MAX: usize = 4_000;
+
+impl Story {
+    /// The chart of the whole run, as a file of its own.
+    #[must_use]
+    pub fn svg(&self) -> String {
+        let explanation = &self.explain();
+        let view = View {
+            story: self,
+            explanation,
+            links: &self.links(explanation),
+            filter: &Filter::default(),
+            name: "run",
+        };
+        view.svg("broad")
+    }
+
+    /// The page. The filter selects its lanes, its time and its messages, but not its explanation.
+    #[must_use]
+    pub fn html(&self, filter: &Filter) -> String {
+        let explanation = &self.explain();
+        let links = &self.links(explanation);
+        let mut page = Page::new(&self.title);
+        page.markup(concat!("<style>", include_str!("page.css"), "</style>"));
+        self.add_answer(&mut page, explanation);
+        let chart = |page: &mut Page, name, filter: &Filter, caption| {
+            let story = self;
+            let view = View {
+                story,
+                explanation,
+                links,
+                filter,
+                name,
+            };
+            page.figure(&(view.svg("broad") + &view.svg("narrow")), caption);
+        };
+        if !links.is_empty() {
+            page.heading("How it came about");
+            page.text(&self.chain_heading(explanation));
+            let rows = links.iter().map(|link| self.row(link.event, &link.text));
+            page.markup(&list("ol class=\"events chain\"", rows));
+        }
+        let row = |event| self.row(event, &self.describe(event, &explanation.ids));
+        let faults = self.besides_chain(explanation, true);
+        if !faults.is_empty() {
+            page.text(OTHER_FAULTS);
+            page.markup(&list("ol class=\"events\"", faults.into_iter().map(row)));
+        }
+        page.heading("The run");
+        let caption = match self.failure {
+            Some(_) => "Each leader has a colour. The red line is the failure; numbers are links.",
+            None => "Each leader has a colour.",
+        };
+        chart(&mut page, "run", filter, caption);
+        if let Some(close) = self.close_up(links) {
+            chart(
+                &mut page,
+                "close",
+                &close,
+                "The time and the nodes of the chain.",
+            );
+        }
+        if !explanation.history.is_empty() {
+            page.heading("The things concerned, and the faults");
+            let events = explanation.history.iter().map(|index| &self.events[*index]);
+            page.markup(&list("ol class=\"events\"", events.map(row)));
+        }
+        self.add_messages(&mut page, filter);
+        if !self.repeat.is_empty() {
+            page.step("Repeat this run", &self.repeat);
+        }
+        page.html(concat!("<script>", include_str!("page.js"), "</script>"))
+    }
+
+    fn add_answer(&self, page: &mut Page, explanation: &Explanation) {
+        page.verdict(&self.answer, "");
+        if let Some(failure) = &self.failure {
+            let at = format!("At {}", moment(failure.at));
+            let facts = [
+                (at.as_str(), self.with_names(&failure.found)),
+                ("Expected", failure.expected.clone()),
+                ("Concerned", self.concerned(explanation)),
+                ("Why", self.with_names(&failure.why.join(" "))),
+            ];
+            let facts = facts.iter().filter(|(_, text)| !text.is_empty());
+            let facts = facts.map(|(name, text)| format!("<dt>{name}<dd>{}", safe(text)));
+            page.markup(&format!("<dl>{}</dl>", String::from_iter(facts)));
+        }
+        self.notes.iter().for_each(|note| page.text(note));
+    }
+
+    /// The part of the run with the chain, if that is too small in the chart of the whole run.
+    fn close_up(&self, links: &[Link<'_>]) -> Option<Filter> {
+        let (first, last) = (links.first()?.event.at, links.last()?.event.at);
+        let margin = (last - first) / 10 + 1_000_000;
+        let lanes = links.iter().filter_map(|link| link.event.node);
+        let lanes = lanes.map(|node| self.nodes[self.nodes[node].lane].name.clone());
+        (links.len() > 2 && last - first < self.end / 5).then(|| Filter {
+            nodes: lanes.collect(),
+            apps: Vec::new(),
+            from: Some(first.saturating_sub(margin)),
+            until: Some(last + margin),
+        })
+    }
+
+    fn row(&self, event: &Event, text: &str) -> String {
+        let (class, who) = match event.node {
+            None => (" class=action", "action"),
+            Some(_) if event.weight < Weight::Notable => (" class=plain", self.who(event)),
+            Some(_) => ("", self.who(event)),
+        };
+        let (at, who, text) = (moment(event.at), safe(who), safe(text));
+        format!("<li{class}><time>{at}</time> <b>{who}</b> <span>{text}</span>\n")
+    }
+
+    fn add_messages(&self, page: &mut Page, filter: &Filter) {
+        let at = self.failure.as_ref().map_or(0, |failure| failure.at);
+        let split = self.events.partition_point(|event| event.at <= at);
+        let (before, after) = self.events.split_at(split);
+        let row = |event: &Event| {
+            let text = (event.weight > Weight::Routine).then(|| self.describe(event, &[]))?;
+            let is_kept = filter.keeps(event.at, self.who(event), &text);
+            is_kept.then(|| (event.at, self.row(event, &text)))
+        };
+        let before = before.iter().rev().filter_map(row);
+        let mut rows: Vec<(u64, String)> = before.take(MESSAGES_MAX * 3 / 4).collect();
+        rows.reverse();
+        let room = MESSAGES_MAX - rows.len();
+        rows.extend(after.iter().filter_map(row).take(room));
+        let (Some((first, _)), Some((last, _))) = (rows.first(), rows.last()) else {
+            return page.text("No message matches the filters.");
+        };
+        page.markup(&format!(
+            "<details><summary>Messages from {} to {}</summary><p class=\"about\">Heartbeats are \
+             left out, and the page has at most {MESSAGES_MAX} messages: choose others with \
+             --from, --until, --node and --app. A click on a chart shows that time.</p>\
+             <p><label>With the words <input type=\"search\" placeholder=\"node, app or task\">\
+             </label> <label>From second <input type=\"number\" step=\"any\" min=\"0\"></label> \
+             <output></output></p>{}</details>",
+            moment(*first),
+            moment(*last),
+            list("ol class=\"events\"", rows.iter().map(|row| row.1.clone()))
+        ));
+    }
+}
+
+fn safe(text: &str) -> String {
+    escape(&plain(text))
+}
+
+fn list(tag: &str, rows: impl Iterator<Item = String>) -> String {
+    format!("<{tag}>\n{}</ol>", String::from_iter(rows))
+}

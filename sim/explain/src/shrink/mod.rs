@@ -1,0 +1,309 @@
+//! Turns a failing run into the smallest scenario that fails for the same cause.
+//!
+//! One change at a time is tried, and kept if the failure stays. Any change shifts the timing of a
+//! run, so later rounds try each change with more seeds.
+
+mod edits;
+mod yaml;
+
+use edits::with;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// How many seeds the rounds try for each change.
+const SEEDS: [u64; 3] = [1, 4, 16];
+/// How many seeds are tried when random faults are replaced by steps.
+const SEEDS_FOR_STEPS: u64 = 48;
+
+/// How far the shrinker is.
+#[derive(Clone, Copy, Debug)]
+pub struct Progress {
+    /// The runs so far.
+    pub runs: u64,
+    /// The length of the smallest scenario so far.
+    pub lines: usize,
+}
+
+/// The smallest scenario that was found.
+#[derive(Clone, Debug)]
+pub struct Shrunk {
+    /// The scenario. It sets its seed, and needs no other file.
+    pub text: String,
+    /// The seed with which it fails.
+    pub seed: u64,
+    /// How many runs it took.
+    pub runs: u64,
+    /// `false` if the limit ended the search.
+    pub is_complete: bool,
+}
+
+/// Why a run failed.
+#[derive(Clone, Debug)]
+pub struct Cause {
+    /// Equal for runs that fail for the same cause.
+    pub key: String,
+    /// The failure in words.
+    pub text: String,
+    /// How much work the run was.
+    pub events: u64,
+    /// Whether a correct cluster fails in this way if it is merely too small for its work.
+    pub is_demand: bool,
+    /// Whether something did not happen often enough, as is true in any empty scenario.
+    pub is_absence: bool,
+}
+
+/// What a seed drew.
+#[derive(Clone, Debug, Default)]
+pub struct Drawn {
+    /// The names of the variants.
+    pub variants: Vec<String>,
+    /// The random faults, each as a step in YAML.
+    pub steps: Vec<String>,
+    /// The kinds of random faults that happened, but cannot be written as steps.
+    pub other_kinds: Vec<String>,
+}
+
+/// Runs scenarios for the shrinker.
+pub trait Runner {
+    /// Reads a scenario for the following calls.
+    ///
+    /// # Errors
+    /// When the scenario is invalid.
+    fn load(&mut self, text: &str) -> Result<(), String>;
+
+    /// Runs one seed. `None` if it passes.
+    fn run(&mut self, seed: u64) -> Option<Cause>;
+
+    /// Runs one seed to find out what it draws.
+    fn drawn(&mut self, seed: u64) -> Drawn;
+
+    /// Called before each run. `false` ends the search.
+    fn go_on(&mut self, progress: &Progress) -> bool;
+}
+
+struct Shrinker<'a> {
+    runner: &'a mut dyn Runner,
+    runs_max: u64,
+    best: Value,
+    seed: u64,
+    cause: Cause,
+    /// Whether the cluster must pass without the faults, as the original one does.
+    needs_faults: bool,
+    seeds: u64,
+    /// How many seeds each rejected scenario was tried with.
+    rejected: BTreeMap<String, u64>,
+    progress: Progress,
+    is_over: bool,
+}
+
+/// Shrinks a scenario that fails with this seed, in a limited number of runs. Its files
+/// are relative to `folder`.
+///
+/// # Errors
+/// When the scenario is invalid or passes, or if it fails only because something never happens.
+pub fn shrink(
+    text: &str,
+    folder: &Path,
+    seed: u64,
+    runs_max: u64,
+    runner: &mut dyn Runner,
+) -> Result<Shrunk, String> {
+    runner.load(text)?;
+    let passes = || format!("seed {seed} passes: find one that fails with `run --seeds 1..1000`");
+    let cause = runner.run(seed).ok_or_else(passes)?;
+    let mut best = with(&read(text)?, "/seed", None);
+    edits::inline_files(&mut best, folder)?;
+    let text = yaml::write(&best);
+    runner.load(&text)?;
+    if runner.run(seed).is_none_or(|again| again.key != cause.key) {
+        return Err(
+            "the run changes when the scenario is written anew: put texts that look like \
+                    numbers or `no` into quotes"
+                .into(),
+        );
+    }
+    let lines = text.lines().count();
+    let mut shrinker = Shrinker {
+        runner,
+        runs_max,
+        best,
+        seed,
+        cause,
+        needs_faults: false,
+        seeds: 1,
+        rejected: BTreeMap::new(),
+        progress: Progress { runs: 2, lines },
+        is_over: false,
+    };
+    let original = shrinker.best.clone();
+    shrinker.needs_faults = shrinker.cause.is_demand && shrinker.passes_calmly(&original, seed);
+    if shrinker.cause.is_absence && !shrinker.needs_faults && !shrinker.is_over {
+        let text = &shrinker.cause.text;
+        return Err(format!(
+            "an empty scenario also fails with '{text}': nothing to shrink"
+        ));
+    }
+    shrinker.search();
+    Ok(shrinker.finish())
+}
+
+fn read(text: &str) -> Result<Value, String> {
+    serde_saphyr::from_str(text).map_err(|error| error.without_snippet().to_string())
+}
+
+impl Shrinker<'_> {
+    fn search(&mut self) {
+        for seeds in SEEDS {
+            self.seeds = seeds;
+            while !self.is_over {
+                let before = self.best.clone();
+                self.round();
+                if self.best == before {
+                    break;
+                }
+            }
+        }
+    }
+
+    fn round(&mut self) {
+        self.spell_out();
+        for place in edits::places(&self.best) {
+            if self.is_over {
+                return;
+            }
+            // A key that was removed has no smaller values, so this ends.
+            while edits::smaller(&self.best, &place)
+                .into_iter()
+                .any(|new| self.adopt(with(&self.best, &place, new), self.seeds))
+            {}
+            self.shorten(&place);
+            if place == "/faults" {
+                self.adopt(edits::renumber(&self.best), SEEDS[2]);
+            }
+        }
+        self.adopt(edits::without_repeats(&self.best), self.seeds);
+        while edits::shorter_pauses(&self.best)
+            .into_iter()
+            .any(|new| self.adopt(new, self.seeds))
+        {}
+    }
+
+    /// Removes parts of a list: halves first, then smaller parts down to single items.
+    fn shorten(&mut self, place: &str) {
+        let items = |best: &Value| best.pointer(place).and_then(Value::as_array).cloned();
+        let mut size = items(&self.best).map_or(0, |items| items.len() / 2);
+        while size > 0 && !self.is_over {
+            let mut end = items(&self.best).map_or(0, |items| items.len());
+            while let Some(mut rest) = items(&self.best).filter(|_| end > 0 && !self.is_over) {
+                let start = end.saturating_sub(size);
+                rest.drain(start..end);
+                end = start;
+                if !rest.is_empty() {
+                    self.adopt(with(&self.best, place, Some(json!(rest))), self.seeds);
+                }
+            }
+            size /= 2;
+        }
+    }
+
+    /// Replaces variants by their settings, and random faults by the steps that the seed drew.
+    fn spell_out(&mut self) {
+        let is_open = self.best.get("random").or(self.best.get("variants"));
+        if is_open.is_none() || self.runner.load(&yaml::write(&self.best)).is_err() {
+            return;
+        }
+        if !self.may_run() {
+            return;
+        }
+        let drawn = self.runner.drawn(self.seed);
+        self.adopt(edits::inline_variants(&self.best, &drawn.variants), 1);
+        let Some(mut random) = self.best["random"].as_object().cloned() else {
+            return;
+        };
+        let mut faults = self.best["faults"].as_array().cloned().unwrap_or_default();
+        faults.extend(drawn.steps.iter().filter_map(|step| read(step).ok()));
+        let steps = with(&self.best, "/faults", Some(json!(faults)));
+        if self.adopt(with(&steps, "/random", None), SEEDS_FOR_STEPS) {
+            return;
+        }
+        let stays = |key: &String| key == "from" || key == "until";
+        random.retain(|key, _| stays(key) || drawn.other_kinds.contains(key));
+        if !drawn.other_kinds.is_empty() {
+            let rest = Some(Value::Object(random));
+            self.adopt(with(&steps, "/random", rest), SEEDS_FOR_STEPS);
+        }
+    }
+
+    fn may_run(&mut self) -> bool {
+        self.is_over = self.is_over
+            || self.progress.runs >= self.runs_max
+            || !self.runner.go_on(&self.progress);
+        self.progress.runs += u64::from(!self.is_over);
+        !self.is_over
+    }
+
+    /// Whether a scenario does not fail for the cause once its steps and faults are taken away.
+    fn passes_calmly(&mut self, scenario: &Value, seed: u64) -> bool {
+        let calm = with(&with(scenario, "/faults", None), "/random", None);
+        let calm = with(&calm, "/operations", None);
+        calm != *scenario
+            && self.runner.load(&yaml::write(&calm)).is_ok()
+            && self.may_run()
+            && (self.runner.run(seed)).is_none_or(|cause| cause.key != self.cause.key)
+    }
+
+    /// Takes a scenario as the best one if it fails for the cause with one of so many seeds.
+    fn adopt(&mut self, new: Value, seeds: u64) -> bool {
+        if self.is_over || new == self.best {
+            return false;
+        }
+        let text = yaml::write(&new);
+        let tried = self.rejected.get(&text).copied().unwrap_or(0);
+        if tried >= seeds || self.runner.load(&text).is_err() {
+            return false;
+        }
+        for attempt in tried..seeds {
+            let seed = if attempt == 0 { self.seed } else { attempt };
+            if !self.may_run() {
+                return false;
+            }
+            let cause = self.runner.run(seed);
+            let Some(cause) = cause.filter(|cause| cause.key == self.cause.key) else {
+                continue;
+            };
+            // A default may mean more work than the key that was removed. And without the control,
+            // the cluster would shrink until its work no longer fits.
+            let is_larger = cause.events > 2 * self.cause.events + 10_000;
+            if is_larger || self.needs_faults && !self.passes_calmly(&new, seed) {
+                self.rejected.insert(text, u64::MAX);
+                return false;
+            }
+            (self.best, self.seed, self.cause) = (new, seed, cause);
+            self.progress.lines = text.lines().count();
+            return true;
+        }
+        self.rejected.insert(text, seeds);
+        false
+    }
+
+    fn finish(self) -> Shrunk {
+        let mut text = String::from("# Fails:");
+        let mut width = text.len();
+        for word in tepui_render::plain(&self.cause.text).split(' ').take(60) {
+            if width + word.len() >= 100 {
+                text += "\n#";
+                width = 1;
+            }
+            text += &format!(" {word}");
+            width += word.len() + 1;
+        }
+        let scenario = yaml::write(&with(&self.best, "/seed", Some(json!(self.seed))));
+        Shrunk {
+            text: format!("{text}\n{scenario}"),
+            seed: self.seed,
+            runs: self.progress.runs,
+            is_complete: !self.is_over,
+        }
+    }
+}
