@@ -41,6 +41,8 @@ pub const ROLES: &str = "roles";
 pub const SEARCH: &str = "search";
 /// The version from which an app's tasks are launched, and its last failure.
 pub const SERVICE: &str = "service:";
+/// A term, and the settings of its leader.
+pub const SETTINGS: &str = "settings";
 /// The current step of a deployment, unless it is the first.
 pub const STEP: &str = "step:";
 /// Volumes without a stored definition.

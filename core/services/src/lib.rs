@@ -11,6 +11,7 @@
 //!   continues an upgrade from the stored tasks alone.
 //! - `scheduler`: [`Services`], which passes requests, events and timeouts to these parts. Its
 //!   module `data` decides when a volume is deleted, and when an app must wait for its data.
+//! - [`export`]: the stored entries without secrets, for tools that predict.
 //!
 //! A pod is an [`App`] with a [`Pod`], and each of its instances is one [`Task`]. Only the launch,
 //! the statuses and the kills have its containers as tasks of their own.
@@ -37,6 +38,7 @@ mod catalog;
 mod config;
 mod definition;
 mod deployments;
+pub mod export;
 mod keys;
 mod scheduler;
 mod service;

@@ -15,3 +15,4 @@ pub mod marathon;
 pub mod node;
 mod rights;
 mod secrets;
+mod settings;

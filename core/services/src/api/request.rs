@@ -94,6 +94,9 @@ pub enum Request {
     /// Lets an app continue without the volumes with this key, which are kept until they are wiped.
     /// They must be unknown or lost, or belong to an instance that does not run.
     SetAside(Arc<str>),
+    /// Stores the leader's [`crate::Config`], so that the masters can export it. The driver sends
+    /// this to each new leader.
+    StoreSettings,
 }
 
 /// A change of the wanted state. All of it is applied, or none.

@@ -51,11 +51,12 @@ impl<'de> Deserialize<'de> for Value {
     }
 }
 
-fn key(id: &PathId, version: Version) -> String {
-    format!("{DEFINITION}{id}@{}", version.0.0)
-}
-
 impl Archive {
+    /// The key of a definition's entry.
+    pub fn key(id: &PathId, version: Version) -> String {
+        format!("{DEFINITION}{id}@{}", version.0.0)
+    }
+
     /// No definition has a reference yet. The caller restores them.
     pub fn restore(entries: &Entries) -> Result<Archive, DecodeError> {
         let mut apps: BTreeMap<PathId, BTreeMap<Version, Stored>> = BTreeMap::new();
@@ -90,7 +91,7 @@ impl Archive {
         let encoded = wire::encode(definition);
         let bytes = encoded.len();
         self.bytes += bytes;
-        writes.put(key(id, version), encoded);
+        writes.put(Archive::key(id, version), encoded);
         let stored = Stored {
             value: Value::Decoded(Arc::clone(definition)),
             bytes,
@@ -114,7 +115,7 @@ impl Archive {
     /// Decodes a definition once, so that all its users share it. Adds no reference.
     pub fn load(&mut self, id: &PathId, version: Version) -> Result<Arc<Definition>, DecodeError> {
         let stored = self.stored(id, version);
-        let stored = stored.ok_or_else(|| corrupt(&key(id, version)))?;
+        let stored = stored.ok_or_else(|| corrupt(&Archive::key(id, version)))?;
         let definition = match &stored.value {
             Value::Encoded(bytes) => wire::decode(bytes)?,
             Value::Decoded(definition) => return Ok(Arc::clone(definition)),
@@ -142,7 +143,7 @@ impl Archive {
         if stored.references == 0 {
             self.bytes -= stored.bytes;
             versions.remove(&version);
-            writes.delete(key(id, version));
+            writes.delete(Archive::key(id, version));
         }
         if versions.is_empty() {
             self.apps.remove(id);

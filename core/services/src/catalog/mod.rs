@@ -146,6 +146,12 @@ impl Catalog {
         format!("{sizes:?} {:?} {:?}", self.ports, self.revisions)
     }
 
+    /// The groups whose apps get their role.
+    pub fn enforcing_groups(&self) -> impl Iterator<Item = &PathId> {
+        let enforcing = self.groups.iter().filter(|(_, info)| info.enforce_role);
+        enforcing.map(|(id, _)| id)
+    }
+
     pub fn app_count(&self) -> usize {
         self.apps.len()
     }

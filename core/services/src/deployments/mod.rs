@@ -64,6 +64,12 @@ struct Record {
     enforced_before: EnforcedBefore,
 }
 
+/// The apps of a stored deployment.
+pub fn apps_of_record(bytes: &[u8]) -> Result<Vec<PathId>, DecodeError> {
+    let record: Record = wire::decode(bytes)?;
+    Ok(record.apps.into_iter().map(|(id, ..)| id).collect())
+}
+
 #[cfg(test)]
 pub fn trace(tracer: &mut tepui_schema::Tracer) {
     tracer.trace::<Record>(DEPLOYMENT);

@@ -7,6 +7,7 @@ mod approval;
 mod data;
 mod deploy;
 mod events;
+mod export;
 mod guard;
 mod invariants;
 mod lasting;

@@ -81,6 +81,7 @@ impl Services {
             Request::Wipe(key) => self.wipe_volume(&key, turn)?,
             Request::WipeRemoved(version) => self.wipe_removed(version, turn),
             Request::SetAside(key) => self.set_aside(&key, turn)?,
+            Request::StoreSettings => self.store_settings(turn),
             Request::Prescribe(agents) => self.shared.prescribed = agents,
             Request::Secrets(versions) => self.on_secrets(versions, turn),
             Request::Probed(result) => {

@@ -98,6 +98,14 @@ impl Services {
         }
     }
 
+    /// The roles that apps have or can get because of their groups.
+    #[must_use]
+    pub fn roles_of_groups(&self) -> BTreeSet<Role> {
+        let enforcing = self.catalog.enforcing_groups();
+        let roles = enforcing.filter_map(|id| Role::new(id.parts().next()?).ok());
+        roles.chain(self.group_roles().cloned()).collect()
+    }
+
     /// The stored roles may include the scheduler's own, if its flag was changed since.
     fn group_roles(&self) -> impl Iterator<Item = &Role> {
         let roles = self.roles.all.keys();

@@ -34,9 +34,9 @@ pub use context::{Context, Shared, Timer};
 pub use data_wait::DataHold;
 pub use hosts::{Hosts, is_same_host};
 pub use pod::outlines;
-pub use record::restore;
 #[cfg(test)]
 pub use record::trace;
+pub use record::{restore, service_without_messages, task_without_messages};
 pub use rollout::{RolloutPlan, Verdict};
 pub use spec::spare_needs;
 pub use volumes::{Detached, Past};

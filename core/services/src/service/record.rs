@@ -103,6 +103,30 @@ pub(super) fn store_task(task: &Task, writes: &mut Writes) {
     writes.put(key(TASK, &task.id), wire::encode(&record));
 }
 
+/// A stored task without the texts that its program has caused.
+pub fn task_without_messages(bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
+    let mut record: TaskRecord<'_> = wire::decode(bytes)?;
+    for health in record.health.to_mut() {
+        health.last_failure_cause = None;
+    }
+    for container in record.containers.to_mut() {
+        container.message.clear();
+    }
+    Ok(wire::encode(&record))
+}
+
+/// The same for a stored service.
+pub fn service_without_messages(bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
+    let mut record: ServiceRecord = wire::decode(bytes)?;
+    if let Some(failure) = &mut record.last_failure {
+        Arc::make_mut(failure).message.clear();
+    }
+    if let Some(setback) = &mut record.setback {
+        Arc::make_mut(setback).why.clear();
+    }
+    Ok(wire::encode(&record))
+}
+
 pub(super) fn delete_task(task_id: &TaskId, writes: &mut Writes) {
     writes.delete(key(TASK, task_id));
 }

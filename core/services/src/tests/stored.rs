@@ -19,6 +19,7 @@ fn the_schema_only_grows() {
     scheduler::trace(&mut tracer);
     tracer.trace::<BTreeMap<Role, bool>>(keys::ROLES);
     scheduler::trace_records(&mut tracer);
+    tracer.trace::<(u64, Config)>(keys::SETTINGS);
     let schema = tracer.schema(Some(wire::VERSION));
     let text = schema.to_string();
     let constants = include_str!("../keys.rs").lines();

@@ -15,7 +15,7 @@ mod volumes;
 
 pub use needs::{Demand, Needs, Placement};
 pub use resize::Fit;
-pub use volumes::{OfferedReservation, OfferedVolume};
+pub use volumes::{OfferedReservation, OfferedVolume, key_of as reservation_key};
 
 use crate::{Agent, Census, Waiting};
 use agents::Agents;

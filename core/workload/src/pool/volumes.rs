@@ -55,7 +55,8 @@ fn label_of<'a>(item: &'a Resource, name: &str) -> Option<&'a Arc<str>> {
 }
 
 /// The key of the reservation that a resource belongs to, if a pool made it.
-pub(super) fn key_of(item: &Resource) -> Option<&Arc<str>> {
+#[must_use]
+pub fn key_of(item: &Resource) -> Option<&Arc<str>> {
     label_of(item, FRAMEWORK_LABEL).and(label_of(item, KEY_LABEL))
 }
 

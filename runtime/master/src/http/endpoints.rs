@@ -17,6 +17,7 @@ pub fn of_master(master: &MasterHttp) -> Router {
         .with_state(master.clone())
         .merge(operator::router(master.clone()))
         .merge(classic::router(master))
+        .merge(super::export::router(master.clone()))
         .merge(masters::router(master.clone()))
         .merge(crate::security::router(master.clone()))
         .merge(crate::secrets::router(master.clone()))

@@ -3,6 +3,7 @@
 pub mod classic;
 pub mod cluster;
 pub mod endpoints;
+pub mod export;
 pub mod leader;
 pub mod master;
 pub mod masters;

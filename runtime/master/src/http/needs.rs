@@ -59,6 +59,7 @@ fn of_mesos(method: &Method, path: &str) -> Option<Need> {
         "/state" | "/state-summary" | "/slaves" | "/frameworks" | "/tasks" | "/roles" => {
             Need::Whole(Action::ViewCluster)
         }
+        tepui_export::PATH => Need::Whole(Action::ViewCluster),
         "/metrics" | "/stats" | METRICS => Need::Endpoint(METRICS),
         "/system/stats" => Need::Partly(Action::GetEndpoints),
         "/quota" => change(Action::UpdateQuotas),

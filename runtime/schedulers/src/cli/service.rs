@@ -162,6 +162,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     let router = |instance, audit| {
         crate::marathon::audit_deletions(&instance, audit);
         crate::secrets::follow(&instance, tepui_services::Request::Secrets);
+        crate::settings::store(&instance);
         let marathon = crate::marathon::start(instance, settings);
         flags.to_cron().fallback_service(marathon)
     };

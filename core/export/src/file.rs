@@ -1,0 +1,77 @@
+//! A saved copy of a cluster: one JSON object, which the leader also serves at [`crate::PATH`].
+//!
+//! | key | value |
+//! |---|---|
+//! | `tepui_copy` | [`VERSION`] |
+//! | `export` | the [`Export`] in the wire format, as Base64 |
+//!
+//! Version 1 is that of 0.2.0, which has a master's pages instead of an export.
+
+use crate::Export;
+use alloc::string::{String, ToString};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+use tepui_core::wire;
+use thiserror::Error;
+
+/// The key that has the version of a copy.
+pub const VERSION_KEY: &str = "tepui_copy";
+/// Increase this if a previous release would misread a new copy. All previous versions must open.
+pub const VERSION: u64 = 2;
+const EXPORT_KEY: &str = "export";
+
+/// Why a document has no export. The text follows the name of its file.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum FileError {
+    /// It has no version.
+    #[error("is no copy of a cluster: `tepui rehearse --save FILE` makes one")]
+    NoCopy,
+    /// It has version 1.
+    #[error("is a copy of 0.2.0: save a new one with `tepui rehearse --save FILE`")]
+    Described,
+    /// A later release has written it.
+    #[error("is a copy of version {0}, and this tepui reads up to {VERSION}: upgrade it")]
+    Later(u64),
+    /// It was changed after it was written.
+    #[error("is damaged ({0}): save it again")]
+    Damaged(String),
+}
+
+/// The document of an export.
+#[must_use]
+pub fn write(export: &Export) -> Value {
+    json!({ VERSION_KEY: VERSION, EXPORT_KEY: STANDARD.encode(wire::encode(export)) })
+}
+
+/// Reads the result of [`write()`].
+///
+/// # Errors
+/// If it is something else.
+pub fn read(document: &Value) -> Result<Export, FileError> {
+    match document[VERSION_KEY].as_u64() {
+        None | Some(0) => return Err(FileError::NoCopy),
+        Some(1) => return Err(FileError::Described),
+        Some(VERSION) => {}
+        Some(later) => return Err(FileError::Later(later)),
+    }
+    let damaged = |why: &dyn ToString| FileError::Damaged(why.to_string());
+    let text = document[EXPORT_KEY].as_str().unwrap_or_default();
+    let bytes = STANDARD.decode(text).map_err(|why| damaged(&why))?;
+    let export: Export = wire::decode(&bytes).map_err(|why| damaged(&why))?;
+    for (id, agent) in &export.agents {
+        agent.total().map_err(|why| damaged(&why))?;
+        if agent.info.id.as_ref() != Some(id) {
+            return Err(damaged(&"an agent has two ids"));
+        }
+    }
+    for framework in &export.frameworks {
+        let mut tasks = framework.tasks.iter();
+        if framework.info.id.is_none()
+            || tasks.any(|one| !export.agents.contains_key(&one.agent_id))
+        {
+            return Err(damaged(&"a framework or an agent is missing"));
+        }
+    }
+    Ok(export)
+}

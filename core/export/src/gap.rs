@@ -1,0 +1,51 @@
+//! What an export lacks.
+
+use alloc::string::String;
+use core::fmt;
+use serde::{Deserialize, Serialize};
+use tepui_core::resources::Role;
+use tepui_services::PathId;
+
+/// A fact that an export does not have. A tool must not predict anything that depends on it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Gap {
+    /// Some apps are only load, so their service ports and dependencies are not known.
+    HiddenApps,
+    /// Some jobs are not listed.
+    HiddenJobs,
+    /// The reader may not list all secrets. One that is not listed may exist.
+    HiddenSecrets,
+    /// The reader may not see the quota of this role, which has one.
+    HiddenQuota(Role),
+    /// The app has a deployment that also changes hidden apps.
+    HiddenDeployment(PathId),
+    /// The scheduler with this name has not stored its flags, so their defaults stand in.
+    SchedulerSettings(String),
+    /// The export was made from what 0.2.0 shows of a cluster, and not from its state.
+    Described,
+}
+
+impl fmt::Display for Gap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Gap::HiddenApps => f.write_str("Apps that you may not see count only as load."),
+            Gap::HiddenJobs => f.write_str("Jobs that you may not list are left out."),
+            Gap::HiddenSecrets => f.write_str("You may not list all secrets."),
+            Gap::HiddenQuota(role) => write!(f, "Role {role} has a quota that you may not see."),
+            Gap::HiddenDeployment(id) => {
+                write!(
+                    f,
+                    "A deployment changes {id} and apps that you may not see."
+                )
+            }
+            Gap::SchedulerSettings(name) => write!(
+                f,
+                "The scheduler {name} has not stored its flags, so their defaults are used."
+            ),
+            Gap::Described => f.write_str(
+                "A copy of 0.2.0 lacks flags, secrets, the health of instances, open deployments, \
+                 maintenance, kinds of disks, and idle or kept volumes. Save a new one.",
+            ),
+        }
+    }
+}

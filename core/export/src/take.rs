@@ -1,0 +1,363 @@
+//! Makes the export of a leading master.
+
+use crate::{
+    Agent, AgentState, Apps, Executor, Export, Framework, Gap, Scheduler, Task, entries_of,
+};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::access::{Action, Object, Secret};
+use tepui_core::master::MasterNode;
+use tepui_core::master::leading::{self, AgentPart, FrameworkPart, Snapshot, TaskPart};
+use tepui_core::model::{AgentInfo, FrameworkInfo, TaskInfo};
+use tepui_core::registry::{OperatorState, SchedulerRecord, SchedulerRecords};
+use tepui_core::resources::{Resources, Role};
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::replicated::Replicated;
+use tepui_core::time::{Now, Time, Wall};
+use tepui_core::wire::DecodeError;
+use tepui_jobs::{Job, Jobs};
+use tepui_services::{Config, PathId, export};
+use tepui_workload::SecretVersions;
+
+/// How the name begins under which `tepui service` stores its entries.
+pub const APPS_PREFIX: &str = "service/";
+/// The same for `tepui cron`.
+pub const JOBS_PREFIX: &str = "cron/";
+
+/// What the reader of an export may see.
+pub trait Viewer {
+    /// Whether the reader has a permission.
+    fn may(&self, action: Action, object: &Object<'_>) -> bool;
+    /// Whether the reader may see a framework.
+    fn sees_framework(&self, framework: &FrameworkInfo) -> bool;
+    /// Whether the reader may see a task of a visible framework. Those of apps are not asked for.
+    fn sees_task(&self, framework: &FrameworkInfo, task: &TaskInfo) -> bool;
+}
+
+/// A reader with all permissions.
+#[derive(Clone, Copy, Debug)]
+pub struct Everything;
+
+impl Viewer for Everything {
+    fn may(&self, _: Action, _: &Object<'_>) -> bool {
+        true
+    }
+
+    fn sees_framework(&self, _: &FrameworkInfo) -> bool {
+        true
+    }
+
+    fn sees_task(&self, _: &FrameworkInfo, _: &TaskInfo) -> bool {
+        true
+    }
+}
+
+/// What an export is made of. It shares its values with the master, so that it is quick to take,
+/// and the rest of the work can be done on another thread.
+#[derive(Debug)]
+pub struct Source {
+    snapshot: Snapshot,
+    settings: leading::Config,
+    operator: OperatorState,
+    schedulers: SchedulerRecords,
+    secrets: Arc<BTreeMap<String, Secret>>,
+}
+
+impl Source {
+    /// `None` unless the master leads.
+    #[must_use]
+    pub fn of(node: &MasterNode) -> Option<Source> {
+        let (leading, registry) = (node.leading()?, node.registry());
+        Some(Source {
+            snapshot: leading.snapshot(),
+            settings: leading.config().clone(),
+            operator: registry.operator().clone(),
+            schedulers: registry.schedulers().clone(),
+            secrets: Arc::clone(&registry.access().secrets),
+        })
+    }
+
+    /// The export at the time `now`.
+    ///
+    /// # Errors
+    /// If this release cannot read the entries of a scheduler.
+    pub fn export(&self, now: Wall, viewer: &dyn Viewer) -> Result<Export, DecodeError> {
+        let mut export = Export {
+            taken_at: now,
+            settings: self.settings.clone(),
+            operator: self.operator.clone(),
+            ..Export::default()
+        };
+        export.add_agents(&self.snapshot);
+        let mut hidden = BTreeSet::new();
+        for part in &self.snapshot.frameworks {
+            let id = part.info.id.as_ref();
+            let mut records = self.schedulers.iter();
+            let record = records.find(|(_, one)| Some(&one.term().framework_id) == id);
+            let scheduler = match record {
+                Some((name, record)) if viewer.sees_framework(&part.info) => {
+                    export.scheduler(name, record, &part.info, viewer)?
+                }
+                _ => None,
+            };
+            let has_apps = matches!(scheduler, Some(Scheduler::Apps(_)));
+            let tasks = part.tasks.iter().filter(|_| !has_apps);
+            let tasks = tasks.filter(|task| !viewer.sees_task(&part.info, &task.info));
+            hidden.extend(tasks.map(|task| (id, &task.info.task_id)));
+            (export.frameworks).push(framework(part, &self.snapshot.agents, scheduler));
+        }
+        let visible = self.snapshot.frameworks.iter().map(|part| &part.info);
+        let visible = visible.filter(|info| viewer.sees_framework(info));
+        let visible: BTreeSet<_> = visible.map(|info| &info.id).collect();
+        export.retain_tasks(&|info, task| !hidden.contains(&(info.id.as_ref(), &task.id)));
+        export.retain_frameworks(&|framework| visible.contains(&framework.info.id));
+        export.retain_apps(&|id| viewer.may(Action::ViewApps, &Object::app(id.as_str())))?;
+        export.redact()?;
+        export.add_secrets(&self.secrets, viewer)?;
+        export.hide_roles(viewer)?;
+        Ok(export)
+    }
+}
+
+impl Export {
+    fn add_agents(&mut self, snapshot: &Snapshot) {
+        let mut add = |info: &Arc<AgentInfo>, kept: Resources, state: AgentState| {
+            let agent = Agent {
+                info: Arc::clone(info),
+                kept,
+                state,
+                load: Resources::default(),
+            };
+            self.agents.extend(info.id.clone().map(|id| (id, agent)));
+        };
+        for agent in &snapshot.agents {
+            let state = if !agent.connected || agent.missed_pings > 0 {
+                AgentState::Silent
+            } else if agent.full || agent.unlisted {
+                AgentState::Closed
+            } else {
+                AgentState::Connected
+            };
+            add(&agent.info, agent.total.kept(), state);
+        }
+        for info in &snapshot.agents_recovered {
+            add(info, Resources::default(), AgentState::Silent);
+        }
+        for lost in &snapshot.agents_unreachable {
+            if let Some(info) = &lost.info {
+                add(
+                    info,
+                    Resources::default(),
+                    AgentState::Unreachable(lost.since),
+                );
+            }
+        }
+        let gone = snapshot.agents_gone.iter();
+        self.gone = gone.map(|lost| (lost.id.clone(), lost.since)).collect();
+    }
+
+    /// The entries of apps are not redacted yet.
+    fn scheduler(
+        &mut self,
+        name: &str,
+        record: &SchedulerRecord,
+        framework: &FrameworkInfo,
+        viewer: &dyn Viewer,
+    ) -> Result<Option<Scheduler>, DecodeError> {
+        if name.starts_with(APPS_PREFIX) {
+            let entries = entries_of(record.entries());
+            let stored = export::stored_settings(&entries, record.term().number);
+            let mut config = stored.unwrap_or_else(|| {
+                (self.gaps).insert(Gap::SchedulerSettings(framework.name.clone()));
+                default_settings(framework)
+            });
+            config.framework = config.framework.as_ref().map(bare);
+            config.env_prefix.clear();
+            return Ok(Some(Scheduler::Apps(Arc::new(Apps::new(config, entries)))));
+        }
+        if !name.starts_with(JOBS_PREFIX) {
+            return Ok(None);
+        }
+        let now = Now {
+            mono: Time::ZERO,
+            wall: self.taken_at,
+        };
+        let (config, entries) = (tepui_jobs::Config::default(), entries_of(record.entries()));
+        let all = Jobs::restore(&config, now, 1, Rng::from_seed(0, "reader"), &entries)?;
+        let mut jobs = Vec::new();
+        for job in all.jobs().map(|status| status.job()) {
+            if viewer.may(Action::ViewJobs, &Object::job(job.name.as_str())) {
+                jobs.push(without_program(job));
+            } else {
+                self.gaps.insert(Gap::HiddenJobs);
+            }
+        }
+        Ok(Some(Scheduler::Jobs(jobs)))
+    }
+
+    fn redact(&mut self) -> Result<(), DecodeError> {
+        for framework in &mut self.frameworks {
+            if let Some(Scheduler::Apps(apps)) = &mut framework.scheduler {
+                let mut entries = apps.entries();
+                export::redact(&mut entries, &apps.config)?;
+                *apps = Arc::new(Apps::new(apps.config.clone(), entries));
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the secrets that the reader may list or use, and those that visible apps name. `why`
+    /// tells about the latter whether they exist.
+    fn add_secrets(
+        &mut self,
+        secrets: &BTreeMap<String, Secret>,
+        viewer: &dyn Viewer,
+    ) -> Result<(), DecodeError> {
+        let may_see = |name: &str| {
+            let actions = [Action::ViewSecrets, Action::UseSecrets];
+            (actions.into_iter()).any(|action| viewer.may(action, &Object::secret(name)))
+        };
+        let mut named: BTreeSet<String> = BTreeSet::new();
+        if !secrets.keys().all(|name| may_see(name)) {
+            self.gaps.insert(Gap::HiddenSecrets);
+            for apps in self.frameworks.iter().filter_map(Framework::apps) {
+                for view in apps.restore(self.taken_at)?.apps(&PathId::root()) {
+                    let names = view.definition.app.secret_names();
+                    named.extend(names.into_iter().map(String::from));
+                }
+            }
+        }
+        let (mut current, mut history) = (BTreeMap::new(), BTreeMap::new());
+        for (name, secret) in secrets {
+            if may_see(name) || named.contains(name) {
+                current.insert(name.clone(), secret.version);
+                history.insert(name.clone(), secret.history.keys().copied().collect());
+            }
+        }
+        self.secrets = SecretVersions::new(current).with_history(history);
+        Ok(())
+    }
+}
+
+/// A scheduler subscribes with its own role first, and adds those of groups later.
+fn default_settings(framework: &FrameworkInfo) -> Config {
+    let role = framework.roles.first().cloned().unwrap_or_else(Role::any);
+    Config {
+        framework: Some(FrameworkInfo {
+            id: None,
+            roles: Vec::from([role.clone()]),
+            ..framework.clone()
+        }),
+        role,
+        principal: framework.principal.clone(),
+        ..Config::default()
+    }
+}
+
+/// Without the texts that only the framework's author has chosen.
+fn bare(framework: &FrameworkInfo) -> FrameworkInfo {
+    FrameworkInfo {
+        webui_url: None,
+        verbatim: Arc::default(),
+        ..framework.clone()
+    }
+}
+
+fn framework(
+    part: &FrameworkPart,
+    agents: &[AgentPart],
+    scheduler: Option<Scheduler>,
+) -> Framework {
+    let mut executors = Vec::new();
+    for agent in agents {
+        let own = agent.executors.iter();
+        let own = own.filter(|one| Some(&one.framework_id) == part.info.id.as_ref());
+        executors.extend(own.map(|one| Executor {
+            id: one.executor_id.clone(),
+            agent_id: agent.id.clone(),
+            resources: one.resources.clone(),
+        }));
+    }
+    let tasks = part.tasks.iter().filter(|task| task.occupies);
+    Framework {
+        info: Arc::new(bare(&part.info)),
+        is_connected: part.connected,
+        tasks: tasks.map(task).collect(),
+        executors,
+        scheduler,
+    }
+}
+
+fn task(part: &TaskPart) -> Task {
+    let info = &part.info;
+    Task {
+        id: info.task_id.clone(),
+        name: info.name.clone(),
+        agent_id: info.agent_id.clone(),
+        resources: info.resources.clone(),
+        executor_id: info.executor.as_ref().map(|one| one.executor_id.clone()),
+        state: part.state,
+        is_healthy: part.statuses().last().and_then(|status| status.healthy),
+    }
+}
+
+/// A job with only what decides where and when it runs. Its command is `program`.
+#[must_use]
+pub fn without_program(job: &Job) -> Job {
+    // No `..` here: a new field must be kept, or be known not to matter.
+    let Job {
+        name,
+        trigger,
+        after: _,
+        command: _,
+        shell: _,
+        arguments: _,
+        environment: _,
+        user: _,
+        uris: _,
+        fetch: _,
+        container: _,
+        network: _,
+        constraints,
+        cpus,
+        mem,
+        disk,
+        executor: _,
+        executor_flags: _,
+        task_data: _,
+        epsilon,
+        retries: _,
+        retry_delay: _,
+        time_limit: _,
+        catch_up: _,
+        on_lost: _,
+        disabled,
+        concurrent: _,
+        is_async: _,
+        soft_error: _,
+        high_priority,
+        data_processing: _,
+        owner: _,
+        owner_name: _,
+        description: _,
+        epsilon_text: _,
+        retry_delay_text: _,
+        secrets,
+    } = job;
+    let mut bare = Job::new(name.clone(), trigger.clone(), "program");
+    bare.constraints.clone_from(constraints);
+    bare.cpus = *cpus;
+    bare.mem = *mem;
+    bare.disk = *disk;
+    bare.epsilon = *epsilon;
+    bare.disabled = *disabled;
+    bare.high_priority = *high_priority;
+    for (index, name) in secrets.names().into_iter().enumerate() {
+        let alias = alloc::format!("SECRET_{index}");
+        bare.secrets.sources.insert(alias.clone(), name.into());
+        bare.secrets.variables.insert(alias.clone(), alias);
+    }
+    bare
+}

@@ -1,0 +1,29 @@
+//! The stored form of an export. The tests of `tepui rehearse` make exports of simulated clusters.
+
+use crate::file::{self, FileError};
+use crate::{Export, Gap};
+use serde_json::json;
+use tepui_core::wire;
+use tepui_schema::Tracer;
+
+#[test]
+fn the_schema_only_grows() {
+    let mut tracer = Tracer::default();
+    tracer.trace::<Export>("export");
+    let schema = tracer.schema(Some(wire::VERSION));
+    schema.pin(env!("CARGO_MANIFEST_DIR"));
+}
+
+#[test]
+fn a_file_opens_or_says_why_not() {
+    let mut export = Export::default();
+    export.gaps.insert(Gap::HiddenApps);
+    let mut document = file::write(&export);
+    assert_eq!(file::read(&document), Ok(export));
+    document["export"] = "AAAA".into();
+    assert!(matches!(file::read(&document), Err(FileError::Damaged(_))));
+    let of_version = |version: u64| file::read(&json!({ "tepui_copy": version }));
+    assert_eq!(of_version(1), Err(FileError::Described));
+    assert_eq!(of_version(3), Err(FileError::Later(3)));
+    assert_eq!(file::read(&json!([])), Err(FileError::NoCopy));
+}

@@ -1,0 +1,164 @@
+//! The stored entries as another program may receive them: only those of some apps, and without
+//! secrets. They are still valid entries, so that program restores them as a new leader would.
+
+mod program;
+
+pub use program::Program;
+
+use crate::definition::{Definition, PathId};
+use crate::keys::{self, key};
+use crate::{Config, Services, corrupt, deployments, service};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::resources::Role;
+use tepui_core::scheduler::replicated::{Entries, RESCUED};
+use tepui_core::wire::{self, DecodeError};
+
+/// Whom an entry concerns.
+enum Owner {
+    App(PathId),
+    Group(PathId),
+    /// The deployment with this id.
+    Deployment(String),
+    /// All apps depend on it.
+    Scheduler,
+    /// It decides nothing about tasks, and is never exported.
+    Nobody,
+}
+
+/// # Errors
+/// For a key of a later release, because an export without its entry could be wrong.
+fn owner(name: &str, value: &[u8]) -> Result<Owner, DecodeError> {
+    let end = name.find(':').map_or(name.len(), |colon| colon + 1);
+    let (prefix, rest) = name.split_at(end);
+    let owner = match prefix {
+        keys::APP | keys::SERVICE | keys::AUTHORS => PathId::parse(rest).ok().map(Owner::App),
+        keys::DEFINITION => {
+            let (id, _) = rest.rsplit_once('@').ok_or_else(|| corrupt(name))?;
+            PathId::parse(id).ok().map(Owner::App)
+        }
+        keys::TASK => {
+            let task_id = TaskId::new(rest).map_err(|_| corrupt(name))?;
+            PathId::of_task(&task_id).map(Owner::App)
+        }
+        keys::RESERVATION | keys::KEPT | keys::STRAY | keys::COPIES | keys::DELETION => {
+            Some(PathId::of_volume(rest).map_or(Owner::Nobody, Owner::App))
+        }
+        keys::VACANCY => Some(Owner::App(wire::decode::<(PathId, AgentId)>(value)?.0)),
+        keys::GROUP => PathId::parse(rest).ok().map(Owner::Group),
+        keys::DEPLOYMENT | keys::STEP | keys::BRAKES => Some(Owner::Deployment(rest.into())),
+        keys::ABSENT | keys::ROLES | keys::SEARCH => Some(Owner::Scheduler),
+        _ if name == RESCUED => Some(Owner::Scheduler),
+        keys::BALANCER | keys::CALLBACKS | keys::REVISION | keys::SETTINGS => Some(Owner::Nobody),
+        _ => None,
+    };
+    owner.ok_or_else(|| corrupt(name))
+}
+
+/// The result of [`select`].
+#[derive(Debug, Default)]
+pub struct Selected {
+    /// The entries that remain.
+    pub entries: Entries,
+    /// Whether any app was left out.
+    pub has_hidden_apps: bool,
+    /// The apps that have lost their deployment, because it also has apps that were left out.
+    pub cut_off: BTreeSet<PathId>,
+}
+
+/// Keeps the entries of the apps and groups that `keeps` accepts, and of the groups around them.
+///
+/// # Errors
+/// If an entry is invalid or unknown.
+pub fn select(entries: &Entries, keeps: &dyn Fn(&PathId) -> bool) -> Result<Selected, DecodeError> {
+    let mut selected = Selected::default();
+    let mut whole_deployments = BTreeSet::new();
+    for (id, bytes) in keys::with_prefix(entries, keys::DEPLOYMENT) {
+        let apps = deployments::apps_of_record(bytes)?;
+        if apps.iter().all(keeps) {
+            whole_deployments.insert(id);
+        } else {
+            selected.cut_off.extend(apps.into_iter().filter(keeps));
+        }
+    }
+    let mut groups = BTreeSet::from([String::from("/")]);
+    for (name, value) in entries {
+        let is_kept = match owner(name, value)? {
+            Owner::App(id) | Owner::Group(id) if keeps(&id) => {
+                groups.extend(id.ancestors().map(String::from));
+                true
+            }
+            Owner::App(_) => {
+                selected.has_hidden_apps = true;
+                false
+            }
+            Owner::Deployment(id) => whole_deployments.contains(id.as_str()),
+            Owner::Scheduler => true,
+            Owner::Group(_) | Owner::Nobody => false,
+        };
+        if is_kept {
+            selected.entries.insert(name.clone(), Arc::clone(value));
+        }
+    }
+    for group in &groups {
+        let name = key(keys::GROUP, group);
+        if let Some(value) = entries.get(&name) {
+            selected.entries.insert(name, Arc::clone(value));
+        }
+    }
+    if let Some(value) = selected.entries.get_mut(keys::ROLES) {
+        let mut roles: BTreeMap<Role, bool> = wire::decode(value)?;
+        roles.retain(|role, _| {
+            let group = PathId::parse(role.as_str());
+            group.is_ok_and(|id| keeps(&id) || groups.contains(id.as_str()))
+        });
+        *value = wire::encode(&roles).into();
+    }
+    Ok(selected)
+}
+
+/// Replaces the program of each definition by a command such as `program 2`, and removes the
+/// messages of tasks, which can quote it. Versions with equal programs get equal commands.
+///
+/// # Errors
+/// If the entries are invalid.
+pub fn redact(entries: &mut Entries, config: &Config) -> Result<(), DecodeError> {
+    for name in Services::unused_definitions(config, entries)? {
+        entries.remove(&name);
+    }
+    let mut programs: BTreeMap<PathId, Vec<Program>> = BTreeMap::new();
+    for (name, value) in entries {
+        let redacted = if name.starts_with(keys::DEFINITION) {
+            let mut definition: Definition = wire::decode(value)?;
+            let app = Arc::make_mut(&mut definition.app);
+            let program = app.take_program();
+            let known = programs.entry(app.id.clone()).or_default();
+            let index = known.iter().position(|other| *other == program);
+            app.set_program(&format!("program {}", index.unwrap_or(known.len()) + 1));
+            if index.is_none() {
+                known.push(program);
+            }
+            wire::encode(&definition)
+        } else if name.starts_with(keys::TASK) {
+            service::task_without_messages(value)?
+        } else if name.starts_with(keys::SERVICE) {
+            service::service_without_messages(value)?
+        } else {
+            continue;
+        };
+        *value = redacted.into();
+    }
+    Ok(())
+}
+
+/// The settings that the leader of `term` has stored with [`crate::Request::StoreSettings`].
+#[must_use]
+pub fn stored_settings(entries: &Entries, term: u64) -> Option<Config> {
+    let (stored_in, config): (u64, Config) = wire::decode(entries.get(keys::SETTINGS)?).ok()?;
+    // A leader of the previous release stores none, and leaves those of its predecessor.
+    (stored_in == term).then_some(config)
+}

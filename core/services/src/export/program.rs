@@ -1,0 +1,214 @@
+//! Removes from a definition all that says what its tasks run. Such texts can contain secrets, and
+//! decide nothing about where and when tasks start.
+
+use crate::definition::{
+    App, HealthCheck, Pod, PodContainer, PodVolumeSource, SECRET_RESTART_LABEL,
+    SINGLE_INSTANCE_LABEL,
+};
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde::Serialize;
+use tepui_core::wire;
+use tepui_workload::{Container, Network, VolumeSource};
+
+/// The labels that the scheduler reads.
+const LABELS_KEPT: [&str; 3] = [
+    SINGLE_INSTANCE_LABEL,
+    SECRET_RESTART_LABEL,
+    "HAPROXY_DEPLOYMENT_GROUP",
+];
+
+/// What [`App::take_program`] has removed, as far as a change of it replaces tasks. It can only be
+/// compared.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Program(Vec<u8>);
+
+impl Program {
+    fn take<T: Default + Serialize>(&mut self, value: &mut T) {
+        wire::encode_into(&core::mem::take(value), &mut self.0);
+    }
+
+    /// Leaves `placeholder` where a value must stay for the definition to be valid.
+    fn replace(&mut self, value: &mut Option<String>, placeholder: &str) {
+        let left = value.as_ref().map(|_| String::from(placeholder));
+        self.take(value);
+        *value = left;
+    }
+
+    fn take_of_check(&mut self, check: &mut HealthCheck) {
+        self.take(&mut check.arguments);
+        self.take(&mut check.command);
+        if check.protocol == crate::HealthProtocol::Command {
+            check.command = Some("check".into());
+        }
+        self.replace(&mut check.path, "/");
+    }
+
+    fn take_of_container(&mut self, container: &mut Container) {
+        let Container {
+            kind: _,
+            image,
+            force_pull: _,
+            privileged: _,
+            parameters,
+            volumes,
+        } = container;
+        self.replace(image, "image");
+        self.take(parameters);
+        for volume in volumes {
+            if let VolumeSource::Host(path) = &mut volume.source {
+                self.take(path);
+                path.push_str("/path");
+            }
+        }
+    }
+
+    fn take_of_pod(&mut self, pod: &mut Pod) {
+        for volume in &mut pod.volumes {
+            if let PodVolumeSource::Host(path) = &mut volume.source {
+                self.take(path);
+                path.push_str("/path");
+            }
+        }
+        for container in &mut pod.containers {
+            let PodContainer {
+                name: _,
+                cmd,
+                args,
+                overrides_entry_point,
+                image,
+                force_pull: _,
+                pull_config: _,
+                user,
+                env,
+                secret_variables: _,
+                labels,
+                amounts: _,
+                limits: _,
+                port_count: _,
+                has_health_check: _,
+                check,
+                mounts: _,
+                fetch,
+                kill_grace: _,
+                linux: _,
+                tty: _,
+            } = container;
+            self.take(cmd);
+            self.take(args);
+            self.take(overrides_entry_point);
+            self.replace(image, "image");
+            self.take(user);
+            self.take(env);
+            self.take(labels);
+            self.take(fetch);
+            if let Some(check) = check {
+                self.take_of_check(check);
+            }
+        }
+    }
+}
+
+impl App {
+    /// Removes commands, variables, images, URLs, paths of the host and most labels. The names of
+    /// secrets stay. The app is valid again after [`App::set_program`].
+    pub fn take_program(&mut self) -> Program {
+        self.normalise();
+        let mut program = Program::default();
+        // No `..` here: a new field must be removed, or be known to contain no secret.
+        let App {
+            id: _,
+            cmd,
+            args,
+            user,
+            env,
+            cpus: _,
+            mem: _,
+            disk: _,
+            gpus: _,
+            executor,
+            container,
+            network,
+            ports,
+            require_ports: _,
+            fetch,
+            constraints: _,
+            accepted_roles: _,
+            health_checks,
+            every_agent: _,
+            instances: _,
+            role: _,
+            readiness_checks,
+            dependencies: _,
+            labels,
+            backoff: _,
+            upgrade: _,
+            kill_selection: _,
+            unreachable: _,
+            kill_grace: _,
+            linux: _,
+            tty: _,
+            secrets: _,
+            rollout: _,
+            autoscale: _,
+            check,
+            limits: _,
+            disk_constraints: _,
+            has_group_role: _,
+            pod,
+        } = self;
+        program.take(cmd);
+        program.take(args);
+        program.take(user);
+        program.take(env);
+        program.take(fetch);
+        if !matches!(executor.as_str(), "" | "//cmd") {
+            program.take(executor);
+            executor.push_str("/executor");
+        }
+        if let Some(container) = container {
+            program.take_of_container(container);
+        }
+        if let Network::Named(networks) = network {
+            for network in networks {
+                program.take(&mut network.labels);
+            }
+        }
+        for port in ports {
+            program.take(&mut port.labels);
+        }
+        for check in health_checks.iter_mut().chain(check) {
+            program.take_of_check(check);
+        }
+        if let Some(pod) = pod {
+            program.take_of_pod(pod);
+        }
+        // These two change without new tasks, so they are no part of the program.
+        for check in readiness_checks {
+            check.path = "/".into();
+        }
+        labels.retain(|name, _| LABELS_KEPT.contains(&name.as_str()));
+        program
+    }
+
+    /// Sets the command of the app, or of each container of a pod.
+    pub fn set_program(&mut self, command: &str) {
+        match &mut self.pod {
+            Some(pod) => {
+                for container in &mut pod.containers {
+                    container.cmd = Some(command.into());
+                }
+            }
+            None => self.cmd = Some(command.into()),
+        }
+    }
+
+    /// The command that [`App::set_program`] has set.
+    #[must_use]
+    pub fn program(&self) -> Option<&str> {
+        match &self.pod {
+            Some(pod) => pod.containers.first()?.cmd.as_deref(),
+            None => self.cmd.as_deref(),
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! The scheduler's part in an [export](crate::export).
+
+use super::{Services, Turn};
+use crate::catalog::Archive;
+use crate::{Config, keys};
+use alloc::string::String;
+use alloc::vec::Vec;
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::replicated::{Entries, Replicated};
+use tepui_core::time::{Now, Time, Wall};
+use tepui_core::wire::{self, DecodeError};
+
+impl Services {
+    /// The state in which a new leader would begin at the time `at`, for a reader without a cluster.
+    ///
+    /// # Errors
+    /// If the entries are invalid.
+    pub fn of_entries(
+        config: &Config,
+        at: Wall,
+        entries: &Entries,
+    ) -> Result<Services, DecodeError> {
+        let now = Now {
+            mono: Time::ZERO,
+            wall: at,
+        };
+        Services::restore(config, now, 1, Rng::from_seed(0, "reader"), entries)
+    }
+
+    /// The keys of the definitions to which no other entry refers.
+    pub(crate) fn unused_definitions(
+        config: &Config,
+        entries: &Entries,
+    ) -> Result<Vec<String>, DecodeError> {
+        let services = Services::of_entries(config, Wall(0), entries)?;
+        let references = services.catalog.archive.references();
+        let unused = references.filter(|(_, count)| *count == 0);
+        Ok(Vec::from_iter(
+            unused.map(|((id, version), _)| Archive::key(id, version)),
+        ))
+    }
+
+    pub(super) fn store_settings(&self, turn: &mut Turn<'_>) {
+        let settings = wire::encode(&(self.shared.term, &self.shared.config));
+        turn.step.put(keys::SETTINGS.into(), settings);
+    }
+}

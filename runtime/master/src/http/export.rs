@@ -1,0 +1,61 @@
+//! Serves the [export](tepui_export) of the cluster, from which tools predict what a change does.
+
+use super::leader::to_leader;
+use super::master::MasterHttp;
+use super::visible;
+use axum::Router;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use tepui_core::access::{Action, Object};
+use tepui_core::model::{FrameworkInfo, TaskInfo};
+use tepui_export::{PATH, Source, Viewer};
+use tepui_node::access::Caller;
+use tepui_node::http::ending;
+
+/// A caller as the reader of an export.
+pub struct Reader<'a>(pub &'a Caller);
+
+impl Viewer for Reader<'_> {
+    fn may(&self, action: Action, object: &Object<'_>) -> bool {
+        self.0.may(action, object)
+    }
+
+    fn sees_framework(&self, framework: &FrameworkInfo) -> bool {
+        self.0.sees_all() || visible::framework(self.0.rights(), framework)
+    }
+
+    fn sees_task(&self, framework: &FrameworkInfo, task: &TaskInfo) -> bool {
+        self.0.sees_all() || visible::task(self.0.rights(), framework, task)
+    }
+}
+
+/// The route of the export.
+pub fn router(master: MasterHttp) -> Router {
+    Router::new().route(PATH, get(export)).with_state(master)
+}
+
+async fn export(State(master): State<MasterHttp>, caller: Caller) -> Response {
+    if let Some(elsewhere) = master.elsewhere(PATH) {
+        return elsewhere;
+    }
+    let source = match master.node.inspect(Source::of).await {
+        Some(Some(source)) => source,
+        // This master stopped leading a moment ago.
+        Some(None) => return to_leader(None, PATH),
+        None => return ending(),
+    };
+    let now = master.clock.now().wall;
+    let writing = tokio::task::spawn_blocking(move || match source.export(now, &Reader(&caller)) {
+        Ok(export) => {
+            let body = tepui_export::file::write(&export).to_string();
+            ([(header::CONTENT_TYPE, "application/json")], body).into_response()
+        }
+        Err(why) => {
+            let text = format!("This master cannot read a scheduler's state ({why}): upgrade it.");
+            (StatusCode::INTERNAL_SERVER_ERROR, text).into_response()
+        }
+    });
+    writing.await.unwrap_or_else(|_| ending())
+}
