@@ -36,7 +36,7 @@ pub use expect::{Always, AtMost, COUNTS, Core, Eventually, Expect, GOALS, Livene
 pub use latency::Latency;
 pub use load::{Bad, explain, load, parse};
 pub use masters::MastersStep;
-pub use operator::{OperatorStep, QuotaStep};
+pub use operator::{MaintenanceWindow, OperatorStep, QuotaStep, StartFirst};
 pub use partition::{Direction, Partition, Shape};
 pub use random::{LIVES, REQUESTS, Random, Rate};
 pub use settings::{BadSetting, Setting, Settings, apply};

@@ -2,8 +2,8 @@
 
 use super::suggest::nearest;
 use super::{
-    Action, Always, AppStep, COUNTS, Eventually, GOALS, Kind, Scenario, Target, VARIANTS_MAX,
-    Workload,
+    Action, Always, AppStep, COUNTS, Eventually, GOALS, Kind, OperatorStep, Scenario, Target,
+    VARIANTS_MAX, Workload,
 };
 use crate::invariants::known_invariants;
 use crate::limits::{self, FILE_BYTES_MAX};
@@ -221,6 +221,9 @@ fn check_demands(scenario: &Scenario) -> Result<(), String> {
         match &step.action {
             Action::Apps(AppStep::Deploy(_)) if jobs > 0 => {}
             Action::Apps(_) if apps == 0 => return needs(step.action.name(), "apps"),
+            Action::Operator(OperatorStep::DrainStartFirst(..)) if apps == 0 => {
+                return needs("start_first", "apps");
+            }
             _ => {}
         }
     }

@@ -5,7 +5,11 @@ use super::entry::only;
 use crate::units::Span;
 use serde::Deserialize;
 use std::collections::BTreeMap;
+use std::time::Duration;
 use tepui_core::model::DrainConfig;
+
+/// The default of `--timeout` for `tepui drain --start-first`.
+const MOVES_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// One request of an operator. It is sent again, to the current leader, until there is a final
 /// answer.
@@ -18,6 +22,8 @@ pub enum OperatorStep {
     Weights(BTreeMap<String, f64>),
     /// Drains agents.
     Drain(Target, DrainConfig),
+    /// Deactivates agents, moves the tasks of apps, and then drains the agents.
+    DrainStartFirst(Target, StartFirst),
     /// Deactivates agents, so that their resources are not offered.
     Deactivate(Target),
     /// Reactivates agents that were drained or deactivated.
@@ -25,7 +31,7 @@ pub enum OperatorStep {
     /// Marks agents as gone for ever.
     MarkGone(Target),
     /// Schedules a maintenance for the machines of these agents. All earlier schedules are removed.
-    Maintenance(Target),
+    Maintenance(Target, MaintenanceWindow),
     /// Takes the machines of these agents down.
     MachinesDown(Target),
     /// Takes the machines of these agents up again.
@@ -39,6 +45,33 @@ pub enum OperatorStep {
     CreateToken(u64),
     /// Deletes the token with this number.
     DeleteToken(u64),
+}
+
+/// The options of `tepui drain --start-first`.
+#[derive(Clone, Copy, Debug)]
+pub struct StartFirst {
+    /// The drain that follows the moves.
+    pub drain: DrainConfig,
+    /// How long the moves may take.
+    pub timeout: Duration,
+}
+
+/// When a maintenance takes place.
+#[derive(Clone, Copy, Debug)]
+pub struct MaintenanceWindow {
+    /// The time from the step until the window begins.
+    pub starts_in: Duration,
+    /// The announced length. Machines go down and come back only when an operator requests it.
+    pub lasts: Duration,
+}
+
+impl Default for MaintenanceWindow {
+    fn default() -> MaintenanceWindow {
+        MaintenanceWindow {
+            starts_in: Duration::ZERO,
+            lasts: Duration::from_secs(60),
+        }
+    }
 }
 
 /// The new quota of a role. Without any amounts, the role's quota is removed.
@@ -66,10 +99,18 @@ pub(crate) struct OperatorEntry {
     max_grace: Option<Span>,
     /// With `drain`: marks the agents as gone once they are drained.
     then_gone: bool,
+    /// With `drain`: first replaces the tasks of apps on other agents, as `--start-first` does.
+    start_first: bool,
+    /// With `start_first`: the run fails if the moves take longer. The default is 10min.
+    timeout: Option<Span>,
     deactivate: Option<Target>,
     reactivate: Option<Target>,
     mark_gone: Option<Target>,
     maintenance: Option<Target>,
+    /// With `maintenance`: the time until it begins; at once if absent. Apps move 5 minutes before.
+    starts_in: Option<Span>,
+    /// With `maintenance`: its announced length. The default is 1min.
+    lasts: Option<Span>,
     machines_down: Option<Target>,
     machines_up: Option<Target>,
     join_host: Option<u64>,
@@ -78,15 +119,48 @@ pub(crate) struct OperatorEntry {
     delete_token: Option<u64>,
 }
 
+impl OperatorEntry {
+    fn check_options(&self) -> Result<(), &'static str> {
+        if self.start_first && self.drain.is_none() {
+            return Err("`start_first` is an option of `drain`");
+        }
+        if self.timeout.is_some() && !self.start_first {
+            return Err("`timeout` needs `drain` with `start_first: true`");
+        }
+        if (self.starts_in.is_some() || self.lasts.is_some()) && self.maintenance.is_none() {
+            return Err("`starts_in` and `lasts` are options of `maintenance`");
+        }
+        Ok(())
+    }
+
+    fn window(&self) -> MaintenanceWindow {
+        let default = MaintenanceWindow::default();
+        MaintenanceWindow {
+            starts_in: self.starts_in.map_or(default.starts_in, |span| span.0),
+            lasts: self.lasts.map_or(default.lasts, |span| span.0),
+        }
+    }
+}
+
 impl TryFrom<OperatorEntry> for OperatorStep {
     type Error = &'static str;
 
     fn try_from(entry: OperatorEntry) -> Result<OperatorStep, &'static str> {
+        entry.check_options()?;
         let config = DrainConfig {
             max_grace_period: entry.max_grace.map(|span| span.0),
             mark_gone: entry.then_gone,
         };
-        let drain = |target| OperatorStep::Drain(target, config);
+        let window = entry.window();
+        let start_first = StartFirst {
+            drain: config,
+            timeout: entry.timeout.map_or(MOVES_TIMEOUT, |span| span.0),
+        };
+        let drain = |target| match entry.start_first {
+            true => OperatorStep::DrainStartFirst(target, start_first),
+            false => OperatorStep::Drain(target, config),
+        };
+        let maintenance = |target| OperatorStep::Maintenance(target, window);
         let step = only([
             entry.quota.map(OperatorStep::Quota),
             entry.weights.map(OperatorStep::Weights),
@@ -94,7 +168,7 @@ impl TryFrom<OperatorEntry> for OperatorStep {
             entry.deactivate.map(OperatorStep::Deactivate),
             entry.reactivate.map(OperatorStep::Reactivate),
             entry.mark_gone.map(OperatorStep::MarkGone),
-            entry.maintenance.map(OperatorStep::Maintenance),
+            entry.maintenance.map(maintenance),
             entry.machines_down.map(OperatorStep::MachinesDown),
             entry.machines_up.map(OperatorStep::MachinesUp),
             entry.join_host.map(OperatorStep::JoinHost),
@@ -122,10 +196,11 @@ impl OperatorStep {
             | OperatorStep::CreateToken(_)
             | OperatorStep::DeleteToken(_) => None,
             OperatorStep::Drain(target, _)
+            | OperatorStep::DrainStartFirst(target, _)
             | OperatorStep::Deactivate(target)
             | OperatorStep::Reactivate(target)
             | OperatorStep::MarkGone(target)
-            | OperatorStep::Maintenance(target)
+            | OperatorStep::Maintenance(target, _)
             | OperatorStep::MachinesDown(target)
             | OperatorStep::MachinesUp(target) => Some(target),
         }

@@ -11,6 +11,13 @@ use tepui_core::scheduler::replicated::Replicated;
 pub enum Intervention {
     /// Sends a request to the leading master, until it has a final answer.
     Ask(Request),
+    /// Reports the end of an [`Evacuation`](super::Evacuation).
+    MovesEnded {
+        /// The evacuation's id.
+        id: u64,
+        /// Whether all tasks have moved, so that the drain follows.
+        is_complete: bool,
+    },
     /// Schedules a maintenance of the host, and begins it.
     BeginMaintenance(String),
     /// Ends the maintenance of the host, and starts its agent.

@@ -23,7 +23,7 @@ pub use context::{Context, Process};
 pub use group::Group;
 pub use instance::{Instance, InstanceSpec};
 pub use intervention::Intervention;
-pub use programs::{Cue, Finding, Program};
+pub use programs::{Cue, Evacuation, Finding, Program};
 pub use users::{AnswerOf, OutputOf, ReplicatedLogic, RequestOf, Users};
 
 pub(crate) use context::Action;

@@ -4,6 +4,7 @@
 use super::{Action, Context, Process};
 use crate::machine::SimNode;
 use crate::node::NodeIndex;
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 use tepui_core::executor::Watch;
@@ -35,6 +36,23 @@ pub enum Cue<'a> {
     Signalled(&'a TaskId),
     /// A partition may have begun or ended.
     Network,
+    /// Agents were deactivated for a drain. Its tasks of apps are to move first.
+    Evacuate(&'a Evacuation),
+}
+
+/// The moves of one `tepui drain --start-first`.
+#[derive(Clone, Debug)]
+pub struct Evacuation {
+    /// For [`Intervention::MovesEnded`](super::Intervention::MovesEnded).
+    pub id: u64,
+    /// The step, as results name it.
+    pub name: String,
+    /// The agents that the tasks leave.
+    pub agents: BTreeSet<AgentId>,
+    /// When the step began.
+    pub since: Duration,
+    /// How long after that the moves are given up.
+    pub timeout: Duration,
 }
 
 /// The result of one demand.

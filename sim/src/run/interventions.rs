@@ -1,18 +1,20 @@
 //! Executes what simulated users order as operators of the cluster.
 
 use super::Run;
-use super::operators::{MAINTENANCE_LASTS, Want};
+use super::operators::Want;
 use crate::node::NodeIndex;
 use crate::replicated::Intervention;
+use crate::scenario::MaintenanceWindow;
 use crate::world::Death;
 
 impl Run<'_> {
     pub(super) fn intervene(&mut self, intervention: Intervention) {
         match intervention {
             Intervention::Ask(request) => self.order(Want::Ask(request)),
+            Intervention::MovesEnded { id, is_complete } => self.on_moves_ended(id, is_complete),
             Intervention::BeginMaintenance(host) => {
                 let nodes = [self.host_named(&host)];
-                self.schedule(&nodes, self.world.now, MAINTENANCE_LASTS);
+                self.schedule(&nodes, MaintenanceWindow::default());
                 self.take_down(&nodes);
             }
             Intervention::EndMaintenance(host) => self.take_up(&[self.host_named(&host)]),

@@ -1,6 +1,7 @@
 //! Simulates operators. They send requests to the current leader, and repeat them until there is a
 //! final answer.
 
+use super::start_first::Drains;
 use super::{Planned, Run, wording};
 use crate::machine::{SimNode, Spec};
 use crate::node::NodeIndex;
@@ -14,17 +15,13 @@ use tepui_core::log::Ballot;
 use tepui_core::message::operator::{
     Amount, Answer, QuotaConfig, Refusal, Request, RequestId, WeightConfig,
 };
-use tepui_core::model::{AgentInfo, MachineId, Unavailability, Window};
+use tepui_core::model::{AgentInfo, Unavailability};
 
 /// How long an operator waits before it repeats a request that has no final answer.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// How long a step waits for running agents that the registry does not have.
 const REGISTRATION_TAKES: Duration = Duration::from_secs(10);
-
-/// The scheduled duration of a maintenance. The machines come back earlier or later, when the
-/// operator ends the maintenance.
-pub(super) const MAINTENANCE_LASTS: Duration = Duration::from_secs(60);
 
 /// Something that an operator requests until there is a final answer.
 #[derive(Clone, Debug)]
@@ -106,7 +103,8 @@ pub(super) struct Operators {
     pub(super) down: BTreeSet<NodeIndex>,
     pub(super) quotas: BTreeSet<String>,
     /// The agents that steps have drained, and not reactivated.
-    drained: BTreeSet<NodeIndex>,
+    pub(super) drained: BTreeSet<NodeIndex>,
+    pub(super) start_first: Drains,
 }
 
 impl Run<'_> {
@@ -125,7 +123,7 @@ impl Run<'_> {
             return Err(format!("{} is not drained yet", self.names(&[*node])));
         }
         match self.operators.orders.values().next() {
-            None => Ok(()),
+            None => self.moves_are_done(),
             Some(order) => {
                 let such_as = match &order.what {
                     Want::Ask(request) => wording::request(request),
@@ -162,6 +160,9 @@ impl Run<'_> {
                     config,
                 })
             }
+            OperatorStep::DrainStartFirst(target, options) => {
+                self.drain_start_first(target, *options, since)
+            }
             OperatorStep::Deactivate(target) => self.order_for(target, since, |agent_id| {
                 Request::DeactivateAgent { agent_id }
             }),
@@ -171,9 +172,9 @@ impl Run<'_> {
             OperatorStep::MarkGone(target) => self.order_for(target, since, |agent_id| {
                 Request::MarkAgentGone { agent_id }
             }),
-            OperatorStep::Maintenance(target) => self.with_nodes(target, |run, nodes| {
+            OperatorStep::Maintenance(target, window) => self.with_nodes(target, |run, nodes| {
                 run.operators.schedule.clear();
-                run.schedule(&nodes, run.world.now, MAINTENANCE_LASTS);
+                run.schedule(&nodes, *window);
             }),
             OperatorStep::MachinesDown(target) => {
                 self.with_nodes(target, |run, nodes| run.take_down(&nodes))
@@ -201,14 +202,13 @@ impl Run<'_> {
         found
     }
 
-    /// Sends a request for each agent of a target that the leader's registry has. Returns `false`
-    /// if it has none of them, or if the step waits for others to register.
-    fn order_for(
+    /// The agents of a target that the leader's registry has. Returns `None` if it has none of
+    /// them, or if the step waits for others to register.
+    pub(super) fn registered_agents(
         &mut self,
         target: &Target,
         since: Option<SimTime>,
-        request: impl Fn(AgentId) -> Request,
-    ) -> bool {
+    ) -> Option<Vec<(NodeIndex, AgentId)>> {
         let nodes = self.resolve(target);
         let ids = self.registered(&nodes);
         let missing = nodes.iter().zip(&ids).filter(|(_, id)| id.is_none());
@@ -216,16 +216,28 @@ impl Run<'_> {
         let may_register = since.is_none_or(|since| self.world.now < since + REGISTRATION_TAKES)
             && missing.iter().any(|node| self.world.node(*node).is_up());
         if missing.len() == nodes.len() || may_register {
-            return false;
+            return None;
         }
         if !missing.is_empty() {
             let names = self.names(&missing);
             self.announce(&format!("left out, because not registered: {names}"));
         }
-        for (node, agent_id) in nodes.into_iter().zip(ids) {
-            let Some(request) = agent_id.map(&request) else {
-                continue;
-            };
+        let agents = nodes.into_iter().zip(ids);
+        Some(agents.filter_map(|(node, id)| Some((node, id?))).collect())
+    }
+
+    /// Sends a request for each of [`Self::registered_agents`]. Returns `false` if there are none.
+    fn order_for(
+        &mut self,
+        target: &Target,
+        since: Option<SimTime>,
+        request: impl Fn(AgentId) -> Request,
+    ) -> bool {
+        let Some(agents) = self.registered_agents(target, since) else {
+            return false;
+        };
+        for (node, agent_id) in agents {
+            let request = request(agent_id);
             match request {
                 Request::DrainAgent { .. } => drop(self.operators.drained.insert(node)),
                 Request::ReactivateAgent { .. } => drop(self.operators.drained.remove(&node)),
@@ -258,7 +270,7 @@ impl Run<'_> {
         nodes.iter().map(find).collect()
     }
 
-    fn agent_info(&self, node: NodeIndex) -> Option<&AgentInfo> {
+    pub(super) fn agent_info(&self, node: NodeIndex) -> Option<&AgentInfo> {
         match &self.world.node(node).spec {
             Spec::Agent(spec) => Some(&spec.info),
             _ => None,
@@ -284,63 +296,6 @@ impl Run<'_> {
         let role = role.to_owned();
         let weights = vec![WeightConfig { role, weight }];
         self.order(Want::Ask(Request::UpdateWeights { weights }));
-    }
-
-    pub(super) fn schedule(&mut self, nodes: &[NodeIndex], start: SimTime, lasts: Duration) {
-        let start_nanos = start.0 as i64;
-        let duration_nanos = i64::try_from(lasts.as_nanos()).ok();
-        let unavailability = Unavailability {
-            start_nanos,
-            duration_nanos,
-        };
-        for node in self.with_siblings(nodes) {
-            self.operators.schedule.insert(node, unavailability);
-        }
-        self.order(Want::Schedule);
-    }
-
-    pub(super) fn take_down(&mut self, nodes: &[NodeIndex]) {
-        let machines = self.machines_of(nodes);
-        for node in self.with_siblings(nodes) {
-            self.operators.down.insert(node);
-            // The observer finds only the agents that are named after their host.
-            if self.machine_of(node).hostname != self.world.node(node).name {
-                self.world.observer.tasks.on_host_down(node);
-            }
-        }
-        self.order(Want::Ask(Request::StartMaintenance { machines }));
-    }
-
-    pub(super) fn take_up(&mut self, nodes: &[NodeIndex]) {
-        self.order(Want::Up(self.with_siblings(nodes)));
-    }
-
-    /// These nodes, and then the other agents on their hosts. Maintenance is for whole hosts.
-    fn with_siblings(&self, nodes: &[NodeIndex]) -> Vec<NodeIndex> {
-        let host = |node: &NodeIndex| Some(&self.agent_info(*node)?.hostname);
-        let hosts: BTreeSet<&String> = nodes.iter().filter_map(host).collect();
-        let is_sibling = |node: &NodeIndex| {
-            host(node).is_some_and(|name| hosts.contains(name)) && !nodes.contains(node)
-        };
-        let siblings = self.world.indices().filter(is_sibling);
-        nodes.iter().copied().chain(siblings).collect()
-    }
-
-    fn machine_of(&self, node: NodeIndex) -> MachineId {
-        MachineId {
-            hostname: (self.agent_info(node))
-                .map_or(&self.world.node(node).name, |info| &info.hostname)
-                .clone(),
-            ip: String::new(),
-        }
-    }
-
-    /// Each machine once: the masters refuse a request that repeats one.
-    fn machines_of(&self, nodes: &[NodeIndex]) -> Vec<MachineId> {
-        let mut seen = BTreeSet::new();
-        let all = nodes.iter().map(|node| self.machine_of(*node));
-        all.filter(|one| seen.insert(one.hostname.clone()))
-            .collect()
     }
 
     pub(super) fn order(&mut self, what: Want) {
@@ -393,17 +348,6 @@ impl Run<'_> {
         self.plan(now + PATIENCE, Planned::Operator(number));
     }
 
-    fn wanted_schedule(&self) -> Request {
-        let entry = |(node, unavailability): (&NodeIndex, &Unavailability)| Window {
-            machines: self.machines_of(&[*node]),
-            unavailability: *unavailability,
-        };
-        let mut windows: Vec<Window> = self.operators.schedule.iter().map(entry).collect();
-        let mut seen = BTreeSet::new();
-        windows.retain(|window| seen.insert(window.machines[0].hostname.clone()));
-        Request::UpdateMaintenanceSchedule { windows }
-    }
-
     /// Called when a master answers an operator's request.
     pub(super) fn on_operator_answer(&mut self, id: RequestId, answer: &Result<Answer, Refusal>) {
         let orders = &self.operators.orders;
@@ -445,6 +389,7 @@ impl Run<'_> {
             }
             Want::Ask(_) | Want::Schedule => {}
         }
+        self.begin_moves_after(number);
     }
 
     /// Whether the drain of an agent can still end. After the healing it cannot end if the agent

@@ -1,10 +1,11 @@
 //! Makes random requests of operators, and undoes them later. When everything is healed, resets all
 //! that they changed.
 
-use super::operators::{MAINTENANCE_LASTS, Want};
+use super::operators::Want;
+use super::start_first::Drains;
 use super::{Planned, Run};
 use crate::node::{NodeIndex, Role};
-use crate::scenario::{Rate, Target, Workload};
+use crate::scenario::{MaintenanceWindow, Rate, Target, Workload};
 use crate::time::SimTime;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -46,7 +47,7 @@ impl Run<'_> {
                 let now = self.world.now;
                 for node in nodes {
                     if !self.operators.schedule.contains_key(&node) {
-                        self.schedule(&[node], now, MAINTENANCE_LASTS);
+                        self.schedule(&[node], MaintenanceWindow::default());
                         self.plan(now + lasts / 2, Planned::Down(node));
                         self.plan(undo_at, Planned::Up(node));
                     }
@@ -198,6 +199,7 @@ impl Run<'_> {
         if !self.plan.scenario.has_random_requests() {
             return;
         }
+        self.operators.start_first = Drains::default();
         // Drop the requests that were not sent yet, except for those that undo something.
         let undoes = |want: &Want| {
             want.comes_after() && !matches!(want, Want::Ask(Request::StartMaintenance { .. }))

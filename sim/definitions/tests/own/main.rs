@@ -3,6 +3,7 @@
 mod adaptive;
 mod behaviours;
 mod incidents;
+mod operators;
 mod refusals;
 mod verdicts;
 

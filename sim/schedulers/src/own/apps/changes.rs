@@ -83,7 +83,7 @@ impl Changes {
         self.open.iter().any(|open| open.apps.contains(app))
     }
 
-    fn record(&mut self, cx: &mut Context<'_>, demand: String, found: String, is_broken: bool) {
+    pub fn record(&mut self, cx: &mut Context<'_>, demand: String, found: String, is_broken: bool) {
         cx.note(|| format!("{demand}: {found}"));
         cx.gauge("deployments".into(), self.open.len());
         // The first failure is kept in any case, because it decides the verdict.

@@ -1,6 +1,7 @@
 //! The users of a scenario's own apps.
 
 mod changes;
+mod moves;
 mod programs;
 mod serving;
 mod start;
@@ -10,6 +11,7 @@ pub use changes::refusal;
 use super::Agenda;
 use super::requests::{RETRY, Requests};
 use changes::{Changes, Label};
+use moves::Moves;
 use programs::Programs;
 use serde::{Deserialize, Serialize};
 use serving::Serving;
@@ -111,6 +113,8 @@ enum Due {
     Health(TaskId),
     /// The next look whether canaries wait for a user.
     Promote,
+    /// The next request for the moves of the evacuation with this id.
+    Moves(u64),
     /// A probe of the leader of this term times out.
     Timeout(u64, ProbeResult),
 }
@@ -123,6 +127,7 @@ struct AppUsers {
     requests: Requests<Services, Label>,
     start: Start,
     changes: Changes,
+    moves: Moves,
     programs: Programs,
     serving: Serving,
 }
@@ -162,6 +167,7 @@ impl Users for AppUsers {
             requests: Requests::new(),
             start: Start::default(),
             changes: Changes::default(),
+            moves: Moves::default(),
             programs: Programs::default(),
             serving: Serving::default(),
         }
@@ -179,6 +185,7 @@ impl Users for AppUsers {
         match self.agenda.take(token) {
             Some(Due::Start) => self.begin(cx),
             Some(Due::Promote) => self.promote(cx),
+            Some(Due::Moves(id)) => self.continue_moves(cx, id),
             Some(Due::Health(task_id)) => self.recount(cx, &task_id, "hangs"),
             Some(Due::Timeout(term, result)) => drop(cx.request_in(term, Request::Probed(result))),
             None => {
@@ -189,6 +196,7 @@ impl Users for AppUsers {
     }
 
     fn on_answer(&mut self, cx: &mut Context<'_>, id: u64, result: Result<Answer, Failure>) {
+        self.moves.on_answer(id, &result);
         if let Some(answered) = self.requests.on_answer(cx, id, result) {
             self.on_answered(cx, answered);
             self.proceed(cx);
@@ -254,6 +262,7 @@ impl Users for AppUsers {
                 self.changes.due.push_back((index, cx.now()));
                 self.proceed(cx);
             }
+            Cue::Evacuate(evacuation) => self.begin_moves(cx, evacuation),
             Cue::Signalled(task_id) => {
                 self.stop_serving(cx, &Task::instance_of(task_id), "receives SIGTERM");
             }
@@ -274,6 +283,7 @@ impl Users for AppUsers {
         let is_idle = self.requests.is_empty() && self.changes.due.is_empty();
         (self.start.missing(cx))
             .or_else(|| (!is_idle).then(|| "a change has not been accepted yet".into()))
+            .or_else(|| self.moves.missing(cx))
             .or_else(|| self.serving.unsettled(cx))
     }
 
