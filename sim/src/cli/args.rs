@@ -114,7 +114,7 @@ pub struct Show {
                         several seeds, the worst."
 )]
 pub struct RunArguments {
-    /// Scenario files.
+    /// Scenario files, or directories: then all .yaml and .yml files below them, by name.
     #[arg(required = true, value_name = "FILE")]
     pub files: Vec<PathBuf>,
     /// The seed of all random decisions in the run; by default that of the scenario, or 1.
@@ -131,6 +131,9 @@ pub struct RunArguments {
     pub jobs: Option<usize>,
     #[command(flatten)]
     pub show: Show,
+    /// Write the results as JUnit XML, with one test case for each scenario.
+    #[arg(long, value_name = "FILE")]
+    pub junit: Option<PathBuf>,
     /// Stop at the first seed that does not pass.
     #[arg(long)]
     pub until_failure: bool,

@@ -3,7 +3,9 @@
 mod args;
 pub(crate) mod causes;
 mod cpu;
+mod files;
 mod json;
+mod junit;
 mod one;
 pub(crate) mod print;
 mod reporter;

@@ -24,10 +24,10 @@ pub fn run_one(
     show: &Show,
     pacer: Option<Box<dyn Pacer>>,
 ) -> Result<Verdict, String> {
-    run(plan, seed, show, pacer, None)
+    Ok(run(plan, seed, show, pacer, None)?.verdict)
 }
 
-pub(super) fn run_as_asked(plan: &Plan, arguments: &RunArguments) -> Result<Verdict, String> {
+pub(super) fn run_as_asked(plan: &Plan, arguments: &RunArguments) -> Result<Outcome, String> {
     let seed = arguments.seed.or(plan.scenario.seed).unwrap_or(SEED);
     run(plan, seed, &arguments.show, None, Some(arguments))
 }
@@ -38,7 +38,7 @@ fn run(
     show: &Show,
     pacer: Option<Box<dyn Pacer>>,
     arguments: Option<&RunArguments>,
-) -> Result<Verdict, String> {
+) -> Result<Outcome, String> {
     let record = arguments.and_then(|arguments| arguments.record.as_ref());
     let tracer = pacer.as_ref().map(|_| Tracer::new(Trace::default()));
     let options = Options {
@@ -91,7 +91,7 @@ fn run(
         let app = tepui_render::plain(app);
         eprintln!("--app: no line of the timeline names '{app}'. Is it spelled right?");
     }
-    Ok(outcome.verdict)
+    Ok(outcome)
 }
 
 fn add_story(

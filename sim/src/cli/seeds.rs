@@ -2,18 +2,23 @@
 
 use super::args::RunArguments;
 use super::cpu::Stopwatch;
+use super::junit::{Case, Report, Status};
 use super::reporter::Reporter;
-use super::{one, shards};
+use super::summary::Summary;
+use super::{files, one, shards};
 use crate::framework::Schedulers;
 use crate::run::{Options, Outcome, Plan, Run, Verdict};
 use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::ops::RangeInclusive;
 use std::panic::{self, AssertUnwindSafe};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use tepui_core::words::counted;
+use tepui_render::{plain, say};
 
 /// The seed that is used if neither the flags nor the scenario set one.
 pub(super) const SEED: u64 = 1;
@@ -39,19 +44,49 @@ pub fn run_all(
     if is_filtered && show.json && show.html.is_none() {
         return Err("filters select lines of the timeline or the page: leave out --json".into());
     }
-    if arguments.files.len() > 1 && show.html.is_some() {
+    let files = files::scenarios(&arguments.files)?;
+    if files.len() > 1 && show.html.is_some() {
         return Err("--html writes the page of one run: name one scenario".into());
     }
+    let report = (arguments.junit.as_ref()).map(|path| Report::create(path, &files));
+    let report = report.transpose()?;
+    let mut cases: Vec<Case> = files.iter().map(|file| Case::not_run(file)).collect();
+    let worst = run_files(&files, arguments, schedulers, interrupted, &mut cases);
+    if let Some(report) = report {
+        report.write(&cases)?;
+    }
+    // The output of a shard ends with its result.
+    let is_for_people = !show.json && arguments.shard.is_none();
+    if worst.is_ok() && is_for_people && files != arguments.files {
+        print_totals(&cases);
+    }
+    worst
+}
+
+/// Sets the result of each file in `cases`.
+fn run_files(
+    files: &[PathBuf],
+    arguments: &RunArguments,
+    schedulers: &Schedulers,
+    interrupted: &AtomicBool,
+    cases: &mut [Case],
+) -> Result<Verdict, String> {
+    let invalid = |case: &mut Case, why: String| {
+        case.status = Status::Invalid(why.clone());
+        why
+    };
     let mut plans = Vec::new();
-    for file in &arguments.files {
-        plans.push(Plan::load_with(file, schedulers).map_err(|bad| bad.to_string())?);
+    for (file, case) in files.iter().zip(cases.iter_mut()) {
+        let plan = Plan::load_with(file, schedulers);
+        plans.push(plan.map_err(|bad| invalid(case, bad.to_string()))?);
     }
     let mut worst = Verdict::Passed;
-    for plan in &plans {
-        let verdict = match &arguments.seeds {
-            Some(seeds) => run_many(plan, arguments, seeds, interrupted)?,
-            None => one::run_as_asked(plan, arguments)?,
-        };
+    for (plan, case) in plans.iter().zip(cases) {
+        let started = Instant::now();
+        let result = run_plan(plan, files, arguments, interrupted);
+        let (verdict, status) = result.map_err(|why| invalid(case, why))?;
+        case.took = started.elapsed();
+        case.status = status;
         worst = worst.max(verdict);
         let is_enough = arguments.until_failure && worst != Verdict::Passed;
         if is_enough || interrupted.load(Ordering::Relaxed) {
@@ -59,6 +94,45 @@ pub fn run_all(
         }
     }
     Ok(worst)
+}
+
+fn run_plan(
+    plan: &Plan,
+    files: &[PathBuf],
+    arguments: &RunArguments,
+    interrupted: &AtomicBool,
+) -> Result<(Verdict, Status), String> {
+    let Some(all) = &arguments.seeds else {
+        let mut summary = Summary::default();
+        summary.add(&one::run_as_asked(plan, arguments)?);
+        return Ok((summary.worst(), Status::of(&summary, 1)));
+    };
+    let seeds = (arguments.shard).map_or_else(|| Ok(all.clone()), |shard| shard.seeds(all))?;
+    let (summary, busy) = run_many(plan, arguments, &seeds, interrupted);
+    let wanted = (seeds.end() - seeds.start()).saturating_add(1);
+    let result = (summary.worst(), Status::of(&summary, wanted));
+    if let Some(shard) = arguments.shard.filter(|_| !arguments.show.json) {
+        shards::print(files, plan, all, shard, summary, busy);
+    }
+    Ok(result)
+}
+
+/// Lists the failed scenarios of a directory, whose output may be far above.
+fn print_totals(cases: &[Case]) {
+    say!("");
+    let (mut passed, mut failed) = (0, 0);
+    for case in cases {
+        match &case.status {
+            Status::Passed => passed += 1,
+            Status::Failed { message, .. } => {
+                failed += 1;
+                say!("{}: {message}", plain(&case.file));
+            }
+            Status::Invalid(_) | Status::Skipped(_) => {}
+        }
+    }
+    let all = counted(&cases.len(), "scenario");
+    say!("{all}, {passed} passed, {failed} failed");
 }
 
 /// Runs one seed without a timeline. If the code panics, this becomes the verdict.
@@ -130,24 +204,24 @@ fn message_of(payload: &(dyn Any + Send)) -> String {
         .unwrap_or_else(|| "a panic without a message".into())
 }
 
+/// Returns the results, and the CPU time of all threads.
 fn run_many(
     plan: &Plan,
     arguments: &RunArguments,
-    all: &RangeInclusive<u64>,
+    seeds: &RangeInclusive<u64>,
     interrupted: &AtomicBool,
-) -> Result<Verdict, String> {
-    let seeds = (arguments.shard).map_or_else(|| Ok(all.clone()), |shard| shard.seeds(all))?;
+) -> (Summary, Duration) {
     let cores = thread::available_parallelism().map_or(1, usize::from);
     let jobs = arguments.jobs.unwrap_or(cores).max(1);
     let next = AtomicU64::new(*seeds.start());
     let stop = AtomicBool::new(false);
     let busy = AtomicU64::new(0);
     let (sender, receiver) = mpsc::sync_channel(4 * jobs);
-    let mut reporter = Reporter::new(arguments, &plan.file, &seeds);
+    let mut reporter = Reporter::new(arguments, &plan.file, seeds);
     thread::scope(|scope| {
         for _ in 0..jobs {
             let sender = sender.clone();
-            let (next, stop, busy, seeds) = (&next, &stop, &busy, &seeds);
+            let (next, stop, busy) = (&next, &stop, &busy);
             scope.spawn(move || {
                 while !stop.load(Ordering::Relaxed) && !interrupted.load(Ordering::Relaxed) {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -183,10 +257,5 @@ fn run_many(
         drop(receiver);
     });
     let busy = Duration::from_nanos(busy.into_inner());
-    let summary = reporter.finish(busy);
-    let worst = summary.worst();
-    if let Some(shard) = arguments.shard.filter(|_| !arguments.show.json) {
-        shards::print(&arguments.files, plan, all, shard, summary, busy);
-    }
-    Ok(worst)
+    (reporter.finish(busy), busy)
 }

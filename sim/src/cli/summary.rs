@@ -5,9 +5,10 @@ use super::print::word;
 use crate::run::{Outcome, Verdict};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::time::Duration;
 use tepui_core::words::counted;
-use tepui_render::say;
+use tepui_render::{say, say_part};
 
 /// How many rows of counters are printed without `--verbose`.
 const ROWS_SHOWN: usize = 10;
@@ -109,7 +110,7 @@ impl Summary {
     /// requested seeds.
     pub fn print(&self, file: &str, busy: Duration, wanted: u64, all: bool) {
         say!("");
-        self.print_causes();
+        say_part!("{}", self.causes_text());
         let passed = self.runs.saturating_sub(self.failed);
         say!(
             "{file}: {}, {passed} passed, {} failed",
@@ -151,19 +152,18 @@ impl Summary {
         }
     }
 
-    fn print_causes(&self) {
+    /// A paragraph for each cause of failures, with its seeds and the command that repeats it.
+    pub fn causes_text(&self) -> String {
+        let mut text = String::new();
         for group in self.causes.groups() {
             let how = group.verdict.map_or("", word);
-            say!("{how}, {}:", counted(&group.count, "seed"));
-            say!("  {}: {}", group.invariant, group.found);
             let seeds: Vec<String> = group.seeds.iter().map(ToString::to_string).collect();
-            say!(
-                "  smallest seeds: {}; repeat: {}",
-                seeds.join(", "),
-                group.repeat
-            );
-            say!("");
+            let seeds = seeds.join(", ");
+            let _ = writeln!(text, "{how}, {}:", counted(&group.count, "seed"));
+            let _ = writeln!(text, "  {}: {}", group.invariant, group.found);
+            let _ = writeln!(text, "  smallest seeds: {seeds}; repeat: {}\n", group.repeat);
         }
+        text
     }
 }
 

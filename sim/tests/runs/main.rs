@@ -2,6 +2,7 @@
 
 mod author;
 mod determinism;
+mod directories;
 mod expectations;
 mod explain;
 mod progress;
