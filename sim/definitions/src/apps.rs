@@ -205,6 +205,9 @@ fn script(scenario: &Scenario, entry: &Apps, folder: &Path) -> Result<AppScript,
     for app in scenario.expect.bounded_apps() {
         reader.id("after_each_fault", app)?;
     }
+    for app in scenario.apps_with_failing_checks() {
+        reader.id("fail_checks", app)?;
+    }
     script.secrets = SecretVersions::new(reader.secrets);
     script.hints = reader.hints;
     Ok(script)

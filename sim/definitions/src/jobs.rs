@@ -3,7 +3,7 @@
 use crate::sources::{self, Source};
 use crate::{START, bad, validator};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use tepui_core::frameworks::Script;
@@ -109,6 +109,12 @@ fn script(scenario: &Scenario, entry: &Jobs, folder: &Path) -> Result<JobScript,
         }
         on_time.insert(job.name.clone(), within.0);
     }
+    let mut no_overlap = BTreeSet::new();
+    for name in &scenario.expect.no_overlap {
+        let job = all.iter().find(|job| job.name.as_str() == name);
+        let job = job.ok_or_else(|| sources::unknown("no_overlap", name, &names))?;
+        no_overlap.insert(job.name.clone());
+    }
     let secrets = all.iter().flat_map(|job| job.secrets.names());
     let secrets = SecretVersions::new(secrets.map(|name| (name.to_owned(), 1)).collect());
     Ok(JobScript {
@@ -117,5 +123,6 @@ fn script(scenario: &Scenario, entry: &Jobs, folder: &Path) -> Result<JobScript,
         secrets,
         hints,
         on_time,
+        no_overlap,
     })
 }

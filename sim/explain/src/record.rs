@@ -35,6 +35,8 @@ pub struct Recorder {
     origin: Option<usize>,
     /// Whether the last event is still being handled.
     is_open: bool,
+    /// The serial number of the last event that [`Self::report`] began.
+    last_report: Option<usize>,
     /// The bands that have not ended.
     lasting: BTreeMap<Key, usize>,
     /// Events that may turn out to be the failure, with their times and what they counted.
@@ -241,6 +243,17 @@ impl Recorder {
             text: sides.unwrap_or_else(|| text.to_owned()),
             ..Event::default()
         });
+    }
+
+    /// Records what simulated users do or observe. During a fault, it is a note of that fault, so
+    /// that the fault remains the cause of all its effects.
+    pub fn report(&mut self, at: u64, text: &str) {
+        let is_action = self.open().is_some_and(|event| event.node.is_none());
+        if is_action && self.current() != self.last_report {
+            return self.add_note(text.to_owned(), Weight::Notable);
+        }
+        self.action(at, text);
+        self.last_report = self.current();
     }
 
     /// Records what a node reports.

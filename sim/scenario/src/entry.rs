@@ -117,6 +117,8 @@ pub(super) struct StepEntry {
     roll_back: Option<String>,
     /// Frameworks hoard offers, flood the leader, or acknowledge nothing.
     misbehave: Option<Misbehave>,
+    fail_tasks: Option<Target>,
+    fail_checks: Option<String>,
     teardown: Option<Target>,
     stop: Option<Target>,
     shutdown: Option<Target>,
@@ -212,6 +214,8 @@ impl StepEntry {
             self.deploy.map(AppStep::Deploy).map(Action::Apps),
             self.roll_back.map(AppStep::RollBack).map(Action::Apps),
             self.misbehave.map(Action::Misbehave),
+            self.fail_tasks.map(Action::FailTasks),
+            self.fail_checks.map(Action::FailChecks),
             self.teardown.map(Action::Teardown),
             self.stop.map(Action::Stop),
             self.shutdown.map(Action::Shutdown),

@@ -147,6 +147,8 @@ pub struct Expect {
     pub serving: BTreeMap<String, u32>,
     /// For each job, how long after every due time its run must have started.
     pub on_time: BTreeMap<String, Span>,
+    /// Jobs of which two processes must never run at the same time.
+    pub no_overlap: Vec<String>,
     /// How long after the beginning of each fault a goal such as `leader` must be reached, or all
     /// instances of an app such as `/shop` must serve. A further fault starts the time again.
     pub after_each_fault: BTreeMap<String, Span>,

@@ -108,6 +108,14 @@ impl Scenario {
         all
     }
 
+    /// The ids of apps in the steps `fail_checks`.
+    pub fn apps_with_failing_checks(&self) -> impl Iterator<Item = &String> {
+        self.steps().filter_map(|step| match &step.action {
+            Action::FailChecks(app) => Some(app),
+            _ => None,
+        })
+    }
+
     /// Whether operators make random requests.
     #[must_use]
     pub fn has_random_requests(&self) -> bool {

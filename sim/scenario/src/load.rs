@@ -219,8 +219,10 @@ fn check_demands(scenario: &Scenario) -> Result<(), String> {
     let needs = |key: &str, entry: &str| Err(format!("`{key}` needs the workload `{entry}`"));
     for step in scenario.steps() {
         match &step.action {
-            Action::Apps(AppStep::Deploy(_)) if jobs > 0 => {}
-            Action::Apps(_) if apps == 0 => return needs(step.action.name(), "apps"),
+            Action::Apps(AppStep::Deploy(_)) | Action::FailTasks(_) if jobs > 0 => {}
+            Action::Apps(_) | Action::FailTasks(_) | Action::FailChecks(_) if apps == 0 => {
+                return needs(step.action.name(), "apps");
+            }
             Action::Operator(OperatorStep::DrainStartFirst(..)) if apps == 0 => {
                 return needs("start_first", "apps");
             }
@@ -233,6 +235,9 @@ fn check_demands(scenario: &Scenario) -> Result<(), String> {
     }
     if jobs == 0 && !expect.on_time.is_empty() {
         return needs("on_time", "jobs");
+    }
+    if jobs == 0 && !expect.no_overlap.is_empty() {
+        return needs("no_overlap", "jobs");
     }
     if apps > 0
         && (expect.at_most.keys().chain(expect.at_least.keys())).any(|name| name == "task_restarts")

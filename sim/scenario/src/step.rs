@@ -130,6 +130,12 @@ pub enum Action {
     Apps(AppStep),
     /// Frameworks break the rules of the scheduler API.
     Misbehave(Misbehave),
+    /// Each task of `apps` and `jobs` that starts on these agents exits with status 1 at once.
+    /// Tasks that run already continue.
+    FailTasks(Target),
+    /// All instances of the app with this id stop serving and fail their checks. They recover
+    /// afterwards.
+    FailChecks(String),
 }
 
 impl Step {
@@ -192,6 +198,8 @@ impl Action {
             Action::Apps(AppStep::Deploy(_)) => "deploy",
             Action::Apps(AppStep::RollBack(_)) => "roll_back",
             Action::Misbehave(_) => "misbehave",
+            Action::FailTasks(_) => "fail_tasks",
+            Action::FailChecks(_) => "fail_checks",
             Action::Teardown(_) => "teardown",
             Action::Stop(_) => "stop",
             Action::Shutdown(_) => "shutdown",
@@ -211,6 +219,7 @@ impl Action {
             | Action::Pause(target)
             | Action::Resume(target)
             | Action::Reset(target)
+            | Action::FailTasks(target)
             | Action::Teardown(target)
             | Action::Stop(target)
             | Action::Shutdown(target) => vec![target],
@@ -230,7 +239,9 @@ impl Action {
             Action::Operator(operator) => Vec::from_iter(operator.target()),
             Action::Masters(masters) => Vec::from_iter(masters.target()),
             Action::Misbehave(step) => vec![&step.of],
-            Action::Heal | Action::Release(_) | Action::Apps(_) => Vec::new(),
+            Action::Heal | Action::Release(_) | Action::Apps(_) | Action::FailChecks(_) => {
+                Vec::new()
+            }
         }
     }
 }

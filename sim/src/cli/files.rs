@@ -24,7 +24,9 @@ pub(super) fn scenarios(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
         remove_definitions(&mut files);
         if files.is_empty() {
             let path = path.display();
-            return Err(format!("{path} has no scenario: no file below it ends in .yaml or .yml"));
+            return Err(format!(
+                "{path} has no scenario: no file below it ends in .yaml or .yml"
+            ));
         }
         all.extend(files);
     }
@@ -57,7 +59,9 @@ fn add_yaml_files(
             files.push(path);
         }
         if files.len() > FILES_MAX {
-            return Err(format!("more than {FILES_MAX} scenarios: name a smaller directory"));
+            return Err(format!(
+                "more than {FILES_MAX} scenarios: name a smaller directory"
+            ));
         }
     }
     Ok(())

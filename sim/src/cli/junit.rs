@@ -11,7 +11,10 @@ use tepui_core::words::counted;
 #[derive(Clone, Debug)]
 pub(super) enum Status {
     Passed,
-    Failed { message: String, details: String },
+    Failed {
+        message: String,
+        details: String,
+    },
     /// The scenario could not be run.
     Invalid(String),
     Skipped(String),
@@ -101,7 +104,11 @@ fn xml(cases: &[Case]) -> String {
         count(|status| matches!(status, Status::Failed { .. })),
         count(|status| matches!(status, Status::Invalid(_))),
         count(|status| matches!(status, Status::Skipped(_))),
-        cases.iter().map(|case| case.took).sum::<Duration>().as_secs_f64(),
+        cases
+            .iter()
+            .map(|case| case.took)
+            .sum::<Duration>()
+            .as_secs_f64(),
     );
     let mut xml = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
     let _ = writeln!(xml, "<testsuites>\n  <testsuite {totals}>");
@@ -116,7 +123,10 @@ fn xml(cases: &[Case]) -> String {
             Status::Passed => Ok(()),
             Status::Failed { message, details } => {
                 let (message, details) = (escape(message), escape(details));
-                writeln!(xml, r#"      <failure message="{message}">{details}</failure>"#)
+                writeln!(
+                    xml,
+                    r#"      <failure message="{message}">{details}</failure>"#
+                )
             }
             Status::Invalid(why) => writeln!(xml, r#"      <error message="{}"/>"#, escape(why)),
             Status::Skipped(why) => writeln!(xml, r#"      <skipped message="{}"/>"#, escape(why)),

@@ -161,7 +161,11 @@ impl Summary {
             let seeds = seeds.join(", ");
             let _ = writeln!(text, "{how}, {}:", counted(&group.count, "seed"));
             let _ = writeln!(text, "  {}: {}", group.invariant, group.found);
-            let _ = writeln!(text, "  smallest seeds: {seeds}; repeat: {}\n", group.repeat);
+            let _ = writeln!(
+                text,
+                "  smallest seeds: {seeds}; repeat: {}\n",
+                group.repeat
+            );
         }
         text
     }

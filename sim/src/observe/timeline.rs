@@ -124,7 +124,7 @@ impl Timeline {
     pub fn push(&mut self, at: SimTime, who: String, text: String) {
         self.tracer.with(|trace| match who.as_str() {
             "" => trace.story.action(at.0, &text),
-            who => trace.story.action(at.0, &format!("{who}: {text}")),
+            who => trace.story.report(at.0, &format!("{who}: {text}")),
         });
         self.keep(at, who, text);
     }

@@ -38,6 +38,10 @@ pub enum Cue<'a> {
     Network,
     /// Agents were deactivated for a drain. Its tasks of apps are to move first.
     Evacuate(&'a Evacuation),
+    /// Until this moment, the processes that start on these hosts fail.
+    FailTasks(&'a [NodeIndex], Duration),
+    /// Until this moment, the processes of the app with this id do not answer.
+    FailChecks(&'a str, Duration),
 }
 
 /// The moves of one `tepui drain --start-first`.
@@ -72,6 +76,16 @@ impl<'a, L: Replicated> Context<'a, L> {
     pub fn run_program(&mut self, process: &Process, program: Program) {
         let task_id = process.task.task_id.clone();
         self.actions.push(Action::Program(task_id, program));
+    }
+
+    /// Makes a running process refuse its checks until this moment.
+    #[doc(hidden)]
+    pub fn fail_checks_until(&mut self, process: &Process, until: Duration) {
+        if let Some(program) = &process.program {
+            let mut program = Program::clone(program);
+            program.healthy.start = program.healthy.start.max(until);
+            self.run_program(process, program);
+        }
     }
 
     /// Sets the value of a gauge.

@@ -76,6 +76,8 @@ impl Run<'_> {
                 self.world.cue(Cue::Step(index));
                 true
             }
+            Action::FailTasks(target) => self.fail_tasks(target, lasts),
+            Action::FailChecks(app) => self.fail_checks(app, lasts),
             Action::Misbehave(step) => self.misbehave(step, lasts),
             Action::Masters(step) => self.on_masters_step(step),
         }

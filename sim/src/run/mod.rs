@@ -18,6 +18,7 @@ mod orphans;
 mod outcome;
 mod paced;
 mod plan;
+mod program_faults;
 mod random;
 mod relay;
 mod replicated;

@@ -21,7 +21,13 @@ fn directory(name: &str, files: &[(&str, &str)]) -> PathBuf {
 fn run(directory: &Path, report: &str, flags: &[&str]) -> (ExitCode, String) {
     let report = directory.join(report);
     let directory = directory.to_str().unwrap();
-    let words = ["run", directory, "--json", "--junit", report.to_str().unwrap()];
+    let words = [
+        "run",
+        directory,
+        "--json",
+        "--junit",
+        report.to_str().unwrap(),
+    ];
     let code = tepui_sim::cli::run(words.iter().chain(flags).map(Into::into));
     let xml = fs::read_to_string(&report).unwrap_or_default();
     (code, xml.replace(directory, "DIR"))
@@ -52,7 +58,10 @@ fn each_scenario_below_a_directory_is_a_test_case() {
         assert!(xml.contains(part), "{xml}");
     }
     let (_, xml) = run(&directory, "out.xml", &["--until-failure"]);
-    assert!(xml.contains(r#"failures="1" errors="0" skipped="1""#), "{xml}");
+    assert!(
+        xml.contains(r#"failures="1" errors="0" skipped="1""#),
+        "{xml}"
+    );
 }
 
 #[test]

@@ -58,7 +58,8 @@ pub(crate) fn of_plan(plan: &Plan) -> BTreeSet<String> {
     let Liveness { steady, core, within, after: _, heal: _ } = liveness;
     #[rustfmt::skip]
     let Expect {
-        eventually, at_most, at_least, on_time, after_each_fault, probes, always: _, serving: _,
+        eventually, at_most, at_least, on_time, after_each_fault, probes, no_overlap,
+        always: _, serving: _,
     } = expect;
     let mut found = of_cluster(cluster);
     let (mut schedulers, mut instances, mut jobs) = (0, 0, 0_u64);
@@ -83,6 +84,7 @@ pub(crate) fn of_plan(plan: &Plan) -> BTreeSet<String> {
         ("liveness.steady", steady.is_some()),
         ("liveness.core", *core != Core::All),
         ("expect.on_time", !on_time.is_empty()),
+        ("expect.no_overlap", !no_overlap.is_empty()),
         ("expect.after_each_fault", !after_each_fault.is_empty()),
         ("expect.probes", !probes.is_empty()),
         (&format!("expect.always: {acting}"), expect.names(acting)),
@@ -308,6 +310,28 @@ expect: { probes: [log.fenced], eventually: [leader, connections.no-leak] }",
             "workload, entry 1: reserver",
         ];
         assert_eq!(found, expected);
+    }
+
+    #[test]
+    fn faults_of_programs_and_drains_with_moves_are_named() {
+        let cluster = "cluster: { agents: 1 }\nworkload: [apps: {}]";
+        for (step, name) in [
+            ("fail_tasks: agent-1", "fail_tasks"),
+            ("fail_checks: /a", "fail_checks"),
+            (
+                "operator: { drain: agents, start_first: true }",
+                "operator: drain with start_first",
+            ),
+            (
+                "operator: { maintenance: agents, lasts: 1h }",
+                "operator: maintenance",
+            ),
+        ] {
+            let text = format!("{cluster}\nfaults: [{{ at: 1s, {step} }}]");
+            let scenario = tepui_sim::scenario::parse("a.yaml", &text).unwrap();
+            let [action, ..] = super::of_step(&scenario.faults[0]);
+            assert_eq!(action.as_deref(), Some(name));
+        }
     }
 
     #[test]

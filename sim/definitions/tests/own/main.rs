@@ -2,6 +2,7 @@
 
 mod adaptive;
 mod behaviours;
+mod faults;
 mod incidents;
 mod operators;
 mod refusals;

@@ -110,6 +110,7 @@ pub(super) fn smaller(scenario: &Value, place: &str) -> Vec<Option<Value>> {
             // Simulated users expect that work can run somewhere, and complain without any bug.
             "agents" if scenario.get("workload").is_some() => 1,
             "spare_masters" | "agents" => 0,
+            "instances" => fewest_instances(scenario, outer, count),
             _ => 1,
         };
         let counts = BTreeSet::from([least, 1, 2, 3, count / 2, count.saturating_sub(1)]);
@@ -148,6 +149,28 @@ pub(super) fn smaller(scenario: &Value, place: &str) -> Vec<Option<Value>> {
         all.extend(times.into_iter().map(|new| Some(json!(span(new)))));
     }
     all
+}
+
+/// How many of its `count` instances the app or the step `scale` at a place must keep.
+///
+/// With fewer than `serving` demands, every run fails. With exactly as many, the loss of any one
+/// instance does, which hides why the original lost more than its spare ones.
+fn fewest_instances(scenario: &Value, place: &str, count: u64) -> u64 {
+    let entry = scenario.pointer(place).unwrap_or(&Value::Null);
+    let Some(id) = entry["id"].as_str().or(entry["app"].as_str()) else {
+        return 1;
+    };
+    // The id of an app in a group may be relative.
+    let name = id.rsplit('/').next();
+    let demands = scenario["expect"]["serving"]
+        .as_object()
+        .into_iter()
+        .flatten();
+    let own = demands.filter(|(app, _)| app.rsplit('/').next() == name);
+    match own.filter_map(|(_, least)| least.as_u64()).max() {
+        Some(demand) => count.min(demand.saturating_add(1)),
+        None => 1,
+    }
 }
 
 fn nanos(value: &Value) -> Option<u64> {
@@ -290,4 +313,29 @@ pub(super) fn inline_variants(scenario: &Value, active: &[String]) -> Value {
         }
     }
     new
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_app_keeps_a_spare_instance_beyond_its_demand() {
+        let scenario = json!({
+            "apps": [
+                { "id": "api", "instances": 6 },
+                { "app": "/shop/api", "instances": 2 },
+                { "id": "/other", "instances": 2 },
+            ],
+            "expect": { "serving": { "/shop/api": 2 } },
+        });
+        let smallest = |index: usize| {
+            let all = smaller(&scenario, &format!("/apps/{index}/instances"));
+            all.into_iter().next().flatten()
+        };
+        assert_eq!(
+            [0, 1, 2].map(smallest),
+            [Some(json!(3)), None, Some(json!(1))]
+        );
+    }
 }

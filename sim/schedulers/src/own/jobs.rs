@@ -1,6 +1,8 @@
 //! The users of a scenario's own jobs.
 
 use super::Agenda;
+use super::bad_hosts::BadHosts;
+use super::overlaps::Overlaps;
 use super::requests::Requests;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -40,6 +42,8 @@ pub struct JobScript {
     pub hints: Vec<String>,
     /// How long after each due time a run must have started.
     pub on_time: BTreeMap<JobName, Duration>,
+    /// The jobs of which two processes must never run at the same time.
+    pub no_overlap: BTreeSet<JobName>,
 }
 
 /// The settings of the scheduler that a scenario may change.
@@ -101,6 +105,8 @@ struct JobUsers {
     requests: Requests<Jobs, Vec<JobName>>,
     jobs: BTreeMap<JobName, JobVersion>,
     windows: BTreeMap<JobName, Window>,
+    overlaps: Overlaps,
+    bad_hosts: BadHosts,
     refused: Option<Finding>,
     counts: BTreeMap<&'static str, u64>,
 }
@@ -198,6 +204,8 @@ impl Users for JobUsers {
             requests: Requests::new(),
             jobs: BTreeMap::new(),
             windows: (names.map(|name| (name.clone(), Window::default()))).collect(),
+            overlaps: Overlaps::new(&settings.script.no_overlap),
+            bad_hosts: BadHosts::default(),
             refused: None,
             counts: BTreeMap::new(),
         }
@@ -270,7 +278,11 @@ impl Users for JobUsers {
         let script = Script::parse(&job.command).ok();
         let mut program = super::program(behaviour, script, process, &mut self.rng);
         program.watch.completion = job.time_limit;
+        self.bad_hosts.apply(process, &mut program);
         cx.run_program(process, program);
+        if let Some(overlap) = self.overlaps.on_start(name, process) {
+            cx.note(|| overlap);
+        }
         if let Some(window) = self.windows.get_mut(name) {
             window.started.insert(due);
         }
@@ -278,7 +290,9 @@ impl Users for JobUsers {
 
     fn on_process_end(&mut self, cx: &mut Context<'_>, process: &Process, status: Option<i32>) {
         let task_id = process.task.task_id.clone();
-        let is_async = run_of(&task_id).is_some_and(|(_, name)| self.jobs[name].0.is_async);
+        let (_, name) = run_of(&task_id).expect("the scheduler has made the id");
+        self.overlaps.on_end(name, process);
+        let is_async = self.jobs[name].0.is_async;
         if let Some(status) = status.filter(|_| is_async) {
             let request = Request::Complete { task_id, status };
             self.requests.push(cx, Vec::new(), request);
@@ -286,6 +300,9 @@ impl Users for JobUsers {
     }
 
     fn on_cue(&mut self, cx: &mut Context<'_>, cue: Cue<'_>) {
+        if let Cue::FailTasks(hosts, until) = cue {
+            self.bad_hosts.add(hosts, until);
+        }
         if let Cue::Step(index) = cue
             && let Some(jobs) = Arc::clone(&self.script).steps.get(&index)
         {
@@ -342,7 +359,8 @@ impl Users for JobUsers {
         };
         let windows = self.windows.iter().map(finding);
         let all = super::hints(&self.script.hints).chain(self.refused.clone());
-        all.chain(windows).collect()
+        let overlaps = self.overlaps.findings(cx.now());
+        all.chain(windows).chain(overlaps).collect()
     }
 
     fn count(&self, name: &str) -> u64 {

@@ -4,7 +4,9 @@
 //! `tepui-definitions` reads the files, and prepares an [`AppScript`] and a [`JobScript`].
 
 mod apps;
+mod bad_hosts;
 mod jobs;
+mod overlaps;
 mod requests;
 
 pub use apps::{AppOrder, AppScript, AppSettings, refusal};

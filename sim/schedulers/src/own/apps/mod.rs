@@ -1,6 +1,7 @@
 //! The users of a scenario's own apps.
 
 mod changes;
+mod faults;
 mod moves;
 mod programs;
 mod serving;
@@ -11,6 +12,7 @@ pub use changes::refusal;
 use super::Agenda;
 use super::requests::{RETRY, Requests};
 use changes::{Changes, Label};
+use faults::Faults;
 use moves::Moves;
 use programs::Programs;
 use serde::{Deserialize, Serialize};
@@ -127,6 +129,7 @@ struct AppUsers {
     requests: Requests<Services, Label>,
     start: Start,
     changes: Changes,
+    faults: Faults,
     moves: Moves,
     programs: Programs,
     serving: Serving,
@@ -167,6 +170,7 @@ impl Users for AppUsers {
             requests: Requests::new(),
             start: Start::default(),
             changes: Changes::default(),
+            faults: Faults::default(),
             moves: Moves::default(),
             programs: Programs::default(),
             serving: Serving::default(),
@@ -263,6 +267,8 @@ impl Users for AppUsers {
                 self.proceed(cx);
             }
             Cue::Evacuate(evacuation) => self.begin_moves(cx, evacuation),
+            Cue::FailTasks(hosts, until) => self.faults.bad_hosts.add(hosts, until),
+            Cue::FailChecks(app, until) => self.fail_checks(cx, app, until),
             Cue::Signalled(task_id) => {
                 self.stop_serving(cx, &Task::instance_of(task_id), "receives SIGTERM");
             }

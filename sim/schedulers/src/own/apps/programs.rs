@@ -101,6 +101,7 @@ impl AppUsers {
         if is_placed {
             program.healthy.start = cx.now();
         }
+        self.faults.apply(&app.id, process, &mut program);
         if let Some((policy, timeout)) = agent_check(&app, container, is_placed) {
             (program.watch.health, program.check_timeout) = (Some(policy), timeout);
         }

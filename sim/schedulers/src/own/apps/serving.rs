@@ -139,6 +139,12 @@ impl Serving {
         Some(self.instances.get(task_id)?.healthy.clone())
     }
 
+    pub fn postpone_health(&mut self, task_id: &TaskId, until: Duration) {
+        if let Some(one) = self.instances.get_mut(task_id) {
+            one.healthy.start = one.healthy.start.max(until);
+        }
+    }
+
     fn count(&self, app: &PathId) -> usize {
         self.counts.get(app).copied().unwrap_or(0)
     }

@@ -1,0 +1,30 @@
+//! The fault `fail_tasks`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tepui_sim::node::NodeIndex;
+use tepui_sim::replicated::{Process, Program};
+
+const FAILS_AFTER: Duration = Duration::from_millis(100);
+
+/// Until when new processes fail on each host.
+#[derive(Debug, Default)]
+pub(super) struct BadHosts(BTreeMap<NodeIndex, Duration>);
+
+impl BadHosts {
+    pub fn add(&mut self, hosts: &[NodeIndex], until: Duration) {
+        for host in hosts {
+            let end = self.0.entry(*host).or_default();
+            *end = until.max(*end);
+        }
+    }
+
+    /// Changes the program of a process that starts now.
+    pub fn apply(&self, process: &Process, program: &mut Program) {
+        let until = self.0.get(&process.host);
+        if until.is_some_and(|until| process.started < *until) {
+            program.exit = Some((process.started + process.delay + FAILS_AFTER, 1));
+            program.healthy.start = Duration::MAX;
+        }
+    }
+}

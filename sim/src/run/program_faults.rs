@@ -1,0 +1,40 @@
+//! Faults of the programs of apps and jobs. The users, who simulate the programs, apply them.
+
+use super::Run;
+use crate::node::Role;
+use crate::replicated::Cue;
+use crate::scenario::Target;
+use crate::time::SimTime;
+use std::time::Duration;
+
+impl Run<'_> {
+    /// Returns `false` if the target selects no agent.
+    pub(super) fn fail_tasks(&mut self, target: &Target, lasts: Option<Duration>) -> bool {
+        let mut hosts = self.resolve(target);
+        hosts.retain(|node| self.world.node(*node).role == Role::Agent);
+        if hosts.is_empty() {
+            return false;
+        }
+        self.announce(&format!("new tasks fail: {}", self.names(&hosts)));
+        let until = self.end_of_fault(lasts);
+        self.world.cue(Cue::FailTasks(&hosts, until));
+        true
+    }
+
+    pub(super) fn fail_checks(&mut self, app: &str, lasts: Option<Duration>) -> bool {
+        self.announce(&format!("checks fail: {app}"));
+        let until = self.end_of_fault(lasts);
+        self.world.cue(Cue::FailChecks(app, until));
+        true
+    }
+
+    /// When a fault that begins now ends: after `lasts`, or with the healing if that is earlier.
+    fn end_of_fault(&self, lasts: Option<Duration>) -> Duration {
+        let now = self.world.now.since(SimTime::ZERO);
+        let end = lasts.map_or(Duration::MAX, |lasts| now + lasts);
+        match self.plan.scenario.liveness.heal {
+            true => end.min(self.healed_at.since(SimTime::ZERO)),
+            false => end,
+        }
+    }
+}
