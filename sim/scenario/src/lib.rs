@@ -36,7 +36,7 @@ pub use expect::{Always, AtMost, COUNTS, Core, Eventually, Expect, GOALS, Livene
 pub use latency::Latency;
 pub use load::{Bad, explain, load, parse};
 pub use masters::MastersStep;
-pub use operator::{OperatorStep, QuotaStep};
+pub use operator::{MaintenanceWindow, OperatorStep, QuotaStep, StartFirst};
 pub use partition::{Direction, Partition, Shape};
 pub use random::{LIVES, REQUESTS, Random, Rate};
 pub use settings::{BadSetting, Setting, Settings, apply};
@@ -106,6 +106,14 @@ impl Scenario {
         let rates = self.random.iter().flat_map(Random::rates);
         all.extend(rates.filter_map(|(_, rate)| rate.of.as_ref()));
         all
+    }
+
+    /// The ids of apps in the steps `fail_checks`.
+    pub fn apps_with_failing_checks(&self) -> impl Iterator<Item = &String> {
+        self.steps().filter_map(|step| match &step.action {
+            Action::FailChecks(app) => Some(app),
+            _ => None,
+        })
     }
 
     /// Whether operators make random requests.

@@ -2,7 +2,9 @@
 
 mod adaptive;
 mod behaviours;
+mod faults;
 mod incidents;
+mod operators;
 mod refusals;
 mod verdicts;
 
