@@ -8,11 +8,16 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::access::{Action, Object};
 use tepui_core::ids::AgentId;
-use tepui_core::model::{FrameworkInfo, Limits};
-use tepui_core::resources::{ReservationType, Resource, ResourceKind, Resources, Role};
+use tepui_core::model::{AgentInfo, FrameworkInfo, Limits};
+use tepui_core::resources::{
+    ConversionError, Reservation, ReservationType, Resource, ResourceKind, Resources, Role,
+};
 use tepui_core::wire::DecodeError;
 use tepui_services::{PathId, export};
 use tepui_workload::reservation_key;
+
+/// See [`Agent::with_load_reserved`].
+const LOAD_ROLE: &str = "other-work";
 
 impl Export {
     /// Turns the tasks that `keeps` rejects into load, and the executors that have no task left.
@@ -178,6 +183,40 @@ impl Export {
 }
 
 impl Agent {
+    /// The same agent, on which the load is a reservation for a role that no framework has. That
+    /// role lies below the one that uses the load, so it counts for the same quota.
+    ///
+    /// # Errors
+    /// If the load is no part of the agent's resources, which only a damaged export says.
+    pub fn with_load_reserved(&self) -> Result<Agent, ConversionError> {
+        let mut free = self.total()?;
+        let mut flags = Resources::default();
+        for item in &self.load {
+            let mut used = item.clone();
+            let role = used.kind.allocation.take();
+            // A task that is being launched can use a reservation that is not recorded yet.
+            if free.exclude(&used).is_err() {
+                used.kind = as_flag(&used.kind);
+                free.exclude(&used)?;
+            }
+            used.kind = as_flag(&used.kind);
+            used.kind.reservations = Vec::from([Reservation::fixed(load_role(role.as_ref()))]);
+            flags.include(&used)?;
+        }
+        for item in &free {
+            flags.include(&Resource::new(as_flag(&item.kind), item.value.clone()))?;
+        }
+        Ok(Agent {
+            info: Arc::new(AgentInfo {
+                resources: flags,
+                ..AgentInfo::clone(&self.info)
+            }),
+            kept: free.kept(),
+            state: self.state,
+            load: Resources::default(),
+        })
+    }
+
     fn add_load(&mut self, item: &Resource) {
         // Revocable resources are not a part of the agent's total. A shared volume stays available.
         if !item.kind.revocable && !item.kind.shared {
@@ -195,8 +234,23 @@ fn add_load(agents: &mut BTreeMap<AgentId, Agent>, agent_id: &AgentId, used: &Re
 
 /// What a reservation or a volume was made of, allocated to the role that has it.
 fn as_load(kept: &ResourceKind) -> ResourceKind {
+    ResourceKind {
+        allocation: kept.reserved_role().cloned(),
+        ..as_flag(kept)
+    }
+}
+
+fn load_role(user: Option<&Role>) -> Role {
+    let name = match user {
+        Some(role) if !role.is_any() => format!("{}/{LOAD_ROLE}", role.top()),
+        _ => LOAD_ROLE.into(),
+    };
+    Role::new(&name).unwrap_or_else(|_| load_role(None))
+}
+
+/// The kind in an agent's flags from which a reservation or a volume was made.
+fn as_flag(kept: &ResourceKind) -> ResourceKind {
     let mut kind = kept.clone();
-    kind.allocation = kept.reserved_role().cloned();
     (kind.reservations).retain(|level| level.kind == ReservationType::Static);
     kind.shared = false;
     if let Some(disk) = &mut kind.disk {

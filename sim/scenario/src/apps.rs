@@ -129,6 +129,8 @@ pub enum AppStep {
     Scale(String, u32),
     /// Undoes the open deployment of the app with this id, or else its last change.
     RollBack(String),
+    /// Replaces all instances of the app with this id.
+    Restart(String),
 }
 
 /// Changes the number of instances of a `service` or of an app.

@@ -77,6 +77,9 @@ pub struct Cluster {
     pub host: Hosts,
     /// The normal behaviour of clocks, without faults.
     pub clock: Clocks,
+    /// The state of a real cluster with which the run begins, as `tepui rehearse --scenario`
+    /// writes it.
+    pub copy: Option<serde_json::Value>,
 }
 
 impl Default for Cluster {
@@ -98,6 +101,7 @@ impl Default for Cluster {
             disk: Disks::default(),
             host: Hosts::default(),
             clock: Clocks::default(),
+            copy: None,
         }
     }
 }

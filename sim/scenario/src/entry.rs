@@ -115,6 +115,8 @@ pub(super) struct StepEntry {
     deploy: Option<Deploy>,
     /// Undoes the open deployment of the app with this id, or else its last change.
     roll_back: Option<String>,
+    /// Replaces all instances of the app with this id, as `tepui restart` does.
+    restart_app: Option<String>,
     /// Frameworks hoard offers, flood the leader, or acknowledge nothing.
     misbehave: Option<Misbehave>,
     fail_tasks: Option<Target>,
@@ -213,6 +215,7 @@ impl StepEntry {
             self.scale.map(ScaleEntry::action).transpose()?,
             self.deploy.map(AppStep::Deploy).map(Action::Apps),
             self.roll_back.map(AppStep::RollBack).map(Action::Apps),
+            self.restart_app.map(AppStep::Restart).map(Action::Apps),
             self.misbehave.map(Action::Misbehave),
             self.fail_tasks.map(Action::FailTasks),
             self.fail_checks.map(Action::FailChecks),

@@ -197,6 +197,7 @@ impl Action {
             Action::Scale(_) | Action::Apps(AppStep::Scale(..)) => "scale",
             Action::Apps(AppStep::Deploy(_)) => "deploy",
             Action::Apps(AppStep::RollBack(_)) => "roll_back",
+            Action::Apps(AppStep::Restart(_)) => "restart_app",
             Action::Misbehave(_) => "misbehave",
             Action::FailTasks(_) => "fail_tasks",
             Action::FailChecks(_) => "fail_checks",

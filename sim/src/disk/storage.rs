@@ -94,6 +94,12 @@ impl<W: Record> Storage<W> {
         self.lanes[lane as usize].push(sequence, write)
     }
 
+    /// Adds a record that was durable before the run began.
+    pub(crate) fn load(&mut self, lane: u8, write: W) {
+        self.keep(lane as usize, write);
+        self.marked = self.reached;
+    }
+
     /// Starts a sync of a lane. Returns how many writes it makes durable.
     pub fn start_sync(&mut self, lane: u8) -> usize {
         self.lanes[lane as usize].start()

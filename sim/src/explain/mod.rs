@@ -12,6 +12,7 @@ use crate::cli::print::word;
 use crate::cli::seeds::{catch, run_quietly};
 use crate::observe::{Trace, Tracer};
 use crate::run::{Options, Outcome, Plan, Run, Verdict};
+use crate::world::World;
 use tepui_core::{agent, allocator, log, master, registry, scheduler};
 use tepui_explain::{Failure, Recorder, Series};
 
@@ -23,6 +24,14 @@ const CHECKS_MAX: u64 = 2_000_000;
 #[must_use]
 pub fn outcome(plan: &Plan, seed: u64) -> Outcome {
     run_quietly(plan, seed, false)
+}
+
+/// Like [`outcome`], but also returns the cluster at the end.
+///
+/// # Errors
+/// The message of a panic.
+pub fn outcome_and_world(plan: &Plan, seed: u64) -> Result<(Outcome, World), String> {
+    catch(|| Run::new(plan, seed, Options::default()).finish())
 }
 
 /// Repeats the run that had this outcome, and follows which event led to which.

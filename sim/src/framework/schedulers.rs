@@ -17,6 +17,9 @@ type Configure<T> = Arc<dyn Fn(&Settings) -> Result<T, BadSetting> + Send + Sync
 /// Reads the definitions of a workload and of its steps. Their files are relative to the folder.
 pub type Reader<T> = fn(&Scenario, &T, &Path) -> Result<ReplicatedLogic, BadSetting>;
 
+/// Reads the `cluster.copy` of a scenario that has one.
+pub type CopyReader = fn(&Scenario) -> Result<crate::run::InitialState, String>;
+
 /// The logic of another crate's scheduler, with the settings of a scenario.
 #[derive(Clone)]
 pub struct OwnLogic {
@@ -68,6 +71,7 @@ pub struct Schedulers {
     known: BTreeMap<String, Configure<OwnLogic>>,
     replicated: BTreeMap<String, Configure<ReplicatedLogic>>,
     pub(crate) readers: Option<(Reader<Apps>, Reader<Jobs>)>,
+    pub(crate) copy_reader: Option<CopyReader>,
     command: Option<&'static str>,
 }
 
@@ -114,6 +118,14 @@ impl Schedulers {
     #[must_use]
     pub fn with_definitions(mut self, apps: Reader<Apps>, jobs: Reader<Jobs>) -> Schedulers {
         self.readers = Some((apps, jobs));
+        self
+    }
+
+    /// Adds the reader of `cluster.copy`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_copies(mut self, reader: CopyReader) -> Schedulers {
+        self.copy_reader = Some(reader);
         self
     }
 

@@ -10,7 +10,9 @@ use tepui_core::master::Notice as MasterNotice;
 
 impl Observer {
     pub(crate) fn judge(&mut self, at: SimTime, node: NodeIndex, result: Result<(), Broken>) {
-        if let Err(broken) = result {
+        if let Err(broken) = result
+            && !self.lacks_history
+        {
             self.violate(at, node, broken.invariant, broken.found);
         }
     }

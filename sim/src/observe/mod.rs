@@ -235,6 +235,9 @@ pub struct Observer {
     acting: Vec<(NodeIndex, Ballot)>,
     /// Whether the scenario forbids that two masters act as the leader at the same time.
     pub one_acting_leader: bool,
+    /// Whether the run began with a cluster that existed already. The checkers compare each event
+    /// with all earlier ones, so they cannot judge it. The invariants of each node still hold.
+    pub lacks_history: bool,
     /// Masters whose journal the simulator has damaged, and no checkpoint has replaced since.
     rotten: BTreeSet<NodeIndex>,
 }
@@ -286,6 +289,7 @@ impl Observer {
             last_leader: None,
             acting: Vec::new(),
             one_acting_leader: false,
+            lacks_history: false,
             rotten: BTreeSet::new(),
         }
     }

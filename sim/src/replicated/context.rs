@@ -1,7 +1,6 @@
 //! What simulated users can see and do.
 
 use super::{Erased, Group, Intervention, Program};
-use crate::clock::Clock;
 use crate::machine::SimNode;
 use crate::node::NodeIndex;
 use crate::time::SimTime;
@@ -99,7 +98,7 @@ impl<'a, L: Replicated> Context<'a, L> {
     /// What a correct wall clock shows. Runs start at 2026-01-01T00:00:00Z.
     #[must_use]
     pub fn wall(&self) -> Wall {
-        Clock::new(SimTime::ZERO, 0, 0).read(self.world.now).wall
+        self.world.wall()
     }
 
     /// What the wall clock of [`Self::leader`] shows.

@@ -31,7 +31,11 @@ pub(super) fn world(plan: &Plan, seed: u64, options: Options) -> World {
         world.recorder.enable();
     }
     let root = Rng::from_seed(seed, "clocks");
-    let clock = |name: &str| draw_clock(plan, &root, name);
+    if let Some(initial) = &plan.initial {
+        world.wall_offset_ms = initial.state.wall.0 - world.wall().0;
+    }
+    let offset_ms = world.wall_offset_ms;
+    let clock = |name: &str| draw_clock(plan, &root, name, offset_ms);
     match &plan.masters {
         Masters::Log(configs) => {
             for config in configs {
@@ -48,9 +52,10 @@ pub(super) fn world(plan: &Plan, seed: u64, options: Options) -> World {
             }
         }
     }
+    let mut agents = Vec::new();
     for (spec, name) in plan.agents.iter().zip(agent_names(plan, &world)) {
         let spec = Spec::Agent(Box::new(spec.clone()));
-        world.add_node(&name, Role::Agent, spec, clock(&name));
+        agents.push(world.add_node(&name, Role::Agent, spec, clock(&name)));
     }
     for framework in &plan.frameworks {
         let mut spec = framework.spec.clone();
@@ -72,6 +77,14 @@ pub(super) fn world(plan: &Plan, seed: u64, options: Options) -> World {
     for scheduler in &plan.replicated {
         scheduler.add_to(&mut world, seed, clock);
     }
+    if let Some(initial) = &plan.initial {
+        initial.load(&mut world, &agents);
+    }
+    start_nodes(plan, &mut world);
+    world
+}
+
+fn start_nodes(plan: &Plan, world: &mut World) {
     let spares = world.masters()[plan.scenario.cluster.masters as usize..].to_vec();
     for spare in spares {
         // A spare master is started only when it is added to the masters.
@@ -79,9 +92,11 @@ pub(super) fn world(plan: &Plan, seed: u64, options: Options) -> World {
     }
     for node in world.indices() {
         world.set_release(node, plan.scenario.cluster.release);
-        world.start(node);
+        // The run starts the schedulers of an initial state later.
+        if plan.initial.is_none() || world.node(node).role != Role::Framework {
+            world.start(node);
+        }
     }
-    world
 }
 
 /// An agent's node has its host name. If another node has that name too, the port is added.
@@ -101,7 +116,7 @@ fn agent_names(plan: &Plan, world: &World) -> Vec<String> {
     infos.map(name).collect()
 }
 
-fn draw_clock(plan: &Plan, root: &Rng, name: &str) -> Clock {
+fn draw_clock(plan: &Plan, root: &Rng, name: &str, offset_ms: i64) -> Clock {
     let clocks = &plan.scenario.cluster.clock;
     let mut rng = root.fork(name);
     let skew_ms = clocks.skew.map_or(0, |span| span.0.as_millis() as i64);
@@ -111,5 +126,5 @@ fn draw_clock(plan: &Plan, root: &Rng, name: &str) -> Clock {
     };
     let skew_ms = within(skew_ms);
     let drift_ppm = within(i64::from(clocks.drift_ppm)) as i32;
-    Clock::new(SimTime::ZERO, drift_ppm, skew_ms)
+    Clock::new(SimTime::ZERO, drift_ppm, offset_ms + skew_ms)
 }

@@ -164,7 +164,7 @@ impl Run<'_> {
         }
     }
 
-    fn agents_registered(&self) -> Result<(), String> {
+    pub(super) fn agents_registered(&self) -> Result<(), String> {
         let missing: Vec<NodeIndex> = self
             .machines(Role::Agent)
             .filter(|(_, machine)| {

@@ -6,6 +6,7 @@ mod build;
 mod demands;
 mod faults;
 mod goals;
+mod initial;
 mod interventions;
 mod lives;
 mod maintenance;
@@ -32,6 +33,7 @@ mod targets;
 mod wording;
 mod workload;
 
+pub use initial::{InitialAgent, InitialContainer, InitialScheduler, InitialState};
 pub use outcome::{Judged, Outcome, Verdict};
 pub use paced::Pacer;
 pub use plan::Plan;
@@ -123,6 +125,8 @@ enum Planned {
     Flood(NodeIndex),
     /// The check of a bound, by its place in `after_each_fault`, for the fault at this time.
     Bound(usize, SimTime),
+    /// The next check whether the schedulers of an initial state can start.
+    Schedulers,
     /// Nothing: this was executed already, and its index can be used again.
     Spent,
 }
@@ -182,6 +186,9 @@ impl<'a> Run<'a> {
         };
         for name in &plan.active {
             run.announce(&format!("in this run: {name}"));
+        }
+        if plan.initial.is_some() {
+            run.start_schedulers();
         }
         run.plan_steps();
         run.plan_random();
@@ -271,6 +278,7 @@ impl<'a> Run<'a> {
             Planned::Operator(order) => self.ask(order),
             Planned::Masters => self.ask_for_masters(),
             Planned::Orphans => self.end_orphans(),
+            Planned::Schedulers => self.start_schedulers(),
             Planned::Pace => self.on_pace(),
             what @ (Planned::Down(_)
             | Planned::Up(_)

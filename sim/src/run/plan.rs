@@ -3,6 +3,7 @@
 
 mod workload;
 
+use super::initial::Initial;
 use super::replicated;
 use super::targets::has_attribute;
 use crate::disk::DiskConfig;
@@ -14,6 +15,7 @@ use crate::scenario::{
 };
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use tepui_core::ids::MasterId;
 use tepui_core::model::{AgentInfo, MasterInfo};
 use tepui_core::resources::{Attributes, Resources, Role};
@@ -49,6 +51,7 @@ pub struct Plan {
     pub(super) agents: Vec<AgentSpec>,
     pub(super) frameworks: Vec<Framework>,
     pub(super) replicated: Vec<replicated::Scheduler>,
+    pub(super) initial: Option<Arc<Initial>>,
     pub(super) network: NetworkConfig,
     pub(super) disks: DiskConfig,
     /// The names of the scenario's variants that this plan includes.
@@ -124,8 +127,9 @@ impl Plan {
             variants,
             schedulers,
         };
-        let masters = builder.masters()?;
-        let agents = builder.agents()?;
+        let mut agents = builder.agents()?;
+        let initial = builder.initial(&mut agents)?;
+        let masters = builder.masters(initial.as_deref())?;
         builder.check_attributes(&agents)?;
         let (mut frameworks, mut replicated) = (Vec::new(), Vec::new());
         for entry in &scenario.workload {
@@ -142,6 +146,7 @@ impl Plan {
             agents,
             frameworks,
             replicated,
+            initial,
             network: builder.network(),
             disks: builder.disks(),
             active: variants
@@ -234,7 +239,7 @@ impl Builder<'_> {
         all.map(|id| Self::info(id).address).collect()
     }
 
-    fn masters(&self) -> Result<Masters, Bad> {
+    fn masters(&self, initial: Option<&Initial>) -> Result<Masters, Bad> {
         let cluster = &self.scenario.cluster;
         let what = "cluster.master";
         let infos = self.infos();
@@ -251,7 +256,12 @@ impl Builder<'_> {
         let mut configs = Vec::new();
         for (id, infos) in infos {
             let mut base = master::Config::new(id, infos).map_err(|why| self.bad(what, why))?;
-            base.leading.agent_order = cluster.agent_order.unwrap_or_default();
+            if let Some(initial) = initial {
+                base.leading = initial.state.settings.clone();
+            }
+            if let Some(order) = cluster.agent_order {
+                base.leading.agent_order = order;
+            }
             let config: master::Config = self.vary(what, &base, &cluster.master, |v| &v.master)?;
             config.validate().map_err(|why| self.bad(what, why))?;
             configs.push(config);
@@ -322,6 +332,30 @@ impl Builder<'_> {
             *earlier += 1;
         }
         Ok(specs)
+    }
+
+    /// Reads `cluster.copy`, and gives the agents their descriptions from it.
+    fn initial(&self, agents: &mut [AgentSpec]) -> Result<Option<Arc<Initial>>, Bad> {
+        let cluster = &self.scenario.cluster;
+        if cluster.copy.is_none() {
+            return Ok(None);
+        }
+        let bad = |why: &str| self.bad("cluster.copy", why);
+        let read = self.schedulers.copy_reader;
+        let read = read.ok_or_else(|| bad("this program cannot read it: use `tepui sim run`"))?;
+        if cluster.kind != Kind::Whole || cluster.masters != 1 {
+            return Err(bad("it needs `masters: 1`, and the default `kind`"));
+        }
+        let state = read(self.scenario).map_err(|why| bad(&why))?;
+        let copied = state.agents.iter().map(|agent| &agent.info.hostname);
+        if !copied.eq(agents.iter().map(|spec| &spec.info.hostname)) {
+            return Err(bad("`cluster.agents` must list its hosts, in its order"));
+        }
+        for (spec, agent) in agents.iter_mut().zip(&state.agents) {
+            spec.info = agent.info.clone();
+        }
+        let initial = Initial::new(state, &Self::info(1)).map_err(|why| bad(&why))?;
+        Ok(Some(Arc::new(initial)))
     }
 
     /// Checks that some agent has each attribute that a target names.

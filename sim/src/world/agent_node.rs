@@ -194,24 +194,12 @@ impl World {
     /// Starts the executor in a new container. Returns `None` if the agent has destroyed the
     /// container before it started.
     fn launch_container(&mut self, agent: NodeIndex, launch: &ContainerLaunch) -> Option<Input> {
-        let Spec::Agent(spec) = &self.nodes[agent.slot()].spec else {
-            unreachable!("only agents launch containers");
-        };
-        let config = spec.executor.clone();
         let container_id = launch.container_id.clone();
-        let starting = &mut self.nodes[agent.slot()].host.starting;
-        if !starting.remove(&container_id) {
+        let host = &mut self.nodes[agent.slot()].host;
+        if !host.starting.remove(&container_id) {
             return None;
         }
-        let name = format!("{}/{}", self.nodes[agent.slot()].name, container_id);
-        let clock = self.nodes[agent.slot()].clock;
-        let index = self.executor_slot(&name, clock);
-        // The executor runs the release that the agent has now, even after the agent is upgraded.
-        self.nodes[index.slot()].format = self.nodes[agent.slot()].format.clone();
-        let host = &mut self.nodes[agent.slot()].host;
         let pid = host.next_pid();
-        host.containers.insert(container_id.clone(), index);
-
         let identity = Identity {
             framework_id: launch.framework_id.clone(),
             executor_id: launch.executor_id.clone(),
@@ -224,6 +212,32 @@ impl World {
             Some(command) if *command == tepui_core::model::CommandInfo::default() => Mode::Groups,
             Some(_) => Mode::Shared,
         };
+        self.start_executor(agent, identity, mode);
+        Some(Input::ContainerStarted { container_id, pid })
+    }
+
+    /// Starts an executor on an agent's host, and returns its node.
+    pub(super) fn start_executor(
+        &mut self,
+        agent: NodeIndex,
+        identity: Identity,
+        mode: Mode,
+    ) -> NodeIndex {
+        let Spec::Agent(spec) = &self.nodes[agent.slot()].spec else {
+            unreachable!("only agents launch containers");
+        };
+        let config = spec.executor.clone();
+        let name = format!(
+            "{}/{}",
+            self.nodes[agent.slot()].name,
+            identity.container_id
+        );
+        let clock = self.nodes[agent.slot()].clock;
+        let index = self.executor_slot(&name, clock);
+        // The executor runs the release that the agent has now, even after the agent is upgraded.
+        self.nodes[index.slot()].format = self.nodes[agent.slot()].format.clone();
+        let host = &mut self.nodes[agent.slot()].host;
+        host.containers.insert(identity.container_id.clone(), index);
         let node = &mut self.nodes[index.slot()];
         node.run += 1;
         node.process = Process::Up;
@@ -245,7 +259,7 @@ impl World {
             serial: 0,
         })));
         self.plan_tick(index);
-        Some(Input::ContainerStarted { container_id, pid })
+        index
     }
 
     /// Returns a node for a new executor. If possible, this is the node of an executor that has

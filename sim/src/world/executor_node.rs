@@ -105,7 +105,7 @@ impl World {
         self.executor_scratch = effects;
     }
 
-    fn executor_mut(&mut self, index: NodeIndex) -> &mut crate::host::ExecutorSim {
+    pub(super) fn executor_mut(&mut self, index: NodeIndex) -> &mut crate::host::ExecutorSim {
         let Some(SimNode::Executor(executor)) = &mut self.nodes[index.slot()].machine else {
             unreachable!("only executors run tasks");
         };
@@ -134,7 +134,7 @@ impl World {
         }
     }
 
-    fn start_process(&mut self, index: NodeIndex, task: &Arc<TaskInfo>) {
+    pub(super) fn start_process(&mut self, index: NodeIndex, task: &Arc<TaskInfo>) {
         let script = script_of(task.command.as_ref());
         let stubborn = task.labels.iter().any(|label| label.key == STUBBORN_LABEL);
         let executor = self.executor_mut(index);

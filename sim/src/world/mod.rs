@@ -8,6 +8,7 @@ mod event;
 mod executor_node;
 mod framework_node;
 mod instance_node;
+mod load;
 mod log_node;
 mod master_node;
 mod process;
@@ -83,6 +84,8 @@ pub struct World {
     pub nodes: Vec<Node>,
     /// The replicated schedulers.
     pub groups: Vec<Group>,
+    /// How much later than usual the run begins by the wall clocks.
+    pub(crate) wall_offset_ms: i64,
     /// What simulated users have ordered, and the run has not executed yet.
     pub(crate) interventions: Vec<crate::replicated::Intervention>,
     /// The network between the hosts of the nodes.
@@ -135,6 +138,7 @@ impl World {
             now: SimTime::ZERO,
             nodes: Vec::new(),
             groups: Vec::new(),
+            wall_offset_ms: 0,
             interventions: Vec::new(),
             net: Network::new(network, root.fork("network")),
             disks,

@@ -1,6 +1,7 @@
 //! Informs the simulated users of replicated schedulers, and executes what they request.
 
 use super::{Delivery, Event, World};
+use crate::clock::Clock;
 use crate::node::NodeIndex;
 use crate::observe::Occurrence;
 use crate::replicated::{Action, Cue, Due, Erased, Group, Happening, Process};
@@ -10,6 +11,7 @@ use std::time::Duration;
 use tepui_core::ids::{FrameworkId, TaskId};
 use tepui_core::model::TaskInfo;
 use tepui_core::scheduler::replicated::Failure;
+use tepui_core::time::Wall;
 
 /// How long a request takes to reach an instance.
 const REQUEST_TAKES: Duration = Duration::from_micros(200);
@@ -22,6 +24,18 @@ impl World {
     pub(crate) fn add_group(&mut self, group: Group) {
         self.groups.push(group);
         self.plan_for_users(self.groups.len() - 1, Duration::ZERO, Due::Wake(0));
+    }
+
+    /// What a correct wall clock shows.
+    pub(crate) fn wall(&self) -> Wall {
+        let clock = Clock::new(SimTime::ZERO, 0, self.wall_offset_ms);
+        clock.read(self.now).wall
+    }
+
+    /// What the users of each replicated scheduler still wait for.
+    pub fn awaited_by_users(&self) -> impl Iterator<Item = String> {
+        let groups = self.groups.iter().enumerate();
+        groups.filter_map(|(index, group)| group.users().missing(self, index))
     }
 
     /// Informs all users that the faults are healed.

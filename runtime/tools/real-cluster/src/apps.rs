@@ -179,6 +179,11 @@ impl Trial<'_> {
                 self.send("PATCH", &path, json!({ "instances": instances }))?;
                 ("scale", vec![full_id(app)])
             }
+            AppStep::Restart(app) => {
+                let path = format!("/v2/apps{}/restart?force=true", full_id(app));
+                self.send("POST", &path, Value::Null)?;
+                ("restart_app", vec![full_id(app)])
+            }
             AppStep::RollBack(app) => {
                 let (app, none) = (full_id(app), Value::Null);
                 match deployment(&app) {

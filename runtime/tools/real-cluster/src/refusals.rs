@@ -142,7 +142,7 @@ fn of_apps(plan: &Plan, apps: &Apps) -> Vec<String> {
 fn of_cluster(cluster: &Cluster) -> BTreeSet<String> {
     #[rustfmt::skip]
     let Cluster {
-        kind, release, masters, spare_masters, agents, executor, host,
+        kind, release, masters, spare_masters, agents, executor, host, copy,
         network: Net {
             latency, loss, duplication, stall_timeout, connect_timeout, duplication_delay: _,
         },
@@ -155,6 +155,7 @@ fn of_cluster(cluster: &Cluster) -> BTreeSet<String> {
         ("kind", *kind != Kind::Whole),
         ("release", *release != Release::Present),
         ("spare_masters", *spare_masters > 0),
+        ("copy", copy.is_some()),
         ("executor", !executor.is_empty()),
         ("network.latency", latency.is_some()),
         ("network.loss", *loss != Chance::NEVER),

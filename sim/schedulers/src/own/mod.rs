@@ -9,7 +9,7 @@ mod jobs;
 mod overlaps;
 mod requests;
 
-pub use apps::{AppOrder, AppScript, AppSettings, refusal};
+pub use apps::{AppOrder, AppScript, AppSettings, Condition, Existing, ExistingInstances, refusal};
 pub use jobs::{JobScript, JobSettings, JobVersion};
 
 use std::collections::BTreeMap;

@@ -185,6 +185,7 @@ impl AppUsers {
                 let change = one_app(id, AppChange::Scale(*instances));
                 ("scale", vec![id], vec![change])
             }
+            AppOrder::Restart(id) => ("restart_app", vec![id], vec![Change::Restart(id.clone())]),
             AppOrder::RollBack(id) => {
                 let change = roll_back(cx, leader, id);
                 ("roll_back", vec![id], Vec::from_iter(change))
@@ -200,6 +201,7 @@ impl AppUsers {
             return self.changes.record(cx, name, found, true);
         }
         let apps: BTreeSet<PathId> = apps.into_iter().cloned().collect();
+        apps.iter().for_each(|app| self.serving.end_excuse(app));
         let is_cancelled = |open: &mut Open| !open.apps.is_disjoint(&apps);
         let cancelled = Vec::from_iter(self.changes.open.extract_if(.., is_cancelled));
         cx.note(|| name.clone());

@@ -1,6 +1,7 @@
 //! The users of a scenario's own apps.
 
 mod changes;
+mod existing;
 mod faults;
 mod moves;
 mod programs;
@@ -8,6 +9,7 @@ mod serving;
 mod start;
 
 pub use changes::refusal;
+pub use existing::{Condition, Existing, ExistingInstances};
 
 use super::Agenda;
 use super::requests::{RETRY, Requests};
@@ -48,6 +50,8 @@ pub struct AppScript {
     pub rest: Option<Change>,
     /// The agent of each placed instance.
     pub placed: BTreeMap<PathId, Vec<String>>,
+    /// The instances that run at the beginning; `None` unless the run begins with a copy.
+    pub existing: Option<ExistingInstances>,
     /// How the programs of the first definitions behave.
     pub behave: BTreeMap<PathId, Behaviour>,
     /// The steps, by their index in the scenario.
@@ -71,6 +75,8 @@ pub enum AppOrder {
     Scale(PathId, u32),
     /// Undoes an app's open deployment, or else its last change.
     RollBack(PathId),
+    /// Replaces all instances of an app.
+    Restart(PathId),
 }
 
 /// The settings of the scheduler that a scenario may change.
@@ -85,7 +91,14 @@ pub struct AppSettings {
 
 impl Default for AppSettings {
     fn default() -> AppSettings {
-        let config = Config::default();
+        AppSettings::of(&Config::default())
+    }
+}
+
+impl AppSettings {
+    /// The settings that `config` has.
+    #[must_use]
+    pub fn of(config: &Config) -> AppSettings {
         AppSettings {
             min_uptime: config.min_uptime,
             drain: config.drain,
@@ -93,9 +106,7 @@ impl Default for AppSettings {
             script: Arc::default(),
         }
     }
-}
 
-impl AppSettings {
     /// The scheduler with these settings, and the users who follow `script`.
     #[must_use]
     pub fn logic(mut self, mut script: AppScript) -> ReplicatedLogic {
@@ -163,6 +174,10 @@ impl Users for AppUsers {
     type Settings = AppSettings;
 
     fn new(settings: &AppSettings, rng: Rng) -> AppUsers {
+        let mut programs = Programs::default();
+        for existing in settings.script.existing.iter().flat_map(BTreeMap::values) {
+            programs.on_launch(&existing.task);
+        }
         AppUsers {
             script: Arc::clone(&settings.script),
             rng,
@@ -172,7 +187,7 @@ impl Users for AppUsers {
             changes: Changes::default(),
             faults: Faults::default(),
             moves: Moves::default(),
-            programs: Programs::default(),
+            programs,
             serving: Serving::default(),
         }
     }
@@ -182,7 +197,10 @@ impl Users for AppUsers {
     }
 
     fn describe(&self, info: &mut FrameworkInfo) {
-        super::describe(info);
+        match &self.script.config.framework {
+            Some(framework) => info.clone_from(framework),
+            None => super::describe(info),
+        }
     }
 
     fn on_wake(&mut self, cx: &mut Context<'_>, token: u64) {

@@ -1,6 +1,6 @@
 //! Simulates the programs of apps, and answers their checks.
 
-use super::{AppScript, AppUsers, Context, Due};
+use super::{AppScript, AppUsers, Condition, Context, Due};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -96,13 +96,29 @@ impl AppUsers {
         let command = (app.pod.as_ref()).map_or(&app.cmd, |pod| &pod.containers[container].cmd);
         let script = command.as_deref().and_then(|line| Script::parse(line).ok());
         let mut program = crate::own::program(&behaviour, script, process, &mut self.rng);
-        let is_placed = self.serving.is_placed(task_id);
-        let is_placed = is_placed.unwrap_or_else(|| self.start.on_process(&app.id, process));
-        if is_placed {
+        let existing = self.script.existing.as_ref();
+        let existing = existing.and_then(|all| all.get(task_id));
+        let processes = match (existing, &app.pod) {
+            (Some(existing), _) => existing.processes,
+            (None, Some(pod)) => pod.containers.len(),
+            (None, None) => 1,
+        };
+        let condition = existing.map(|one| one.condition);
+        let is_placed = match self.serving.is_placed(task_id) {
+            Some(is_placed) => is_placed,
+            None if condition.is_some() => condition != Some(Condition::Starting),
+            None => self.start.on_process(&app.id, process),
+        };
+        if condition == Some(Condition::Failing) {
+            program.healthy.start = Duration::MAX;
+        } else if is_placed {
             program.healthy.start = cx.now();
         }
         self.faults.apply(&app.id, process, &mut program);
-        if let Some((policy, timeout)) = agent_check(&app, container, is_placed) {
+        if let Some((mut policy, timeout)) = agent_check(&app, container, is_placed) {
+            if condition == Some(Condition::Failing) {
+                policy.grace = Duration::ZERO;
+            }
             (program.watch.health, program.check_timeout) = (Some(policy), timeout);
         }
         for at in [program.healthy.start, program.healthy.end] {
@@ -110,7 +126,13 @@ impl AppUsers {
                 self.plan(cx, at - cx.now(), Due::Health(task_id.clone()));
             }
         }
-        (self.serving).add(process, &app, program.healthy.clone(), is_placed);
+        (self.serving).add(
+            process,
+            &app.id,
+            processes,
+            program.healthy.clone(),
+            is_placed,
+        );
         self.recount(cx, task_id, "starts");
         cx.run_program(process, program);
     }

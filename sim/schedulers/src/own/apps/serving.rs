@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
-use tepui_services::{App, AppView, PathId, Services, Task};
+use tepui_services::{AppView, PathId, Services, Task};
 use tepui_sim::node::NodeIndex;
 use tepui_sim::replicated::{Finding, Process};
 use tepui_sim::units::show_duration;
@@ -63,6 +63,18 @@ pub(super) struct Serving {
     watched: BTreeMap<PathId, Watched>,
     /// The instances of each app as of the last answer, for times without a leader.
     defined: BTreeMap<PathId, usize>,
+    /// The apps that were not settled at the beginning, each with the instances that served then.
+    excused: BTreeMap<PathId, usize>,
+    /// Whether an app on every agent is unsettled while it waits for any agent.
+    counts_agents: bool,
+}
+
+/// Whether an app on every agent waits for room on some of them.
+fn lacks_agents(cx: &Context<'_>, view: &AppView) -> bool {
+    let app = &view.definition.app;
+    let leader = cx.leader().zip(cx.leader_now());
+    app.every_agent
+        && leader.is_some_and(|(leader, now)| leader.queue_entry(now, &app.id).is_some())
 }
 
 fn wanted(view: &AppView) -> usize {
@@ -89,26 +101,52 @@ impl Serving {
     pub fn begin(&mut self, cx: &mut Context<'_>, script: &AppScript) {
         self.clients = script.clients_at.as_ref().and_then(|name| cx.node(name));
         for app in script.behave.keys() {
-            cx.gauge(format!("serving {app}"), 0);
+            cx.gauge(format!("serving {app}"), self.count(app));
         }
     }
 
-    pub fn add(&mut self, process: &Process, app: &App, healthy: Range<Duration>, is_placed: bool) {
+    /// Call this when a run that began with a copy is ready for its steps.
+    pub fn excuse_unsettled(&mut self, cx: &Context<'_>, leader: &Services) {
+        for view in leader.apps(&PathId::root()) {
+            let id = &view.definition.app.id;
+            let count = self.count(id);
+            if count < wanted(&view) || view.deployment.is_some() || lacks_agents(cx, &view) {
+                self.excused.insert(id.clone(), count.min(wanted(&view)));
+            }
+        }
+        self.counts_agents = true;
+    }
+
+    /// Call this when a step changes an app. It must then become as it is defined.
+    pub fn end_excuse(&mut self, app: &PathId) {
+        self.excused.remove(app);
+    }
+
+    /// `processes` is how many the instance has.
+    pub fn add(
+        &mut self,
+        process: &Process,
+        app: &PathId,
+        processes: usize,
+        healthy: Range<Duration>,
+        is_placed: bool,
+    ) {
         let entry = self
             .instances
             .entry(Task::instance_of(&process.task.task_id));
         let one = entry.or_insert_with(|| Instance {
-            app: app.id.clone(),
+            app: app.clone(),
             host: process.host,
             healthy: healthy.clone(),
-            unstarted: app.pod.as_ref().map_or(1, |pod| pod.containers.len()),
+            unstarted: processes,
             running: 0,
             is_placed,
             is_stopping: false,
             serves: false,
         });
         one.healthy = one.healthy.start.max(healthy.start)..one.healthy.end.min(healthy.end);
-        (one.unstarted, one.running) = (one.unstarted - 1, one.running + 1);
+        one.unstarted = one.unstarted.saturating_sub(1);
+        one.running += 1;
     }
 
     /// `None` until the instance's first process has started.
@@ -165,8 +203,12 @@ impl Serving {
             let one = |view: &AppView| {
                 let (id, count, wanted) = (&view.definition.app.id, count(view), wanted(view));
                 let deployment = match view.deployment {
+                    _ if self.excused.get(id).is_some_and(|least| count >= *least) => return None,
                     Some(_) => ", and its deployment is not done",
                     None if count < wanted => "",
+                    None if self.counts_agents && lacks_agents(cx, view) => {
+                        return Some(format!("{id} runs on only {count} agents{}", why(cx, id)));
+                    }
                     None => return None,
                 };
                 let why = why(cx, id);
@@ -180,6 +222,10 @@ impl Serving {
         // A task that the scheduler has given up may still serve, but will be killed. This count
         // visits every task, so it is made only when nothing else is missing.
         let lasting = |view: &AppView| {
+            // Its instances may serve for a while before the scheduler counts them.
+            if self.excused.contains_key(&view.definition.app.id) {
+                return self.count(&view.definition.app.id);
+            }
             let tasks = view.tasks.values().filter(|task| task.is_serving());
             let instances = tasks.filter_map(|task| self.instances.get(&task.id));
             instances.filter(|instance| instance.serves).count()
@@ -187,7 +233,10 @@ impl Serving {
         describe(&|view| self.count(&view.definition.app.id))
             .or_else(|| describe(&lasting))
             .or_else(|| {
-                (leader.statistics().deployments > 0).then(|| "a deployment is not done".into())
+                let deployments = leader.deployments();
+                let mut apps = deployments.iter().flat_map(|view| &view.deployment.apps);
+                let is_open = apps.any(|app| !self.excused.contains_key(&app.id));
+                is_open.then(|| "a deployment is not done".into())
             })
     }
 

@@ -108,6 +108,9 @@ impl AppUsers {
         if is_booting || hosts.any(|host| cx.agent_id(*host).is_none()) {
             return self.plan(cx, LOOK_EVERY, Due::Start);
         }
+        if script.existing.is_some() && !cx.is_subscribed() {
+            return self.plan(cx, LOOK_EVERY, Due::Start);
+        }
         let by_id = |(app, hosts): (&PathId, &BTreeMap<NodeIndex, usize>)| {
             let agents = hosts.iter();
             let agents = agents.filter_map(|(host, n)| Some((cx.agent_id(*host)?.clone(), *n)));
@@ -134,6 +137,9 @@ impl AppUsers {
         }
         if self.start.phase == Phase::Growing {
             self.start.phase = Phase::Done;
+            if self.script.existing.is_some() {
+                self.serving.excuse_unsettled(cx, leader);
+            }
             cx.gauge("deployments".into(), 0);
             cx.gauge("placed".into(), 1);
             cx.occur("apps-placed");

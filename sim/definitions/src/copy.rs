@@ -1,0 +1,174 @@
+//! Prepares a run that begins with the copy of a real cluster (`cluster.copy`).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tepui_core::ids::{AgentId, ExecutorId};
+use tepui_core::model::{AgentMark, CommandInfo, ExecutorInfo, TaskInfo};
+use tepui_export::{AgentState, Apps, Export, Framework, file};
+use tepui_services::{PathId, Services, Task};
+use tepui_sim::run::{InitialAgent, InitialContainer, InitialScheduler, InitialState};
+use tepui_sim::scenario::{Scenario, Workload};
+use tepui_sim_schedulers::own::{Condition, Existing, ExistingInstances};
+
+/// A copy in which only the scheduler of apps has tasks. All other work is load.
+pub(crate) struct Copy {
+    pub export: Export,
+    /// The scheduler as a new leader begins.
+    pub services: Option<Services>,
+}
+
+impl Copy {
+    pub fn of(scenario: &Scenario) -> Result<Option<Copy>, String> {
+        let Some(document) = &scenario.cluster.copy else {
+            return Ok(None);
+        };
+        let mut export = file::read(document).map_err(|why| format!("it {why}"))?;
+        export.retain_frameworks(&|framework| framework.apps().is_some());
+        if export.frameworks.len() > 1 {
+            return Err("it has several schedulers of apps: save it with --framework".into());
+        }
+        let apps = export.frameworks.first().and_then(Framework::apps);
+        let services = apps.map(|apps| apps.restore(export.taken_at)).transpose();
+        let services = services.map_err(|why| why.to_string())?;
+        // No program could be simulated for them. The scheduler would kill them at once.
+        export.retain_tasks(&|_, task| {
+            let id = Task::instance_of(&task.id);
+            services.as_ref().is_some_and(|all| all.task(&id).is_some())
+        });
+        Ok(Some(Copy { export, services }))
+    }
+
+    pub fn apps(&self) -> Option<&Apps> {
+        self.export.frameworks.first()?.apps()
+    }
+
+    /// The ids of all apps.
+    pub fn ids(&self) -> Vec<PathId> {
+        let views = self.services.iter().flat_map(|all| all.apps(&PathId::root()));
+        views.map(|view| view.definition.app.id.clone()).collect()
+    }
+
+    /// The containers on each agent.
+    fn containers(&self, framework: &Framework) -> BTreeMap<AgentId, Vec<InitialContainer>> {
+        let executors = framework.executors.iter();
+        let executors: BTreeMap<_, _> = executors.map(|one| ((&one.agent_id, &one.id), one)).collect();
+        let mut containers: BTreeMap<AgentId, Vec<InitialContainer>> = BTreeMap::new();
+        let mut places: BTreeMap<(&AgentId, &ExecutorId), usize> = BTreeMap::new();
+        for task in &framework.tasks {
+            let services = self.services.as_ref();
+            let record = services.and_then(|all| all.task(&Task::instance_of(&task.id)));
+            let app = &record.expect("other tasks are load").definition.app;
+            let key = task.executor_id.as_ref().map(|id| (&task.agent_id, id));
+            let executor = key.and_then(|key| executors.get(&key)).map(|one| {
+                Arc::new(ExecutorInfo {
+                    executor_id: one.id.clone(),
+                    framework_id: framework.info.id.clone().expect("a copy has the ids"),
+                    command: CommandInfo::default(),
+                    resources: one.resources.clone(),
+                    name: String::new(),
+                    data: Arc::default(),
+                    shutdown_grace: None,
+                    verbatim: Arc::default(),
+                })
+            });
+            let has_command = executor.is_none() || app.pod.is_some();
+            let info = Arc::new(TaskInfo {
+                task_id: task.id.clone(),
+                name: task.name.clone(),
+                agent_id: task.agent_id.clone(),
+                resources: task.resources.clone(),
+                executor: executor.clone(),
+                command: has_command.then(|| CommandInfo::shell("program")),
+                data: Arc::default(),
+                labels: Vec::new(),
+                kill_grace: app.kill_grace,
+                verbatim: Arc::default(),
+            });
+            let on_agent = containers.entry(task.agent_id.clone()).or_default();
+            let place = match key {
+                Some(key) => *places.entry(key).or_insert(on_agent.len()),
+                None => on_agent.len(),
+            };
+            if place == on_agent.len() {
+                let tasks = Vec::new();
+                on_agent.push(InitialContainer { executor, tasks });
+            }
+            on_agent[place].tasks.push((info, task.is_healthy));
+        }
+        containers
+    }
+}
+
+/// The instances of `services` that run in `export`.
+#[must_use]
+pub fn existing_instances(export: &Export, services: &Services) -> ExistingInstances {
+    let mut instances = ExistingInstances::new();
+    let frameworks = export.frameworks.iter().filter(|one| one.apps().is_some());
+    for running in frameworks.flat_map(|framework| &framework.tasks) {
+        let id = Task::instance_of(&running.id);
+        let Some(task) = services.task(&id) else {
+            continue;
+        };
+        let agent = export.agents.get(&running.agent_id);
+        let condition = match agent.map(|agent| agent.state) {
+            Some(AgentState::Connected | AgentState::Closed) => Condition::of(task),
+            Some(AgentState::Silent | AgentState::Unreachable(_)) | None => Condition::Failing,
+        };
+        let existing = instances.entry(id).or_insert_with(|| Existing {
+            task: Arc::clone(task),
+            condition,
+            processes: 0,
+        });
+        existing.processes += 1;
+    }
+    instances
+}
+
+pub(crate) fn initial_state(scenario: &Scenario) -> Result<InitialState, String> {
+    let copy = Copy::of(scenario)?.expect("the caller looked");
+    let export = &copy.export;
+    let mut state = InitialState {
+        wall: export.taken_at,
+        settings: export.settings.clone(),
+        operator: export.operator.clone(),
+        gone: export.gone.clone().into_iter().collect(),
+        ..InitialState::default()
+    };
+    let mut containers = BTreeMap::new();
+    if let (Some(framework), Some(apps)) = (export.frameworks.first(), copy.apps()) {
+        let name = scenario.workload.iter().find_map(|entry| match entry {
+            Workload::Apps(apps) => Some(apps.name.clone()),
+            _ => None,
+        });
+        state.scheduler = Some(InitialScheduler {
+            name: name.ok_or("it has apps: add `apps: {}` to the workload")?,
+            framework_id: framework.info.id.clone().expect("a copy has the ids"),
+            framework: Arc::clone(&framework.info),
+            entries: apps.entries(),
+        });
+        containers = copy.containers(framework);
+    }
+    for (id, agent) in &export.agents {
+        let reserved = agent.with_load_reserved();
+        let mut agent = reserved.map_err(|why| format!("agent {id}: {why}"))?;
+        // Simulated hosts have no certificates.
+        Arc::make_mut(&mut agent.info).host = None;
+        match agent.state {
+            AgentState::Unreachable(since) => {
+                state.unreachable.push((agent.info, since));
+                continue;
+            }
+            AgentState::Closed => {
+                let marks = &mut state.operator.marks;
+                marks.entry(id.clone()).or_insert(AgentMark::default());
+            }
+            AgentState::Connected | AgentState::Silent => {}
+        }
+        state.agents.push(InitialAgent {
+            info: Arc::unwrap_or_clone(agent.info),
+            kept: agent.kept,
+            containers: containers.remove(id).unwrap_or_default(),
+        });
+    }
+    Ok(state)
+}

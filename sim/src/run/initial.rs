@@ -1,0 +1,267 @@
+//! A run that begins with a cluster that exists already.
+//!
+//! The state is put on the disks and hosts. The master, the agents and the scheduler then start as
+//! after a restart of their processes, and recover it with their own code.
+
+use super::{Planned, Run};
+use crate::node::{NodeIndex, Role};
+use crate::world::World;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_core::ids::{AgentId, FrameworkId};
+use tepui_core::log::{self, Ballot, Incarnation, Position};
+use tepui_core::master::leading;
+use tepui_core::message::replicated::{Part, Transaction, Value};
+use tepui_core::model::{
+    AgentInfo, DrainState, ExecutorInfo, FrameworkInfo, MachineMode, MasterInfo, TaskInfo,
+};
+use tepui_core::registry::{
+    Batch, Operation, OperatorState, Outcome, Registry, SchedulerChange, Term, snapshot,
+};
+use tepui_core::resources::Resources;
+use tepui_core::scheduler::replicated::Entries;
+use tepui_core::time::Wall;
+use tepui_core::wire::{self, Format};
+
+/// How many entries one transaction stores. All of them could exceed its limit.
+const ENTRIES_AT_ONCE: usize = 256;
+
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// The schedulers start after this time even if a fault keeps agents away.
+const AGENTS_AWAITED_MAX: Duration = Duration::from_secs(60);
+
+/// A cluster at the beginning of a run.
+#[derive(Clone, Debug, Default)]
+pub struct InitialState {
+    /// What all wall clocks show.
+    pub wall: Wall,
+    /// The master's settings.
+    pub settings: leading::Config,
+    /// Quotas, weights, maintenance and drains.
+    pub operator: OperatorState,
+    /// The agents that run.
+    pub agents: Vec<InitialAgent>,
+    /// The agents that are marked as unreachable, and since when. They never return.
+    pub unreachable: Vec<(Arc<AgentInfo>, Wall)>,
+    /// The agents that are marked as gone, and since when.
+    pub gone: Vec<(AgentId, Wall)>,
+    /// The scheduler of all tasks.
+    pub scheduler: Option<InitialScheduler>,
+}
+
+/// An agent of an [`InitialState`].
+#[derive(Clone, Debug)]
+pub struct InitialAgent {
+    /// Its description, with its id.
+    pub info: AgentInfo,
+    /// Its dynamic reservations and volumes.
+    pub kept: Resources,
+    /// Its containers.
+    pub containers: Vec<InitialContainer>,
+}
+
+/// A container that runs.
+#[derive(Clone, Debug)]
+pub struct InitialContainer {
+    /// `None` for a single command.
+    pub executor: Option<Arc<ExecutorInfo>>,
+    /// Its tasks, at least one, each with the last result of its health check.
+    pub tasks: Vec<(Arc<TaskInfo>, Option<bool>)>,
+}
+
+/// A replicated scheduler of an [`InitialState`].
+#[derive(Clone, Debug)]
+pub struct InitialScheduler {
+    /// The name of its entry in the scenario's workload.
+    pub name: String,
+    /// Its framework's id.
+    pub framework_id: FrameworkId,
+    /// Its framework.
+    pub framework: Arc<FrameworkInfo>,
+    /// What it has stored.
+    pub entries: Entries,
+}
+
+/// An [`InitialState`] with the first records of the master's disk, which all seeds share.
+#[derive(Clone, Debug)]
+pub(super) struct Initial {
+    pub state: InitialState,
+    snapshot: log::Write,
+    journal: log::Write,
+}
+
+/// Agents are numbered from 1 in the order in which they are admitted.
+fn nonce(index: usize) -> u64 {
+    index as u64 + 1
+}
+
+impl InitialState {
+    fn agent_operations(&self) -> Vec<Operation> {
+        let running = self.agents.iter().map(|agent| Arc::new(agent.info.clone()));
+        let unreachable = self.unreachable.iter().map(|(info, _)| Arc::clone(info));
+        // An agent must be admitted to be marked as gone. The registry then keeps only its id.
+        let gone = self.gone.iter().filter_map(|(id, _)| {
+            let mut info = self.agents.first()?.info.clone();
+            info.id = Some(id.clone());
+            Some(Arc::new(info))
+        });
+        let mut operations = Vec::new();
+        for (index, info) in running.chain(unreachable).chain(gone).enumerate() {
+            let nonce = nonce(index);
+            operations.push(Operation::AdmitAgent { info, nonce });
+        }
+        for (info, at) in &self.unreachable {
+            let marked = |agent_id| Operation::MarkUnreachable { agent_id, at: *at };
+            operations.extend(info.id.clone().map(marked));
+        }
+        for (agent_id, at) in self.gone.iter().cloned() {
+            operations.push(Operation::MarkGone { agent_id, at });
+        }
+        operations
+    }
+
+    fn operator_operations(&self) -> Vec<Operation> {
+        let OperatorState {
+            quotas,
+            weights,
+            schedule,
+            machines,
+            marks,
+        } = self.operator.clone();
+        let down = machines.into_iter();
+        let down = down.filter(|(_, machine)| machine.mode == MachineMode::Down);
+        let mut operations = vec![
+            Operation::UpdateQuota {
+                quotas: quotas.into_iter().collect(),
+            },
+            Operation::UpdateWeights {
+                weights: weights.into_iter().collect(),
+            },
+            Operation::UpdateSchedule { windows: schedule },
+            Operation::StartMaintenance {
+                machines: down.map(|(id, _)| id).collect(),
+            },
+        ];
+        for (agent_id, mark) in marks {
+            let Some(drain) = mark.drain else {
+                operations.push(Operation::DeactivateAgent { agent_id });
+                continue;
+            };
+            operations.push(Operation::DrainAgent {
+                agent_id: agent_id.clone(),
+                config: drain.config,
+            });
+            if drain.state == DrainState::Drained {
+                operations.push(Operation::MarkDrained { agent_id });
+            }
+        }
+        operations
+    }
+}
+
+impl InitialScheduler {
+    fn operations(&self) -> Vec<Operation> {
+        let mut changes = vec![SchedulerChange::Elect(Term {
+            number: 1,
+            instance: 0,
+            address: self.name.clone(),
+            framework_id: self.framework_id.clone(),
+        })];
+        let write = |(key, value): (&String, &Arc<[u8]>)| (key.clone(), Some(Value(value.clone())));
+        let writes: Vec<_> = self.entries.iter().map(write).collect();
+        for (number, writes) in (1..).zip(writes.chunks(ENTRIES_AT_ONCE)) {
+            let writes = writes.to_vec();
+            changes.push(SchedulerChange::Write(Part {
+                term: 1,
+                number,
+                bytes: wire::encode(&Transaction { writes }).into(),
+                is_last: true,
+            }));
+        }
+        let operation = |change| Operation::ChangeScheduler {
+            name: self.name.clone(),
+            change,
+        };
+        changes.into_iter().map(operation).collect()
+    }
+}
+
+impl Initial {
+    /// # Errors
+    /// If the registry rejects a part of the state.
+    pub fn new(state: InitialState, master: &MasterInfo) -> Result<Initial, String> {
+        let ballot = Ballot {
+            round: 1,
+            proposer: master.id,
+        };
+        let mut operations = vec![Operation::SetLeader {
+            master: master.clone(),
+            ballot,
+        }];
+        operations.extend(state.agent_operations());
+        operations.extend(state.operator_operations());
+        operations.extend(
+            state
+                .scheduler
+                .iter()
+                .flat_map(InitialScheduler::operations),
+        );
+        let mut registry = Registry::default();
+        let outcome = registry.apply(&Batch {
+            expected_version: 0,
+            ballot,
+            operations,
+        });
+        let Outcome::Effective(results) = outcome else {
+            unreachable!("the first batch records its leader");
+        };
+        for result in results {
+            result.map_err(|why| why.to_string())?;
+        }
+        let stored = snapshot::encode(&registry, &Format::PRESENT);
+        let at = (Position(1), ballot);
+        let founded = log::rescue::found(master.clone(), 1, Incarnation(1), at, Wall(0), stored);
+        let (snapshot, journal) = founded.map_err(|why| why.to_string())?;
+        Ok(Initial {
+            state,
+            snapshot,
+            journal,
+        })
+    }
+
+    /// Call this before any node starts. `agents` are the nodes of the state's agents.
+    pub fn load(&self, world: &mut World, agents: &[NodeIndex]) {
+        world.observer.lacks_history = true;
+        world.load_master(world.masters()[0], &self.snapshot, &self.journal);
+        let scheduler = self.state.scheduler.as_ref();
+        if let Some(scheduler) = scheduler {
+            let mut groups = world.groups.iter_mut();
+            if let Some(group) = groups.find(|group| group.name() == scheduler.name) {
+                group.add_framework(scheduler.framework_id.clone());
+            }
+        }
+        for (index, (agent, node)) in self.state.agents.iter().zip(agents).enumerate() {
+            world.load_agent(*node, agent, nonce(index));
+            for container in &agent.containers {
+                let scheduler = scheduler.expect("containers have a scheduler");
+                world.load_container(*node, &scheduler.framework, container);
+            }
+        }
+    }
+}
+
+impl Run<'_> {
+    /// Starts the schedulers once all agents are back. Before that, a scheduler would take the
+    /// tasks of the others for missing, and would choose among too few offers.
+    pub(super) fn start_schedulers(&mut self) {
+        let is_late = self.world.now >= crate::time::SimTime::ZERO + AGENTS_AWAITED_MAX;
+        if self.agents_registered().is_err() && !is_late {
+            return self.plan(self.world.now + LOOK_EVERY, Planned::Schedulers);
+        }
+        for node in self.world.indices() {
+            if self.world.node(node).role == Role::Framework {
+                self.world.start(node);
+            }
+        }
+    }
+}
