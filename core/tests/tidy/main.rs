@@ -4,6 +4,7 @@
 
 mod allowed;
 mod functions;
+mod layers;
 mod modules;
 mod source;
 mod words;

@@ -21,9 +21,10 @@ pub mod driver;
 pub mod format;
 pub mod histogram;
 pub mod http;
-pub mod json_file;
 pub mod net;
 pub mod node;
 pub mod verbosity;
 #[cfg(feature = "zookeeper")]
 pub mod zookeeper;
+
+pub use tepui_documents::json as json_file;

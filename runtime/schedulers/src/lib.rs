@@ -4,11 +4,11 @@
 //! - [`cli`]: the flags of `tepui service` and `tepui cron`, and their start.
 //! - [`node`]: the loop of one instance.
 //! - [`instance`]: that instance, as its HTTP API sees it.
-//! - [`marathon`], [`chronos`]: the two REST APIs. [`files`]: their readers alone.
+//! - [`marathon`], [`chronos`]: the two REST APIs. `tepui-formats` reads and writes their
+//!   definitions.
 
 pub mod chronos;
 pub mod cli;
-pub mod files;
 mod hints;
 pub mod instance;
 pub mod marathon;

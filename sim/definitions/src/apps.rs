@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tepui_core::resources::Role;
 use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::words::counted;
-use tepui_schedulers::files::app_or_group;
+use tepui_formats::marathon;
 use tepui_services::{
     App, AppChange, Change, Config, GroupUpdate, Mode, PathId, Request, Services,
 };
@@ -23,12 +23,7 @@ use tepui_workload::SecretVersions;
 /// # Errors
 /// Each field that Marathon's API cannot read. The scheduler's own rules are not checked.
 pub fn apps(json: &Value) -> Result<Vec<App>, String> {
-    let mut all = Vec::new();
-    for json in sources::split(json.clone()) {
-        let (mut change, _) = app_or_group(&json)?;
-        each_app(&mut change, &mut |app| all.push(app.clone()));
-    }
-    Ok(all)
+    tepui_formats::apps(json).map_err(|error| error.to_string())
 }
 
 fn each_app(change: &mut Change, act: &mut dyn FnMut(&mut App)) {
@@ -68,8 +63,8 @@ impl Reader {
         let (mut changes, mut ids) = (Vec::new(), Vec::new());
         let (mut apps, mut singles) = (Vec::new(), Vec::new());
         for source in sources {
-            let read = app_or_group(&source.json);
-            let (mut change, mut hints) = read.map_err(|why| source.error(&why))?;
+            let read = marathon::read::definition(&source.json);
+            let (mut change, mut hints) = read.map_err(|why| source.error(&why.to_string()))?;
             each_app(&mut change, &mut |app| {
                 hints.extend(app.autoscale.map(|_| {
                     format!(

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use tepui_core::frameworks::Script;
 use tepui_core::scheduler::replicated::{Replicated, Step};
+use tepui_formats::{Hints, chronos};
 use tepui_jobs::{Config, Job, Post, Request, Schedule, Trigger};
 use tepui_sim::replicated::ReplicatedLogic;
 use tepui_sim::scenario::{AppStep, BadSetting, Behaviour, Jobs, Scenario, apply};
@@ -22,8 +23,9 @@ pub fn job(json: &Value) -> Result<Job, String> {
     Ok(with_hints(json)?.0)
 }
 
-fn with_hints(json: &Value) -> Result<(Job, Vec<String>), String> {
-    let (mut job, hints) = tepui_schedulers::files::job(json, START.wall)?;
+fn with_hints(json: &Value) -> Result<(Job, Hints), String> {
+    let read = chronos::read::definition(json, START.wall);
+    let (mut job, hints) = read.map_err(|error| error.to_string())?;
     // A job without a trigger is due when it is posted, which may be long after the start.
     if let Trigger::Schedule(schedule) = &mut job.trigger
         && Ok(&*schedule) == Schedule::once(START.wall).as_ref()

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
-use tepui_page::schedulers::{Change, read_yaml};
+use tepui_documents::Kind;
+use tepui_formats::Hints;
 use tepui_sim::scenario::{Action, AppStep, Behaviour, Scenario, Workload, nearest};
 use tepui_sim::units::Chance;
 
@@ -26,7 +27,7 @@ impl Source {
     /// As for `tepui run`, a job has a name and no id.
     #[must_use]
     pub fn is_job(&self) -> bool {
-        self.json.get("id").is_none() && self.json.get("name").is_some()
+        tepui_formats::is_job(&self.json)
     }
 
     pub(crate) fn error(&self, why: &str) -> String {
@@ -39,17 +40,13 @@ impl Source {
 
     /// Adds the API's hints and the misspelt keys to `all`. Simulated agents would start any task,
     /// so one that real agents refuse is an error.
-    pub(crate) fn keep_hints(&self, new: Vec<String>, all: &mut Vec<String>) -> Result<(), String> {
-        let definition = self.json.clone();
-        let change = match self.is_job() {
-            true => Change::PutJob { definition },
-            false => Change::put_app_or_group(definition),
-        };
-        let misspelt = change.ignored_keys().map(|text| self.error(&text));
-        for hint in new.into_iter().chain(misspelt) {
-            if hint.contains("its tasks cannot start") {
-                return Err(self.error(&hint));
-            }
+    pub(crate) fn keep_hints(&self, new: Hints, all: &mut Vec<String>) -> Result<(), String> {
+        if let Some(obstacle) = new.obstacle() {
+            return Err(self.error(obstacle));
+        }
+        let misspelt = tepui_documents::unknown_keys(Kind::of(&self.json), &self.json);
+        let misspelt = misspelt.map(|text| self.error(&text));
+        for hint in new.into_list().into_iter().chain(misspelt) {
             if all.len() < HINTS_MAX && !all.contains(&hint) {
                 all.push(hint);
             }
@@ -58,27 +55,12 @@ impl Source {
     }
 }
 
-/// The definitions in a document. It may be a list, or an answer of `GET /v2/apps`.
-pub(crate) fn split(mut json: Value) -> Vec<Value> {
-    // A group without an id would be the root, and would remove all other apps.
-    if json.get("id").is_none() && json.get("groups").is_none() {
-        let inner = ["apps", "app"]
-            .into_iter()
-            .find(|key| json.get(key).is_some());
-        json = inner.map(|key| json[key].take()).unwrap_or(json);
-    }
-    match json {
-        Value::Array(items) => items,
-        one => vec![one],
-    }
-}
-
 fn read(path: &Path) -> Result<Vec<Value>, String> {
     let mut bytes = Vec::new();
     let file = File::open(path).map(|file| file.take(FILE_BYTES_MAX + 1));
     let read = file.and_then(|mut file| file.read_to_end(&mut bytes));
     match read.map_err(|error| format!("cannot be read: {error}"))? as u64 {
-        0..=FILE_BYTES_MAX => tepui_node::json_file::parse_or(&bytes, read_yaml),
+        0..=FILE_BYTES_MAX => tepui_documents::read(&bytes),
         _ => Err("it is over the limit of 64 MiB".into()),
     }
 }
@@ -97,9 +79,10 @@ pub fn collect(folder: &Path, files: &[String], inline: &[Value]) -> Result<Vec<
     documents.extend(inline.iter().map(|one| ("definitions".into(), one.clone())));
     let mut sources = Vec::new();
     for (origin, json) in documents {
-        for json in split(json) {
+        for json in tepui_formats::definitions(&json) {
             let name = json.get("id").or(json.get("name"));
             let origin = name.map_or(origin.clone(), |name| format!("{origin}: {name}"));
+            let json = json.clone();
             sources.push(Source { origin, json });
         }
     }

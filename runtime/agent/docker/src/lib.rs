@@ -41,7 +41,6 @@ mod error;
 mod exec;
 mod folders;
 mod health;
-mod image;
 mod info;
 mod init;
 mod login;
@@ -59,7 +58,7 @@ mod visit;
 mod witness;
 mod written;
 
-pub use container::{Container, Resources, Rules, SANDBOX, Task, obstacles};
+pub use container::{Container, Resources, Rules, SANDBOX, Task};
 pub use end::End;
 pub use engine::{Engine, Timeouts};
 pub use error::Error;

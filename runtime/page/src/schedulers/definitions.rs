@@ -2,26 +2,7 @@
 
 use super::{Api, Call, Connection, Rows, Stop, Wanted, pods};
 use serde_json::{Value, json};
-
-/// Keys that are no part of a definition, or that repeat another key in an older spelling.
-pub(super) const REDUNDANT: [&str; 16] = [
-    "version",
-    "versionInfo",
-    "tasks",
-    "tasksStaged",
-    "tasksRunning",
-    "tasksHealthy",
-    "tasksUnhealthy",
-    "deployments",
-    "lastTaskFailure",
-    "readinessCheckResults",
-    "taskStats",
-    "tepui",
-    "uris",
-    "ports",
-    "ipAddress",
-    "residency",
-];
+use tepui_documents::REDUNDANT_APP_KEYS;
 
 /// Settings that answers without `embed=tepui` have as JSON text in a label.
 const IN_LABELS: [(&str, &str); 2] = [
@@ -102,7 +83,7 @@ pub(super) fn definition(mut app: Value) -> Value {
         keys.retain(|key, value| match key.as_str() {
             // An app without this key would get one port.
             "portDefinitions" => !has_mappings,
-            key => !REDUNDANT.contains(&key) && !super::editor::is_empty(value),
+            key => !REDUNDANT_APP_KEYS.contains(&key) && !super::editor::is_empty(value),
         });
     }
     app

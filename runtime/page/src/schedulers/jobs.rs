@@ -7,22 +7,13 @@ use crate::time::{Moment, clock_millis};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use tepui_documents::JOB_STATUS_KEYS;
 
 /// The most runs, next runs, parents and children in the view of a job.
 const LISTED_MAX: usize = 50;
 
 /// The most attempts of one run. The last ones are kept.
 const ATTEMPTS_MAX: usize = 5;
-
-/// Keys that are no part of a definition.
-pub(super) const STATUS: [&str; 6] = [
-    "successCount",
-    "errorCount",
-    "errorsSinceLastSuccess",
-    "lastSuccess",
-    "lastError",
-    "nextRun",
-];
 
 /// A job in a list.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -344,7 +335,7 @@ pub(super) fn found(to: &Connection<'_>, reply: &super::Reply) -> Result<Option<
     let keys = keys.ok_or_else(super::connection::unreadable)?;
     // Programs read `runAsUser`, which is empty if the agent chooses the user.
     let is_shown = |key: &str, value: &_| key == "runAsUser" || !super::editor::is_empty(value);
-    keys.retain(|key, value| !STATUS.contains(&&**key) && is_shown(key, value));
+    keys.retain(|key, value| !JOB_STATUS_KEYS.contains(&&**key) && is_shown(key, value));
     Ok(Some(job))
 }
 

@@ -15,14 +15,12 @@ mod differences;
 pub(crate) mod editor;
 mod graph;
 mod jobs;
-mod keys;
 mod pods;
 mod rollout;
 mod settings;
 mod survey;
 mod versions;
 pub(crate) mod volumes;
-mod yaml;
 
 pub use apps::{App, AppDetail, Failure, Hint, Instance, Progress};
 pub use calendar::{Calendar, CalendarRow};
@@ -31,16 +29,15 @@ pub use connection::{Api, Call, Calls, Reply, Scheduler};
 pub use deployments::{Deployment, StepApp};
 pub use graph::Graph;
 pub use jobs::{Attempt, Job, JobDetail, Run, instant};
-pub use keys::{DEFINITION_KINDS, definition_schema};
 pub use pods::Container;
 pub use rollout::{Autoscale, Rollout, Setback};
 pub use settings::Setting;
 pub use survey::{TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX};
+pub use tepui_documents::{DEFINITION_KINDS, definition_schema, read_yaml};
 pub use volumes::{
     AppsWithAlerts, DATA_CONFLICT, DATA_UNAVAILABLE, DataWarning, VOLUME_FULL, VOLUME_MISSING,
     Volume, VolumeAlert, VolumePath,
 };
-pub use yaml::read_yaml;
 
 pub(crate) use crate::text::counted;
 pub(crate) use apps::{absolute, app, apps, definition_at};

@@ -1,10 +1,11 @@
 //! Pods. With `embed=tepui`, the scheduler reports one as an app, with another definition.
 
+use super::Call;
 use super::apps::path;
-use super::{Call, keys::Type};
 use crate::html::link::encoded;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tepui_documents::Kind;
 
 /// One container of a pod's instance. Its output and its files belong to its own task.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -28,7 +29,7 @@ impl Container {
 }
 
 pub(crate) fn is_pod(definition: &Value) -> bool {
-    Type::of_definition(|key| key == "id" || definition.get(key).is_some()) == Type("pod")
+    Kind::in_marathon(definition) == Kind::Pod
 }
 
 /// The request for a version of an app or a pod.

@@ -1,7 +1,7 @@
 //! Answers the requests that change jobs.
 
 use crate::chronos::error::{Refusal, aside};
-use crate::chronos::read::{self, Fields};
+use crate::chronos::parameters::switch;
 use crate::chronos::route::Change;
 use crate::chronos::{Api, write};
 use crate::hints::Hints;
@@ -15,6 +15,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use tepui_core::access::{Action, Object};
 use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
+use tepui_formats::chronos::read;
 use tepui_jobs::{Done, Job, JobName, Orphans, Post, Request, Trigger, format_utc};
 
 /// How many jobs one request may contain. The scheduler does nothing else while it stores them.
@@ -49,7 +50,7 @@ pub async fn answer(
         }
         Change::Delete(name) => Request::Delete {
             name: JobName::new(name)?,
-            orphans: match read::switch(parameters, "force")? {
+            orphans: match switch(parameters, "force")? {
                 true => Orphans::Inherit,
                 false => Orphans::Refuse,
             },
@@ -151,8 +152,7 @@ async fn number<T: TryFrom<i64> + Send + 'static>(
     field: &'static str,
 ) -> Result<T, Refusal> {
     aside(body.len(), move || {
-        let number = Fields::of(&parse(&body)?, "the body")?.whole(field)?;
-        Ok(number.ok_or_else(|| format!("'{field}' is missing"))?)
+        Ok(read::whole_number(&parse(&body)?, field)?)
     })
     .await
 }
@@ -162,7 +162,7 @@ async fn one(api: &Api, body: Bytes, hints: &Hints) -> Result<Post, Refusal> {
     aside(effort(&body), move || {
         let job = parse(&body)?;
         let post = read::post(&job, &settings.defaults, now())?;
-        read::add_hints(&job, &post.job, &hints);
+        hints.collect(|hints| read::add_hints(&job, &post.job, hints));
         Ok(post)
     })
     .await
@@ -192,8 +192,9 @@ async fn post_many(api: &Api, body: Bytes, hints: Hints) -> Result<Request, Refu
         let now = now();
         let read = |(index, job)| {
             let post = read::post(job, &settings.defaults, now);
-            let post = post.inspect(|post| read::add_hints(job, &post.job, &hints));
-            post.map_err(|why| format!("entry {index} of the list: {why}"))
+            let post = post.map_err(|why| format!("entry {index} of the list: {why}"))?;
+            hints.collect(|hints| read::add_hints(job, &post.job, hints));
+            Ok(post)
         };
         let posts: Result<_, String> = list.iter().enumerate().map(read).collect();
         Ok(Request::Post(posts?))

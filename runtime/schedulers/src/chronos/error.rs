@@ -30,6 +30,12 @@ impl From<String> for Refusal {
     }
 }
 
+impl From<tepui_formats::chronos::Error> for Refusal {
+    fn from(error: tepui_formats::chronos::Error) -> Refusal {
+        Refusal(StatusCode::BAD_REQUEST, error.to_string())
+    }
+}
+
 impl From<Unavailable> for Refusal {
     fn from(why: Unavailable) -> Refusal {
         Refusal(StatusCode::SERVICE_UNAVAILABLE, why.to_string())

@@ -2,15 +2,16 @@
 //! our own for pages and commands.
 //!
 //! - `route`: from a method and a path to a request.
-//! - `read`: from JSON to definitions. `write`: from what the scheduler shows to JSON and text.
+//! - `write`: from what the scheduler shows to JSON and text. `tepui-formats` reads and writes the
+//!   definitions.
 //! - `changes` and `queries`: the handlers.
 //! - `notify`: notifications about failures.
 
 mod changes;
 mod error;
 mod notify;
+mod parameters;
 mod queries;
-mod read;
 mod rights;
 mod route;
 #[cfg(test)]
@@ -19,9 +20,8 @@ mod write;
 
 pub use error::refuse;
 pub use notify::{Receiver, ReceiverKind};
-pub use read::Defaults;
-pub(crate) use read::{add_hints, post as read_job};
 pub use rights::{need, paths};
+pub use tepui_formats::chronos::read::Defaults;
 
 use crate::instance::{Instance, Parameters};
 use axum::Router;
@@ -36,6 +36,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::time::Wall;
+use tepui_formats::chronos::read;
 use tepui_jobs::{Calendar, CatchUp, Jobs};
 use tepui_node::access::{Caller, Known};
 use tepui_workload::DefaultUser;
@@ -111,7 +112,8 @@ pub fn start(instance: &Instance<Jobs>, settings: Settings) -> Router {
 /// # Errors
 /// The message with which the API would reject the job.
 pub fn check(job: &Value) -> Result<(), String> {
-    let post = read::post(job, &Defaults::default(), changes::now())?;
+    let post = read::post(job, &Defaults::default(), changes::now());
+    let post = post.map_err(|error| error.to_string())?;
     post.job.validate().map_err(|error| error.to_string())
 }
 

@@ -2,7 +2,7 @@
 //! formats them outside of it.
 
 use crate::chronos::error::{Refusal, aside};
-use crate::chronos::read::parameter;
+use crate::chronos::parameters::parameter;
 use crate::chronos::rights::sees;
 use crate::chronos::route::Query;
 use crate::chronos::write::{self, graph, list, metrics, statistics, status};

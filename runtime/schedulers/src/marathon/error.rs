@@ -6,10 +6,8 @@ use crate::instance::Unavailable;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
+use tepui_formats::marathon::{self, PROBLEMS_MAX, WrongType};
 use tepui_services::{PathId, Problem};
-
-/// Further problems of a request are not reported.
-pub const PROBLEMS_MAX: usize = 100;
 
 /// Why a request is refused.
 #[derive(Clone, Debug, PartialEq)]
@@ -52,11 +50,6 @@ impl Error {
         Error::with_details(StatusCode::BAD_REQUEST, "Invalid JSON", vec![problem])
     }
 
-    /// Values have the wrong type or are missing.
-    pub fn wrong_shape(problems: Vec<Problem>) -> Error {
-        Error::with_details(StatusCode::UNPROCESSABLE_ENTITY, "Invalid JSON", problems)
-    }
-
     /// Values break rules.
     pub fn invalid(problems: Vec<Problem>) -> Error {
         let status = StatusCode::UNPROCESSABLE_ENTITY;
@@ -87,6 +80,18 @@ impl Error {
         Error {
             status,
             body: json!({ "message": message, "details": details }),
+        }
+    }
+}
+
+impl From<marathon::Error> for Error {
+    fn from(error: marathon::Error) -> Error {
+        match error {
+            marathon::Error::WrongTypes(all) => {
+                let problems = all.into_iter().map(WrongType::into_problem).collect();
+                Error::with_details(StatusCode::UNPROCESSABLE_ENTITY, "Invalid JSON", problems)
+            }
+            marathon::Error::Invalid(problems) => Error::invalid(problems),
         }
     }
 }

@@ -2,12 +2,11 @@
 //!
 //! The answers are a superset of those of Marathon 1.4, and requests may use the forms of 0.13 to
 //! 1.9. Every answer is accepted as a request. marathon-python rejects unknown keys, so additions
-//! are sent only with the parameter `embed=tepui`.
+//! are sent only with the parameter `embed=tepui`. `tepui-formats` reads and writes definitions.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `request` | paths, parameters and label selectors |
-//! | `read` | JSON to definitions, with the path of each error |
 //! | `routes` | what each request does |
 //! | `write` | snapshots of the scheduler to JSON |
 //! | `events` | events as streams and as callbacks |
@@ -23,14 +22,12 @@ mod events;
 pub mod import;
 mod load;
 mod probes;
-mod read;
 mod request;
 mod routes;
 mod volumes;
 mod write;
 
 pub use deletions::audit_deletions;
-pub(crate) use read::{group_change, new_app, new_pod};
 pub use routes::{PATHS, need};
 
 use crate::instance::Instance;

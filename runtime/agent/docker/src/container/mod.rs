@@ -10,12 +10,12 @@ mod volumes;
 
 pub(crate) use volumes::{Folder, Source};
 
-use crate::image;
 use bollard::models::{ContainerCreateBody, HostConfig};
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
+use tepui_docker_args::full_image_name;
 use tepui_mesos::v1;
 
 /// Where the container finds its sandbox, as in Mesos.
@@ -116,7 +116,7 @@ impl Container {
         let docker = task.container.docker.as_deref();
         let docker = docker.ok_or("No docker info found in container info")?;
         let name = name_of(task.container_id)?;
-        let image = image::full_name(docker.image.as_deref().unwrap_or_default())?;
+        let image = full_image_name(docker.image.as_deref().unwrap_or_default())?;
         let privileged = docker.privileged == Some(true);
         if privileged && !rules.privileged {
             return Err(String::from(
@@ -154,14 +154,6 @@ impl Container {
             sources,
         })
     }
-}
-
-/// Why no agent starts a container with this image and these parameters, whatever its flags.
-#[must_use]
-pub fn obstacles(image: &str, parameters: &[(String, String)], maps_ports: bool) -> Vec<String> {
-    let name = image::full_name(image).err().into_iter();
-    name.chain(parameters::refused(parameters, maps_ports))
-        .collect()
 }
 
 /// Takes from the container's root what would give it power outside of the container.

@@ -3,32 +3,13 @@
 use super::{Draft, Task};
 use bollard::models::PortBinding;
 use std::collections::HashMap;
+use tepui_docker_args::{NETWORK_PARAMETERS, ONE_NETWORK, check_network};
 use tepui_mesos::v1::container_info::DockerInfo;
 use tepui_mesos::v1::container_info::docker_info::{Network, PortMapping};
 
-/// The parameters that choose a network.
-pub(super) const PARAMETERS: [&str; 2] = ["net", "network"];
-
-pub(super) const ONE_NETWORK: &str = "Only a single network can be defined in Docker run";
-
-/// Checks the name of a container's network.
-pub(super) fn check(name: &str, maps_ports: bool) -> Result<(), String> {
-    // Such as `container:NAME`, which enters the network of another container.
-    let valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-    if name.is_empty() || !name.chars().all(valid) {
-        return Err(format!("Unsupported Network mode: {}", name.escape_debug()));
-    }
-    if maps_ports && (name == "host" || name == "none") {
-        return Err(String::from(
-            "Port mappings are only supported for bridge and user-defined networks",
-        ));
-    }
-    Ok(())
-}
-
 pub(super) fn apply(task: &Task<'_>, docker: &DockerInfo, draft: &mut Draft) -> Result<(), String> {
     let network = network(task, docker)?;
-    check(&network, !docker.port_mappings.is_empty())?;
+    check_network(&network, !docker.port_mappings.is_empty())?;
     if let Some(hostname) = &task.container.hostname {
         if network == "host" {
             return Err(String::from(
@@ -47,7 +28,7 @@ pub(super) fn apply(task: &Task<'_>, docker: &DockerInfo, draft: &mut Draft) -> 
 fn network(task: &Task<'_>, docker: &DockerInfo) -> Result<String, String> {
     let chosen = docker.parameters.iter().find(|parameter| {
         let key = parameter.key.as_deref().unwrap_or_default();
-        PARAMETERS.contains(&key)
+        NETWORK_PARAMETERS.contains(&key)
     });
     Ok(match (chosen, docker.network.unwrap_or(Network::Host)) {
         (Some(parameter), _) => parameter.value.clone().unwrap_or_default(),

@@ -2,6 +2,7 @@
 
 use super::*;
 use serde_json::{Value, json};
+use tepui_docker_args::obstacles;
 use tepui_mesos::json as mesos;
 
 /// Converts the JSON of a `ContainerInfo` and a `CommandInfo` for a task with 0.5 CPUs and 64 MiB.

@@ -3,13 +3,11 @@
 mod apps;
 mod fit;
 mod jobs;
-mod keys;
 mod rollout;
 mod volumes;
 
 use super::apps::absolute;
 use super::differences::{COMPLETE, Difference, below, different_keys, is_within};
-use super::keys::Type;
 use super::{Api, Call, Connection, Stop};
 use crate::act::Preview;
 use crate::answer::{Context, Refusal};
@@ -18,6 +16,7 @@ use crate::rights::{Object, Verb};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use tepui_documents::{Kind, unknown_keys};
 
 /// At most this many apps or keys are named one by one.
 const NAMED: usize = 10;
@@ -190,15 +189,21 @@ impl Change {
     /// A sentence about the keys of its definition that the scheduler will ignore.
     #[must_use]
     pub fn ignored_keys(&self) -> Option<String> {
-        keys::ignored(self)
+        match self {
+            Change::PutApp { definition } => unknown_keys(Kind::App, definition),
+            Change::PutPod { definition } => unknown_keys(Kind::Pod, definition),
+            Change::PutGroup { definition } => unknown_keys(Kind::Group, definition),
+            Change::PutJob { definition } => unknown_keys(Kind::Job, definition),
+            _ => None,
+        }
     }
 
     /// A definition with `apps` or `groups` is that of a group, one with `containers` of a pod.
     #[must_use]
     pub fn put_app_or_group(definition: Value) -> Change {
-        match Type::of_definition(|key| key == "id" || definition.get(key).is_some()) {
-            Type("group") => Change::PutGroup { definition },
-            Type("pod") => Change::PutPod { definition },
+        match Kind::in_marathon(&definition) {
+            Kind::Group => Change::PutGroup { definition },
+            Kind::Pod => Change::PutPod { definition },
             _ => Change::PutApp { definition },
         }
     }
@@ -303,7 +308,7 @@ impl Change {
             _ if self.api() == Api::Marathon => apps::plan(self, to, may_force),
             _ => jobs::plan(self, to),
         }?;
-        plan.planned.warning = keys::ignored(self);
+        plan.planned.warning = self.ignored_keys();
         Ok(plan)
     }
 }

@@ -1,13 +1,13 @@
 //! From what the scheduler shows to JSON and text.
 
-mod definition;
 pub mod graph;
+mod job;
 pub mod list;
 pub mod metrics;
 pub mod statistics;
 pub mod status;
 
-pub use definition::{AFTER, CATCH_UP, KINDS, MODES, ON_LOST, iso, job};
+pub use job::job;
 
 use axum::http::header;
 use axum::response::{IntoResponse, Response};

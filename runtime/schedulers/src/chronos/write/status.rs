@@ -26,7 +26,7 @@ pub fn last_outcome(status: &JobStatus) -> &'static str {
 
 /// Which results of its parents start the job.
 pub fn on(status: &JobStatus) -> &'static str {
-    super::definition::name_of(&super::AFTER, &status.job().after).unwrap_or_default()
+    tepui_formats::chronos::write::after(status.job().after)
 }
 
 /// The next due times, with the offset of the job's zone.

@@ -208,7 +208,7 @@ mod tests {
         let (_, fast) = hub.attach(Filter::default(), Hangup::default()).unwrap();
         let filler = "x".repeat(BYTES_MAX / 8);
         for _ in 0..9 {
-            hub.publish("big", Timestamp::now(), &|json, _| json.put("a", &filler));
+            hub.publish("big", write::now(), &|json, _| json.put("a", &filler));
             assert!(fast.pop().await.is_some());
         }
         assert_eq!(slow.pop().await, None);
@@ -225,10 +225,10 @@ mod tests {
             limited: None,
         };
         let (_, mailbox) = hub.attach(filter, Hangup::default()).unwrap();
-        hub.publish("other", Timestamp::now(), &|_, _| {
+        hub.publish("other", write::now(), &|_, _| {
             panic!("no subscriber needs it")
         });
-        hub.publish("wanted", Timestamp::now(), &|json, plans| {
+        hub.publish("wanted", write::now(), &|json, plans| {
             json.put("a", plans == PlanFormat::Light);
         });
         let frame = String::from_utf8(mailbox.try_pop().unwrap().to_vec()).unwrap();

@@ -5,7 +5,7 @@ use super::mailbox::Mailbox;
 use crate::instance::Hangup;
 use crate::marathon::error::Error;
 use crate::marathon::request::Query;
-use crate::marathon::write::Timestamp;
+use crate::marathon::write;
 use axum::body::{Body, Bytes};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -83,7 +83,7 @@ impl Reader {
     }
 
     fn announce(&self, kind: &str) {
-        self.hub.publish(kind, Timestamp::now(), &|json, _| {
+        self.hub.publish(kind, write::now(), &|json, _| {
             json.put("remoteAddress", &self.client);
         });
     }

@@ -3,7 +3,6 @@
 use super::call::{Answer, Call, aside, existing, json, set_header, valid};
 use super::rights::sees;
 use crate::marathon::error::Error;
-use crate::marathon::read::{self, Problems};
 use crate::marathon::request::{Embed, Query, Selector};
 use crate::marathon::write::adaptive::has_setback;
 use crate::marathon::write::alerts::Alerts;
@@ -13,7 +12,8 @@ use crate::marathon::write::status::Context;
 use crate::marathon::write::{self, Timestamp};
 use std::collections::BTreeMap;
 use tepui_core::access::Action;
-use tepui_services::{App, AppView, Change, Mode, Request, Version};
+use tepui_formats::marathon::read::{self, AppUpdate, Problems};
+use tepui_services::{App, AppChange, AppView, Change, Mode, Patch, PathId, Request, Version};
 
 /// The parameters that choose apps from a list.
 struct Filter {
@@ -144,7 +144,9 @@ pub async fn show(call: &Call, id: &str) -> Answer {
 
 pub async fn create(call: &Call) -> Answer {
     let hints = call.hints.clone();
-    let (id, app) = call.body(move |body| read::new_app(body, &hints)).await?;
+    let (id, app) = call
+        .body(move |body| hints.collect(|hints| read::new_app(body, hints)))
+        .await?;
     let (apps, mode) = (vec![(id.clone(), app)], Mode::Create);
     let changed = call.change(Change::Apps { apps, mode }).await?;
     let body = |json: &mut write::Object<'_>, changed: &tepui_services::Changed| {
@@ -171,18 +173,18 @@ pub async fn create(call: &Call) -> Answer {
 pub async fn update(call: &Call, id: &str, mode: Mode) -> Answer {
     let (id, is_partial) = (valid(id)?, is_partial(call, mode)?);
     let location = format!("/v2/apps{id}");
-    let problems = Problems::with(&call.hints);
     let app = call.body(move |body| {
+        let problems = Problems::default();
         let json = problems.root(body).required();
         let mut given = json
             .entries()
             .filter(|(key, one)| *key != "id" && !one.is_empty());
         let only_scales =
             given.all(|(key, _)| key == "instances") && !json.at("instances").is_missing();
-        problems.or((read::app_change(&json, Some(id), is_partial), only_scales))
+        problems.or((read::app_update(&json, Some(id), is_partial), only_scales))
     });
     let (app, only_scales) = app.await?;
-    let apps = vec![app];
+    let apps = changes(call, vec![app]);
     let changed = call.change(Change::Apps { apps, mode }).await?;
     // The definition may have this number already, while autoscaling has chosen another one.
     let scaled = changed.apps.iter().find(|one| one.app.autoscale.is_some());
@@ -194,16 +196,31 @@ pub async fn update(call: &Call, id: &str, mode: Mode) -> Answer {
 
 pub async fn update_all(call: &Call, mode: Mode) -> Answer {
     let is_partial = is_partial(call, mode)?;
-    let problems = Problems::with(&call.hints);
     let apps = call.body(move |body| {
+        let problems = Problems::default();
         let list = problems.root(body).required();
         problems.or(list
             .objects()
-            .map(|app| read::app_change(&app, None, is_partial))
+            .map(|app| read::app_update(&app, None, is_partial))
             .collect())
     });
-    let apps = apps.await?;
+    let apps = changes(call, apps.await?);
     call.deploy(Change::Apps { apps, mode }).await
+}
+
+fn changes(call: &Call, updates: Vec<(PathId, AppUpdate)>) -> Vec<(PathId, AppChange)> {
+    let change = |update| match update {
+        AppUpdate::Revert(version) => AppChange::Revert(version),
+        AppUpdate::Patch(patch) => {
+            let hints = call.hints.clone();
+            // A replay has no body, so the result is recorded.
+            AppChange::Patch(Patch::new(move |current| {
+                tepui_recorder::tape::through(|| hints.collect(|hints| patch.apply(current, hints)))
+            }))
+        }
+    };
+    let updates = updates.into_iter();
+    updates.map(|(id, update)| (id, change(update))).collect()
 }
 
 fn is_partial(call: &Call, mode: Mode) -> Result<bool, Error> {

@@ -1,11 +1,11 @@
 //! `/v2/balancers`: load balancers for which kills wait. Marathon has no such path.
 
 use super::call::{Answer, Call, json};
-use crate::marathon::read::Problems;
 use crate::marathon::write;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use tepui_core::ids::TaskId;
+use tepui_formats::marathon::read::Problems;
 use tepui_services::{PathId, Request, Traffic};
 
 pub async fn list(call: &Call) -> Answer {

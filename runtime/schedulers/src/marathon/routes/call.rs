@@ -5,7 +5,7 @@ use super::rights::without_others;
 use crate::hints::Hints;
 use crate::marathon::error::Error;
 use crate::marathon::request::Query;
-use crate::marathon::write::{self, Object, Timestamp, deployment};
+use crate::marathon::write::{self, Object, deployment};
 use axum::body::Bytes;
 use axum::extract::ConnectInfo;
 use axum::http::request::Parts;
@@ -15,6 +15,7 @@ use serde_json::Value;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tepui_core::time::Now;
+use tepui_formats::marathon;
 use tepui_node::access::Caller;
 use tepui_services::{App, Change, Changed, PathId, Reply, Request, Services};
 
@@ -65,10 +66,13 @@ impl Call {
     /// Parses the body as JSON, whatever its `Content-Type`, and passes it to `read`.
     pub async fn body<T: Send + 'static>(
         &self,
-        read: impl FnOnce(&Value) -> Result<T, Error> + Send + 'static,
+        read: impl FnOnce(&Value) -> Result<T, marathon::Error> + Send + 'static,
     ) -> Result<T, Error> {
         let body = self.body.clone();
-        let read = move || read(&tepui_node::json_file::parse(&body).map_err(Error::malformed)?);
+        let read = move || {
+            let json = tepui_node::json_file::parse(&body).map_err(Error::malformed)?;
+            read(&json).map_err(Error::from)
+        };
         aside(self.body.len(), read).await?
     }
 
@@ -148,7 +152,7 @@ impl Call {
             self.api.events.hub().publish_about(
                 &[&definition.app.id],
                 "api_post_event",
-                Timestamp::now(),
+                write::now(),
                 &|json, _| {
                     json.put("clientIp", self.client());
                     json.put("uri", self.head.uri.path());
@@ -169,7 +173,7 @@ impl Call {
                 _ => "pod_updated_event",
             };
             let hub = self.api.events.hub();
-            hub.publish_about(&[&pod.id], kind, Timestamp::now(), &|json, _| {
+            hub.publish_about(&[&pod.id], kind, write::now(), &|json, _| {
                 json.put("clientIp", self.client());
                 json.put("uri", self.head.uri.path());
             });

@@ -2,12 +2,12 @@
 
 use super::call::{Answer, Call, aside, existing, json, valid};
 use crate::marathon::error::Error;
-use crate::marathon::read;
 use crate::marathon::request::GroupEmbed;
 use crate::marathon::write::status::Context;
 use crate::marathon::write::{self, Object, Timestamp};
 use axum::response::IntoResponse;
 use tepui_core::access::Action;
+use tepui_formats::marathon::read;
 use tepui_services::{Change, Definition, Mode, PathId, Version};
 
 pub async fn show(call: &Call, id: &str) -> Answer {
@@ -42,7 +42,7 @@ pub async fn show(call: &Call, id: &str) -> Answer {
 pub async fn change(call: &Call, id: &str, mode: Mode) -> Answer {
     let (path, hints) = (valid(id)?, call.hints.clone());
     let change = call
-        .body(move |body| read::group_change(body, &path, mode, &hints))
+        .body(move |body| hints.collect(|hints| read::group_change(body, &path, mode, hints)))
         .await?;
     if let Change::Group { group, .. } = &change
         && call.api.instance.status().has_nodes_before_0_2()

@@ -3,13 +3,14 @@
 use super::call::{Answer, Call, aside, existing, json, valid};
 use super::rights::sees;
 use crate::marathon::error::Error;
-use crate::marathon::read;
 use crate::marathon::request::PodPart;
 use crate::marathon::write::{self, Object, Timestamp, pod, pod_status};
 use axum::http::{Method, StatusCode};
 use axum::response::IntoResponse;
+use serde_json::Value;
 use tepui_core::access::Action;
 use tepui_core::ids::TaskId;
+use tepui_formats::marathon::{self, read};
 use tepui_services::{AppView, Change, Changed, Mode, PathId, Reply, Request, Selection, Version};
 
 pub async fn list(call: &Call, with_status: bool) -> Answer {
@@ -30,11 +31,17 @@ pub async fn list(call: &Call, with_status: bool) -> Answer {
     .await
 }
 
+/// The body of `DELETE /v2/pods/ID::instances`.
+fn instance_ids(body: &Value) -> Result<Vec<String>, marathon::Error> {
+    let problems = read::Problems::default();
+    problems.or(problems.root(body).required().strings())
+}
+
 /// Creates a pod, or creates or replaces the one with this id.
 pub async fn put(call: &Call, id: Option<&str>) -> Answer {
     let (path, hints) = (id.map(valid).transpose()?, call.hints.clone());
     let pod = call
-        .body(move |body| read::new_pod(body, path, &hints))
+        .body(move |body| hints.collect(|hints| read::new_pod(body, path, hints)))
         .await?;
     let location = format!("/v2/pods{}", pod.0);
     let (apps, mode) = (vec![pod], id.map_or(Mode::Create, |_| Mode::Put));
@@ -97,7 +104,7 @@ pub async fn of_one(call: &Call, id: &str, part: &PodPart) -> Answer {
             let found = found.await?.map_err(|_| missing)?;
             Ok(json(write::object(|json| pod::definition(json, &found))))
         }
-        PodPart::Instances => kill(call, &view, &call.body(read::instance_ids).await?, false).await,
+        PodPart::Instances => kill(call, &view, &call.body(instance_ids).await?, false).await,
         PodPart::Instance(one) => kill(call, &view, std::slice::from_ref(one), true).await,
     }
 }

@@ -4,7 +4,7 @@ use super::call::{Answer, Call, json};
 use crate::instance::{Hangup, Unavailable};
 use crate::marathon::error::Error;
 use crate::marathon::events;
-use crate::marathon::write::{self, Object, Timestamp};
+use crate::marathon::write::{self, Object};
 use std::sync::Arc;
 use tepui_services::Request;
 
@@ -51,7 +51,7 @@ pub async fn change(call: &Call, adds: bool) -> Answer {
     });
     stored.await.map_err(|_| Unavailable::Unconfirmed)???;
     // The event goes to other subscribers, which must not learn the password.
-    let (url, at) = (tepui_http::split_login(url).0, Timestamp::now());
+    let (url, at) = (tepui_http::split_login(url).0, write::now());
     let keys = |json: &mut Object<'_>| {
         json.put("clientIp", call.client());
         json.put("callbackUrl", &url);

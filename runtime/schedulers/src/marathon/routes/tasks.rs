@@ -3,13 +3,13 @@
 use super::call::{Answer, Call, aside, existing, json};
 use super::rights::sees;
 use crate::marathon::error::Error;
-use crate::marathon::read;
 use crate::marathon::request::Embed;
 use crate::marathon::write::{self, task};
 use axum::response::IntoResponse;
 use tepui_core::access::Action;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::model::TaskState;
+use tepui_formats::marathon::read;
 use tepui_services::{AppView, Change, PathId, Reply, Request, Selection};
 
 pub async fn of_all(call: &Call) -> Answer {
@@ -84,7 +84,23 @@ pub async fn kill_one(call: &Call, id: &str, task: &str) -> Answer {
 }
 
 pub async fn kill_listed(call: &Call) -> Answer {
-    kill(call, Selection::Tasks(call.body(read::task_ids).await?)).await
+    let texts = call.body(|body| {
+        let problems = read::Problems::default();
+        problems.or(problems.root(body).at("ids").required().strings())
+    });
+    let texts = texts.await?;
+    let ids: Result<_, _> = texts.iter().map(|text| valid_task_id(text)).collect();
+    kill(call, Selection::Tasks(ids?)).await
+}
+
+fn valid_task_id(text: &str) -> Result<TaskId, Error> {
+    match TaskId::new(text) {
+        Ok(id) if PathId::of_task(&id).is_some() => Ok(id),
+        _ => {
+            let text = tepui_http::excerpt(text);
+            Err(Error::bad_request(format!("Invalid task id '{text}'.")))
+        }
+    }
 }
 
 async fn kill(call: &Call, tasks: Selection) -> Answer {

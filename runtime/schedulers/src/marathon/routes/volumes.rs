@@ -4,7 +4,6 @@
 use super::call::{Answer, Call, aside, existing, json};
 use super::rights::sees;
 use crate::marathon::error::Error;
-use crate::marathon::read::Problems;
 use crate::marathon::volumes::{Measurements, Status};
 use crate::marathon::write::{self, Object, Timestamp};
 use axum::http::StatusCode;
@@ -13,6 +12,7 @@ use std::sync::Arc;
 use tepui_core::access::Action;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::resources::Role;
+use tepui_formats::marathon::read::Problems;
 use tepui_services::{
     Change, Reclaim, Reply, Request, Retention, StrayView, VolumeState, VolumeView,
 };

@@ -1,66 +1,8 @@
-//! `rollout` and `autoscale`: their settings, and what they are doing.
+//! What `rollout` and `autoscale` are doing.
 
-use super::{Number, Object, Timestamp, object};
-use crate::marathon::read::{AUTOSCALE_LABEL, ROLLOUT_LABEL};
+use super::{Number, Object, Timestamp};
 use std::time::Duration;
-use tepui_services::{
-    App, AppView, Autoscale, DeploymentId, LoadView, Outcome, Phase, Ratio, Rollout, RolloutView,
-    Setback,
-};
-
-/// The labels, and the two settings: as keys `with_tepui`, and otherwise as further labels.
-pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
-    let guards = Some(&app.rollout).filter(|rules| **rules != Rollout::default());
-    if with_tepui || (guards.is_none() && app.autoscale.is_none()) {
-        json.put("labels", &app.labels);
-        if let Some(rules) = guards {
-            json.object("rollout", |json| rollout(json, rules));
-        }
-        if let Some(rules) = &app.autoscale {
-            json.object("autoscale", |json| autoscale(json, rules));
-        }
-        return;
-    }
-    let mut labels = app.labels.clone();
-    let mut add = |name: &str, text: Vec<u8>| {
-        labels.insert(name.into(), String::from_utf8_lossy(&text).into_owned());
-    };
-    if let Some(rules) = guards {
-        add(ROLLOUT_LABEL, object(|json| rollout(json, rules)));
-    }
-    if let Some(rules) = &app.autoscale {
-        let text = object(|json| {
-            autoscale(json, rules);
-            let chosen = Some(instances).filter(|count| *count != app.instances);
-            json.put_some("currentInstances", chosen);
-        });
-        add(AUTOSCALE_LABEL, text);
-    }
-    json.put("labels", labels);
-}
-
-fn rollout(json: &mut Object<'_>, rules: &Rollout) {
-    json.put_some("deadlineSeconds", rules.deadline.map(Number::seconds));
-    json.put_some("autoRevert", rules.deadline.map(|_| rules.auto_revert));
-    json.put_some("canaries", Some(rules.canaries).filter(|count| *count > 0));
-    json.put_some(
-        "autoPromoteSeconds",
-        rules.auto_promote.map(Number::seconds),
-    );
-    json.put_some("minUptimeSeconds", rules.min_uptime.map(Number::seconds));
-}
-
-fn autoscale(json: &mut Object<'_>, rules: &Autoscale) {
-    let number = |ratio: Ratio| Number(ratio.to_f64());
-    json.put("minInstances", rules.min);
-    json.put("maxInstances", rules.max);
-    json.put_some("cpu", rules.cpu.map(number));
-    json.put_some("requestsPerSecond", rules.requests.map(number));
-    json.put("scaleDownAfterSeconds", Number::seconds(rules.down_after));
-    if rules.min == 0 {
-        json.put("sleepAfterSeconds", Number::seconds(rules.sleep_after));
-    }
-}
+use tepui_services::{AppView, DeploymentId, LoadView, Outcome, Phase, RolloutView, Setback};
 
 /// The keys in an app's `tepui`.
 pub fn status(

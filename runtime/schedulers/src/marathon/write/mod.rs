@@ -5,13 +5,9 @@
 
 pub mod adaptive;
 pub mod alerts;
-pub mod app;
-mod container;
 pub mod deployment;
 pub mod group;
 pub mod hints;
-mod object;
-pub mod pod;
 pub mod pod_status;
 pub mod queue;
 pub mod silent;
@@ -19,4 +15,13 @@ pub mod status;
 pub mod task;
 pub mod volume;
 
-pub use object::{Number, Object, Timestamp, array, object};
+pub use tepui_formats::marathon::write::{Number, Object, Timestamp, app, array, object, pod};
+
+use std::time::{SystemTime, UNIX_EPOCH};
+use tepui_core::time::Wall;
+
+/// This host's time.
+pub fn now() -> Timestamp {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    Timestamp(Wall(since.unwrap_or_default().as_millis() as i64))
+}

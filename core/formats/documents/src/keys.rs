@@ -1,0 +1,265 @@
+//! The keys of definitions, from the table in `keys.txt`, and their JSON schema.
+
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+/// The kinds of object that a file can define.
+pub const DEFINITION_KINDS: [&str; 4] = ["app", "pod", "group", "job"];
+
+/// Keys of an app that are not part of its definition, or that repeat another key in an older
+/// spelling.
+pub const REDUNDANT_APP_KEYS: [&str; 16] = [
+    "version",
+    "versionInfo",
+    "tasks",
+    "tasksStaged",
+    "tasksRunning",
+    "tasksHealthy",
+    "tasksUnhealthy",
+    "deployments",
+    "lastTaskFailure",
+    "readinessCheckResults",
+    "taskStats",
+    "tepui",
+    "uris",
+    "ports",
+    "ipAddress",
+    "residency",
+];
+
+/// Keys of a job that are not part of its definition.
+pub const JOB_STATUS_KEYS: [&str; 6] = [
+    "successCount",
+    "errorCount",
+    "errorsSinceLastSuccess",
+    "lastSuccess",
+    "lastError",
+    "nextRun",
+];
+
+/// What a document defines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// An app of Marathon.
+    App,
+    /// A pod of Marathon.
+    Pod,
+    /// A group of Marathon.
+    Group,
+    /// A job of Chronos.
+    Job,
+}
+
+impl Kind {
+    /// The kind of a definition, by its keys. A job has a name and no id.
+    #[must_use]
+    pub fn of(definition: &Value) -> Kind {
+        if definition.get("id").is_none() && definition.get("name").is_some() {
+            return Kind::Job;
+        }
+        Kind::in_marathon(definition)
+    }
+
+    /// The kind of a definition that is known not to be a job.
+    #[must_use]
+    pub fn in_marathon(definition: &Value) -> Kind {
+        let has = |key: &str| definition.get(key).is_some();
+        if has("apps") || has("groups") {
+            Kind::Group
+        } else if has("cmd") || has("args") || has("container") {
+            // An app with a stray key of a pod or a group stays an app, and gets a warning.
+            Kind::App
+        } else if has("pods") || has("enforceRole") {
+            Kind::Group
+        } else if has("containers") {
+            Kind::Pod
+        } else {
+            Kind::App
+        }
+    }
+}
+
+/// A type, as the table writes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Type(pub &'static str);
+
+/// A kind of object.
+#[derive(Default)]
+struct Keys {
+    description: &'static str,
+    /// Each with its type and its description.
+    keys: BTreeMap<&'static str, (Type, &'static str)>,
+}
+
+static TABLE: LazyLock<BTreeMap<&str, Keys>> = LazyLock::new(|| {
+    let (mut table, mut kind) = (BTreeMap::<&str, Keys>::new(), "");
+    let lines = include_str!("keys.txt").lines();
+    for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let mut words = line.trim_start().splitn(3, ' ');
+        let mut word = || words.next().unwrap_or_default();
+        if line.starts_with(' ') {
+            let keys = &mut table.entry(kind).or_default().keys;
+            keys.insert(word(), (Type(word()), word()));
+        } else {
+            kind = word();
+            table.entry(kind).or_default().description = line[kind.len()..].trim_start();
+        }
+    }
+    table
+});
+
+impl Type {
+    pub const ANY: Type = Type("any");
+
+    pub fn of(kind: Kind) -> Type {
+        Type(match kind {
+            Kind::App => "app",
+            Kind::Pod => "pod",
+            Kind::Group => "group",
+            Kind::Job => "job",
+        })
+    }
+
+    fn within(self, [open, close]: [char; 2]) -> Option<Type> {
+        self.0.strip_prefix(open)?.strip_suffix(close).map(Type)
+    }
+
+    /// The type of a list's items.
+    pub fn item(self) -> Option<Type> {
+        self.within(['[', ']'])
+    }
+
+    /// The type of the values of an object with any keys.
+    pub fn entry(self) -> Option<Type> {
+        self.within(['{', '}'])
+    }
+
+    /// Empty for a list, and for an object with any keys.
+    pub fn alternatives(self) -> impl Iterator<Item = &'static str> {
+        let is_simple = !self.0.starts_with(['[', '{']);
+        self.0.split('|').filter(move |_| is_simple)
+    }
+
+    /// The type of a key's value. `None` if an object of this type has no such key.
+    pub fn of_key(self, key: &str) -> Option<Type> {
+        let Some(kind) = self.alternatives().find_map(|name| TABLE.get(name)) else {
+            return Some(self.entry().unwrap_or(Type::ANY));
+        };
+        let listed = kind.keys.get(key).map(|(of, _)| *of);
+        // YAML files keep their anchors under such keys.
+        let is_own = key.starts_with("x-") && DEFINITION_KINDS.contains(&self.0);
+        listed.or((is_own || of_answers(self.0).contains(&key)).then_some(Type::ANY))
+    }
+
+    /// The YAML reader takes `8080` or `true` as a text, so `is_loose` allows them for one.
+    fn schema(self, is_loose: bool) -> Value {
+        if let Some(item) = self.item() {
+            return json!({ "type": ["array", "null"], "items": item.schema(true) });
+        }
+        if let Some(entry) = self.entry() {
+            let values = entry.schema(true);
+            return json!({ "type": ["object", "null"], "additionalProperties": values });
+        }
+        let each = self.alternatives().map(|name| match name {
+            "any" => json!({}),
+            "text" if is_loose => json!({ "type": ["string", "number", "boolean", "null"] }),
+            "text" => json!({ "type": ["string", "null"] }),
+            "flag" => json!({ "type": ["boolean", "null"] }),
+            "number" => json!({ "type": ["number", "null"], "minimum": 0 }),
+            "count" => json!({ "type": ["integer", "null"], "minimum": 0 }),
+            _ => match name.strip_prefix('=') {
+                Some(words) => choice(words),
+                // Draft 7 ignores a description beside a reference.
+                None => json!({ "allOf": [reference(name)] }),
+            },
+        });
+        match <[Value; 1]>::try_from(each.collect::<Vec<_>>()) {
+            Ok([only]) => only,
+            Err(several) => json!({ "anyOf": several }),
+        }
+    }
+}
+
+/// Keys that the scheduler writes and does not read. Users send them back.
+fn of_answers(kind: &str) -> &'static [&'static str] {
+    match kind {
+        "app" => &REDUNDANT_APP_KEYS,
+        "job" => &JOB_STATUS_KEYS,
+        _ => &[],
+    }
+}
+
+fn reference(kind: &str) -> Value {
+    json!({ "$ref": format!("#/definitions/{kind}") })
+}
+
+/// Editors offer the examples. Patterns of JSON schemas have no flag that ignores case.
+fn choice(words: &str) -> Value {
+    let letters = words.chars().map(|c| match c {
+        ',' => "|".to_string(),
+        _ if !c.is_alphabetic() => c.to_string(),
+        _ => format!("[{}{}]", c.to_uppercase(), c.to_lowercase()),
+    });
+    json!({
+        "type": ["string", "null"],
+        "examples": Value::from_iter(words.split(',')),
+        "pattern": format!("^({})$", letters.collect::<String>()),
+        "patternErrorMessage": format!("Write one of: {}", words.replace(',', ", ")),
+    })
+}
+
+/// The JSON schema of one of [`DEFINITION_KINDS`]. Without a kind, the keys of a file decide.
+#[must_use]
+pub fn definition_schema(kind: Option<&str>) -> Value {
+    let kinds = TABLE.iter().map(|(name, kind)| {
+        let of_answers = of_answers(name).iter();
+        let ignored = json!({ "description": "The scheduler writes this key, and ignores it." });
+        let mut keys: Map<_, _> = of_answers
+            .map(|key| (key.to_string(), ignored.clone()))
+            .collect();
+        for (key, (of, description)) in &kind.keys {
+            let mut schema = of.schema(["value", "user"].contains(key));
+            schema["description"] = json!(description);
+            keys.insert(key.to_string(), schema);
+        }
+        let mut schema = json!({
+            "type": ["object", "null"], "properties": keys, "additionalProperties": false,
+        });
+        if DEFINITION_KINDS.contains(name) {
+            schema["description"] = json!(kind.description);
+            schema["patternProperties"] = json!({ "^x-": {} });
+            schema["required"] = json!([if *name == "job" { "name" } else { "id" }]);
+        }
+        (*name, schema)
+    });
+    let by_keys = |rest, (kind, keys): (&str, &[&str])| {
+        let any = Value::from_iter(keys.iter().map(|key| json!({ "required": [key] })));
+        json!({ "if": { "anyOf": any }, "then": reference(kind), "else": rest })
+    };
+    // The last one that matches applies.
+    let signs: [(&str, &[&str]); 3] = [
+        ("app", &["id"]),
+        ("pod", &["containers"]),
+        ("group", &["apps", "groups", "pods", "enforceRole"]),
+    ];
+    let any = || signs.into_iter().fold(reference("job"), by_keys);
+    json!({
+        "$schema": "http://json-schema.org/draft-07/schema#",
+        "title": format!("Tepui {}", kind.unwrap_or("definition")),
+        "type": "object",
+        "allOf": [kind.map_or_else(any, reference)],
+        "definitions": Value::from_iter(kinds),
+    })
+}
+
+#[test]
+fn every_key_has_a_known_type_and_a_sentence() {
+    for (key, (of, description)) in TABLE.values().flat_map(|kind| &kind.keys) {
+        for name in of.0.trim_matches(['[', ']', '{', '}']).split('|') {
+            let is_simple = ["text", "number", "count", "flag", "any"].contains(&name);
+            let is_known = is_simple || name.starts_with('=') || TABLE.contains_key(name);
+            assert!(is_known && description.ends_with('.'), "{key}");
+        }
+    }
+}

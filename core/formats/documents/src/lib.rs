@@ -1,0 +1,32 @@
+//! Reads the files that users write, and lists the keys that definitions may have.
+//!
+//! This part of `tepui-formats` does not depend on the schedulers, so the web UI and the daemons
+//! can use it alone.
+
+pub mod json;
+mod keys;
+mod unknown_keys;
+mod yaml;
+
+pub use keys::{DEFINITION_KINDS, JOB_STATUS_KEYS, Kind, REDUNDANT_APP_KEYS, definition_schema};
+pub use unknown_keys::unknown_keys;
+pub use yaml::read_yaml;
+
+use serde_json::Value;
+
+/// Reads one JSON value, or the documents of a YAML file.
+///
+/// # Errors
+/// The line and the column of the first mistake.
+pub fn read(bytes: &[u8]) -> Result<Vec<Value>, String> {
+    json::parse_or(bytes, read_yaml)
+}
+
+/// The beginning of a text, at most `bytes` long.
+fn start(text: &str, bytes: usize) -> &str {
+    let mut end = bytes.min(text.len());
+    while !text.is_char_boundary(end) {
+        end -= 1;
+    }
+    &text[..end]
+}

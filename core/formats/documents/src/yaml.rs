@@ -1,0 +1,364 @@
+//! Reads definitions from YAML.
+//!
+//! The type of its key decides what an unquoted value means. So `1.10`, `0755` and `no` stay texts
+//! in variables, labels and arguments. Serde cannot do that for a value that may also be an object,
+//! so this module reads the parser's events.
+
+use crate::keys::{Kind, Type};
+use crate::start;
+use serde_json::{Map, Number, Value};
+use serde_saphyr::granit_parser::{Event, Marker, Parser, ScalarStyle, ScanError};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+const DEPTH_MAX: usize = 64;
+
+/// Aliases may make a file longer by this many bytes.
+const GROWTH_MAX: usize = 8 << 20;
+
+/// What each value counts as, beside its text.
+const VALUE_BYTES: usize = 8;
+
+const PLACEHOLDER: &str = "a placeholder of a template is not filled in";
+
+enum Node<'a> {
+    /// A value that is quoted, or a block of lines.
+    Quoted(Cow<'a, str>),
+    Plain(Cow<'a, str>),
+    /// Indexes of nodes.
+    List(Vec<usize>),
+    /// Indexes of nodes: keys and values in turn.
+    Object(Vec<usize>),
+}
+
+struct Tree<'a> {
+    nodes: Vec<(Node<'a>, Marker)>,
+    documents: Vec<usize>,
+}
+
+fn error(at: Marker, why: &str) -> String {
+    format!("line {} column {}: {why}", at.line(), at.col() + 1)
+}
+
+fn no_value(text: &str, key: Marker) -> String {
+    let line = text.lines().nth(key.line().saturating_sub(1));
+    let why = match line.is_some_and(|line| line.contains("{{")) {
+        true => PLACEHOLDER,
+        false => {
+            "this key has no value: put a text with commas in quotes, and a space after a colon"
+        }
+    };
+    error(key, why)
+}
+
+/// The parser's words, and a probable cause that the user cannot see.
+fn cause(text: &str, why: &ScanError) -> String {
+    let before = text.lines().take(why.marker().line()).enumerate();
+    match before.filter(|(_, line)| line.contains('\u{a0}')).last() {
+        Some((index, _)) => format!("{}. Line {} has a no-break space", why.info(), index + 1),
+        None if ["anchor", "alias"]
+            .iter()
+            .any(|word| why.info().contains(word)) =>
+        {
+            format!("{}. Put a text that begins with * in quotes", why.info())
+        }
+        None => why.info(),
+    }
+}
+
+/// One value for each document that is not empty.
+///
+/// # Errors
+/// The line and the column of the first mistake.
+pub fn read_yaml(text: &str) -> Result<Vec<Value>, String> {
+    let tree = Tree::parse(text)?;
+    let mut reader = Reader {
+        tree: &tree,
+        bytes_left: GROWTH_MAX + VALUE_BYTES * text.len(),
+    };
+    let mut documents = Vec::new();
+    for &root in &tree.documents {
+        documents.push(match &tree.nodes[root] {
+            (Node::Plain(text), _) if text.is_empty() => continue,
+            (Node::Object(_), _) => reader.definition(root)?,
+            (Node::List(items), _) => {
+                let items = items.iter().map(|item| reader.definition(*item));
+                items.collect::<Result<_, _>>()?
+            }
+            (_, at) => return Err(error(*at, "expected keys, as in `id: /web`")),
+        });
+    }
+    Ok(documents)
+}
+
+impl<'a> Tree<'a> {
+    fn parse(text: &'a str) -> Result<Tree<'a>, String> {
+        let (mut nodes, mut documents) = (Vec::new(), Vec::new());
+        let (mut open, mut anchors) = (Vec::<usize>::new(), BTreeMap::new());
+        // What follows the last value.
+        let mut rest = "";
+        for event in Parser::new_from_str(text) {
+            let (event, span) = event.map_err(|why| error(*why.marker(), &cause(text, &why)))?;
+            let (index, anchor, alias) = (nodes.len(), event.anchor_id(), event.alias_id());
+            let is_text = event.tag().map(|tag| tag.is_yaml_core_schema_tag("str"));
+            if is_text == Some(false) {
+                let why = "tags are not supported: put a text that begins with ! in quotes";
+                return Err(error(span.tag_start().unwrap_or(span.start), why));
+            }
+            let before = rest;
+            if matches!(event, Event::Scalar(..) | Event::Alias(_)) {
+                let after = span.end.byte_offset().and_then(|at| text.get(at..));
+                rest = after.unwrap_or(":");
+            }
+            let node = match event {
+                // The parser reports a missing value as `~`.
+                Event::Scalar(value, ScalarStyle::Plain, ..) if is_text.is_none() => {
+                    let is_missing = value == "~" && span.slice(text) != Some("~");
+                    let parent = open.last().map(|parent| &nodes[*parent]);
+                    // In `{A: a,b}`, YAML takes `b` for a key.
+                    if let Some((Node::Object(children), _)) = parent
+                        && let (true, [.., key]) = (children.len() % 2 == 1, &children[..])
+                        && is_missing
+                        && !before.trim_start().starts_with(':')
+                    {
+                        return Err(no_value(text, nodes[*key].1));
+                    }
+                    Some(Node::Plain(if is_missing { "".into() } else { value }))
+                }
+                Event::Scalar(value, ..) => Some(Node::Quoted(value)),
+                Event::SequenceStart(..) => Some(Node::List(Vec::new())),
+                Event::MappingStart(..) => Some(Node::Object(Vec::new())),
+                Event::SequenceEnd | Event::MappingEnd => {
+                    open.pop();
+                    continue;
+                }
+                Event::Alias(_) | Event::UnresolvedAlias(_) => None,
+                _ => continue,
+            };
+            let child = match &node {
+                Some(_) => Some(index),
+                None => alias.and_then(|id| anchors.get(&id).copied()),
+            };
+            let child = child.ok_or_else(|| error(span.start, "this alias has no anchor"))?;
+            match open.last().map(|parent| &mut nodes[*parent]) {
+                Some((Node::List(children) | Node::Object(children), _)) => children.push(child),
+                _ => documents.push(child),
+            }
+            if matches!(node, Some(Node::List(_) | Node::Object(_))) {
+                open.push(index);
+            }
+            anchors.extend(anchor.map(|id| (id, child)));
+            nodes.extend(node.map(|node| (node, span.start)));
+        }
+        Ok(Tree { nodes, documents })
+    }
+}
+
+struct Reader<'t, 'a> {
+    tree: &'t Tree<'a>,
+    bytes_left: usize,
+}
+
+impl Reader<'_, '_> {
+    fn definition(&mut self, index: usize) -> Result<Value, String> {
+        // The keys that tell the kind can come from a merge.
+        let bytes_left = self.bytes_left;
+        let untyped = self.value(index, Type::ANY, 0)?;
+        self.bytes_left = bytes_left;
+        self.value(index, Type::of(Kind::of(&untyped)), 0)
+    }
+
+    fn value(&mut self, index: usize, of: Type, depth: usize) -> Result<Value, String> {
+        let (node, at) = &self.tree.nodes[index];
+        let bytes = match node {
+            Node::Quoted(text) | Node::Plain(text) => text.len(),
+            _ => 0,
+        };
+        // An alias inside its own anchor also ends here.
+        let left = self.bytes_left.checked_sub(VALUE_BYTES + bytes);
+        let over = || error(*at, "over a limit: 64 levels, or 8 MiB that aliases repeat");
+        self.bytes_left = left.filter(|_| depth <= DEPTH_MAX).ok_or_else(over)?;
+        match node {
+            Node::Quoted(text) => Ok(Value::from(&**text)),
+            Node::Plain(text) => plain(text, of).map_err(|why| error(*at, &why)),
+            Node::List(items) => {
+                let of = of.item().unwrap_or(Type::ANY);
+                let items = items.iter().map(|item| self.member(*item, of, depth + 1));
+                items.collect()
+            }
+            Node::Object(children) => self.object(children, of, depth + 1).map(Value::from),
+        }
+    }
+
+    /// A text in a list, or in an object with any keys. Null has no meaning there, so the words
+    /// for it are texts too.
+    fn member(&mut self, index: usize, of: Type, depth: usize) -> Result<Value, String> {
+        let value = self.value(index, of, depth)?;
+        Ok(match &self.tree.nodes[index].0 {
+            Node::Plain(text) if of.alternatives().any(|name| name == "text") => (&**text).into(),
+            _ => value,
+        })
+    }
+
+    fn object(
+        &mut self,
+        children: &[usize],
+        of: Type,
+        depth: usize,
+    ) -> Result<Map<String, Value>, String> {
+        let (mut own, mut merged) = (Map::new(), Vec::new());
+        for &[key, index] in children.as_chunks().0 {
+            let (node, at) = &self.tree.nodes[key];
+            if matches!(node, Node::Plain(text) if text == "<<") {
+                if !merged.is_empty() {
+                    return Err(error(
+                        *at,
+                        "<< is repeated: write it once, as `<<: [*a, *b]`",
+                    ));
+                }
+                match &self.tree.nodes[index].0 {
+                    Node::List(several) => merged.extend(several),
+                    _ => merged.push(index),
+                }
+                continue;
+            }
+            let Value::String(name) = self.member(key, Type("text"), depth)? else {
+                return Err(error(
+                    *at,
+                    &format!("a key must be a text, or {PLACEHOLDER}"),
+                ));
+            };
+            let inner = of.of_key(&name).unwrap_or(Type::ANY);
+            let value = match of.entry().is_some() || name == "value" {
+                true => self.member(index, inner, depth),
+                false => self.value(index, inner, depth),
+            };
+            if own.contains_key(&name) {
+                let why = format!("the key {} is repeated: write it once", start(&name, 40));
+                return Err(error(*at, &why));
+            }
+            own.insert(name, value?);
+        }
+        for index in merged {
+            let Value::Object(keys) = self.value(index, of, depth)? else {
+                let why = "<< needs keys to merge, as in `<<: *defaults`";
+                return Err(error(self.tree.nodes[index].1, why));
+            };
+            for (name, value) in keys {
+                own.entry(name).or_insert(value);
+            }
+        }
+        Ok(own)
+    }
+}
+
+/// The meaning of a value without quotes.
+fn plain(text: &str, of: Type) -> Result<Value, String> {
+    let allows = |name: &str| of.alternatives().any(|own| own == name);
+    let is_number = allows("number") || allows("count");
+    let is_text = allows("text") || of.alternatives().any(|own| own.starts_with('='));
+    let whole = text.parse::<i64>().ok().map(Number::from);
+    let number = whole.or_else(|| Number::from_f64(text.parse().ok()?));
+    Ok(match (text.to_lowercase().as_str(), number) {
+        ("" | "~" | "null", _) => Value::Null,
+        (_, Some(number)) if is_number || !is_text && !allows("flag") => number.into(),
+        ("true" | "yes" | "on", _) if allows("flag") => true.into(),
+        ("false" | "no" | "off", _) if allows("flag") => false.into(),
+        _ if is_text => text.into(),
+        _ if is_number || allows("flag") => {
+            let why = match () {
+                () if text.starts_with(['$', '<']) => PLACEHOLDER,
+                () if is_number => "write a number, without a unit or separators",
+                () => "write true or false",
+            };
+            return Err(format!("{} is invalid: {why}", start(text, 40)));
+        }
+        (word @ ("true" | "false"), _) => (word == "true").into(),
+        _ => text.into(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::read_yaml;
+    use serde_json::json;
+
+    #[test]
+    fn the_key_decides_what_a_value_means() {
+        let text = "\
+id: 7
+cmd: true
+'user' : # the default
+# Half of one.
+cpus: .5
+requirePorts: yes
+args: [1.0, null]
+constraints: [[rack, GROUP_BY, 2]]
+env: &env { A: on, B: 1.10, C: 0755, D: , E: ~, F: { secret: 1 }, 1e3: 12345678901234567890 }
+labels: { <<: *env, A: no, F: !!str 2 }
+---
+---
+name: 2030
+on: any
+mem: 64
+retryDelay: PT5S
+environmentVariables: [{ name: N, value: 007 }, { name: M, value: null }]
+";
+        let mut env = json!({
+            "A": "on", "B": "1.10", "C": "0755", "D": "", "E": "~", "F": { "secret": "1" },
+            "1e3": "12345678901234567890",
+        });
+        let mut app = json!({
+            "id": "7", "cmd": "true", "user": null, "cpus": 0.5, "requirePorts": true,
+            "args": ["1.0", "null"], "constraints": [["rack", "GROUP_BY", "2"]], "env": env,
+        });
+        (env["A"], env["F"]) = (json!("no"), json!("2"));
+        app["labels"] = env;
+        let variables = json!([{ "name": "N", "value": "007" }, { "name": "M", "value": "null" }]);
+        let job = json!({
+            "name": "2030", "on": "any", "mem": 64, "retryDelay": "PT5S",
+            "environmentVariables": variables,
+        });
+        assert_eq!(read_yaml(text), Ok(vec![app, job]));
+    }
+
+    #[test]
+    fn an_error_names_its_place() {
+        let level = |n: usize| format!("k{}: &k{0} [{}]\n", n + 1, format!("*k{n}, ").repeat(9));
+        let bomb = format!(
+            "k0: &k0 {}\n{}",
+            "x".repeat(999),
+            String::from_iter((0..12).map(level))
+        );
+        for (text, wanted) in [
+            ("id: a\nmem: 512M", "line 2 column 6: 512M is invalid"),
+            ("id: a\nmem: .inf", "line 2 column 6: .inf is invalid"),
+            ("id: a\nmem: ${MEM}", "placeholder"),
+            ("id: a\nmem: {{ mem }}", "placeholder"),
+            ("id: a\ntty: 1", "write true or false"),
+            ("id: a\nid: b", "line 2 column 1: the key id is repeated"),
+            ("id: a\ncmd: echo a: b", "line 2 column"),
+            ("id: a\ncmd: ! test -f x", "line 2 column 6: tags"),
+            ("id:\u{a0}a\ncmd: b", "Line 1 has a no-break space"),
+            ("id: *none", "line 1 column 5"),
+            ("name: a\nschedule: */5 * * * *", "in quotes"),
+            ("name: a\nschedule: * * * * *", "in quotes"),
+            (
+                "id: é\nlabels: {A: a,b}",
+                "line 2 column 15: this key has no value",
+            ),
+            (
+                "id: a\nenv: {A:1, B: 2}",
+                "line 2 column 7: this key has no value",
+            ),
+            ("<<: {id: a}\n<<: {id: b}", "<< is repeated"),
+            ("id: a\n<<: 1", "needs keys"),
+            ("words", "expected keys"),
+            ("id: &a [*a]", "line 1"),
+            (&bomb, "over a limit"),
+        ] {
+            let error = read_yaml(text).unwrap_err();
+            assert!(error.contains(wanted), "{text}: {error}");
+        }
+    }
+}

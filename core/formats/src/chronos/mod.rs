@@ -1,0 +1,23 @@
+//! Chronos' JSON for jobs, in the forms of its versions 2.4 and 3.0.
+
+pub mod read;
+pub mod write;
+
+use alloc::string::String;
+use tepui_jobs::JobName;
+
+/// Why a job cannot be read. Reading stops at the first invalid field.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// The document is not an object with a valid name.
+    #[error("{0}")]
+    Unnamed(String),
+    /// A field of the job is invalid.
+    #[error("job '{job}': {why}")]
+    Invalid {
+        /// The job.
+        job: JobName,
+        /// Names the field, and what is wrong with it.
+        why: String,
+    },
+}

@@ -1,0 +1,76 @@
+//! Reads the container of a job.
+
+use super::Fields;
+use crate::chronos::write::{KINDS, MODES};
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use tepui_workload::{Container, ContainerKind, NamedNetwork, Network, Volume, VolumeSource};
+
+/// Reads the field `container` of `job`.
+pub fn read(job: Fields, has_secret_files: bool) -> Result<(Option<Container>, Network), String> {
+    let Some(value) = job.get("container") else {
+        return Ok((None, Network::Host));
+    };
+    let fields = Fields::of(value, "it")?;
+    let mut container = Container {
+        kind: fields.choice("type", &KINDS)?,
+        image: fields.optional_text("image")?,
+        force_pull: fields.flag("forcePullImage", false)?,
+        privileged: fields.flag("privileged", false)?,
+        parameters: fields.pairs("parameters", "key")?,
+        volumes: Vec::from_iter(fields.objects("volumes", volume)?.into_iter().flatten()),
+    };
+    // Without an image, only the agent's own containers can have such files.
+    if container.image.is_none() && has_secret_files {
+        container.kind = ContainerKind::Mesos;
+    }
+    let kind = container.kind;
+    // Chronos ignores such a container, and its forms send one for every job.
+    if kind == ContainerKind::Docker && container.image.is_none() {
+        return Ok((None, Network::Host));
+    }
+    Ok((Some(container), network(fields, kind)?))
+}
+
+/// `None` for a volume that would end with its container.
+fn volume(fields: Fields) -> Result<Option<Volume>, String> {
+    fields.unsupported("external", "mount a 'hostPath'")?;
+    fields.unsupported("persistent", "mount a 'hostPath'")?;
+    let container_path = fields.required_text("containerPath")?;
+    let read_only = fields.choice("mode", &MODES)?;
+    Ok(fields.optional_text("hostPath")?.map(|path| Volume {
+        container_path,
+        read_only,
+        source: VolumeSource::Host(path),
+    }))
+}
+
+fn network(fields: Fields, kind: ContainerKind) -> Result<Network, String> {
+    const NO_PORTS: &str = "jobs have no ports";
+    fields.unsupported("portMappings", NO_PORTS)?;
+    let mut named = fields.objects("networkInfos", |info| {
+        info.unsupported("portMappings", NO_PORTS)?;
+        Ok(NamedNetwork {
+            name: info.required_text("name")?,
+            labels: info.pairs("labels", "key")?.into_iter().collect(),
+        })
+    })?;
+    if let Some(name) = fields.optional_text("networkName")?
+        && !named.iter().any(|network| network.name == name)
+    {
+        let labels = BTreeMap::new();
+        named.insert(0, NamedNetwork { name, labels });
+    }
+    let is_docker = kind == ContainerKind::Docker;
+    let modes = ["HOST", "BRIDGE", "USER", "NONE"].map(|mode| (mode, mode));
+    match (fields.choice("network", &modes)?, named.is_empty()) {
+        ("HOST", true) => Ok(Network::Host),
+        // Mesos gives the mode to Docker Engine, and the names to its own containers.
+        ("BRIDGE", is_unnamed) if is_unnamed || is_docker => Ok(Network::Bridge),
+        ("NONE", is_unnamed) if is_unnamed || is_docker => Ok(Network::None),
+        (_, true) => Err("the network USER needs a 'networkName'".into()),
+        // Chronos shows its default, HOST, also for a container that joins named networks.
+        (_, false) => Ok(Network::Named(named)),
+    }
+}

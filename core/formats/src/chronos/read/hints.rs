@@ -1,0 +1,63 @@
+//! What is accepted in a job, as in Chronos, but has no effect or cannot work.
+
+use super::{Fields, secrets};
+use crate::Hints;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde_json::Value;
+use tepui_jobs::{Job, Trigger};
+use tepui_workload::Network;
+
+/// `job` was read from `posted`.
+pub fn add_hints(posted: &Value, job: &Job, hints: &mut Hints) {
+    let name = &job.name;
+    if matches!(job.trigger, Trigger::Parents(_)) && is_given(&posted["schedule"]) {
+        hints.add(&format!(
+            "{name}: schedule is ignored, because the job has parents."
+        ));
+    }
+    let leaves = |to: &String| to.starts_with('/') || to.split('/').any(|part| part == "..");
+    if job
+        .fetch
+        .iter()
+        .flat_map(|file| &file.output_file)
+        .any(leaves)
+    {
+        hints.add_obstacle(
+            name,
+            "output_file must be a relative path within the sandbox",
+        );
+    }
+    let mut say = |text: &str| hints.add(&format!("{name}: {text}."));
+    if job.secrets.is_empty()
+        && let Err(why) = Fields::of(posted, "it").and_then(|posted| secrets::add(posted, job))
+    {
+        say(&format!("it runs without its secrets: {why}"));
+    }
+    let given = &posted["container"];
+    let Some(container) = &job.container else {
+        if is_given(given) {
+            say("container is ignored, because it has no image");
+        }
+        return;
+    };
+    let volumes_given = given["volumes"].as_array().map_or(0, Vec::len);
+    if volumes_given > container.volumes.len() + job.secrets.files.len() {
+        say("a volume without hostPath is ignored: the files there end with the container");
+    }
+    if matches!(job.network, Network::Bridge | Network::None)
+        && (is_given(&given["networkName"]) || is_given(&given["networkInfos"]))
+    {
+        say("networkName and networkInfos are ignored: they need the network USER");
+    }
+    hints.add_of_container(name, container, false);
+}
+
+fn is_given(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => !items.is_empty(),
+        Value::Object(keys) => !keys.is_empty(),
+        _ => !value.is_null() && value != "",
+    }
+}

@@ -1,0 +1,194 @@
+//! Reads the definition of a job.
+
+use super::fields::{Fields, text_of};
+use super::{container, secrets};
+use crate::chronos::Error;
+use crate::chronos::write::{AFTER, CATCH_UP, ON_LOST, iso};
+use alloc::borrow::ToOwned;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use serde_json::Value;
+use tepui_core::resources::Scalar;
+use tepui_core::time::Wall;
+use tepui_jobs::{Counters, Job, JobName, Post, Schedule, Trigger};
+use tepui_jobs::{parse_duration, parse_time};
+use tepui_workload::{Constraint, Fetch};
+
+/// The values of fields that a job leaves out, or sets to zero.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Defaults {
+    /// In cpus.
+    pub cpus: f64,
+    /// In MiB.
+    pub mem: f64,
+    /// In MiB.
+    pub disk: f64,
+    /// How late a due time may still start.
+    pub epsilon: Duration,
+}
+
+impl Default for Defaults {
+    fn default() -> Defaults {
+        Defaults {
+            cpus: 0.1,
+            mem: 128.0,
+            disk: 256.0,
+            epsilon: Duration::from_secs(60),
+        }
+    }
+}
+
+/// Reads a job. If it has neither a schedule nor parents, it runs once, at `now`.
+///
+/// # Errors
+/// The first invalid field.
+pub fn post(value: &Value, defaults: &Defaults, now: Wall) -> Result<Post, Error> {
+    let fields = Fields::of(value, "a job").map_err(Error::Unnamed)?;
+    let name = fields.required_text("name").map_err(Error::Unnamed)?;
+    let name = JobName::new(&name).map_err(|error| Error::Unnamed(error.to_string()))?;
+    let in_job = |why| Error::Invalid {
+        job: name.clone(),
+        why,
+    };
+    let plain = job(name.clone(), fields, defaults, now).map_err(in_job)?;
+    // Invalid references get a hint.
+    let with_secrets = secrets::add(fields, &plain).ok().flatten();
+    Ok(Post {
+        job: Arc::new(with_secrets.unwrap_or(plain)),
+        counters: counters(fields).map_err(in_job)?,
+    })
+}
+
+fn job(name: JobName, fields: Fields, defaults: &Defaults, now: Wall) -> Result<Job, String> {
+    let (container, network) =
+        container::read(fields, false).map_err(|why| format!("container: {why}"))?;
+    Ok(Job {
+        name,
+        trigger: trigger(fields, now)?,
+        after: fields.choice("on", &AFTER)?,
+        command: fields.text("command")?,
+        shell: fields.flag("shell", true)?,
+        arguments: fields.texts("arguments")?,
+        environment: fields.pairs("environmentVariables", "name")?,
+        user: fields.optional_text("runAsUser")?,
+        uris: fields.texts("uris")?,
+        fetch: fields.objects("fetch", fetch)?,
+        container,
+        network,
+        constraints: constraints(fields)?,
+        cpus: resource(fields, "cpus", defaults.cpus)?,
+        mem: resource(fields, "mem", defaults.mem)?,
+        disk: resource(fields, "disk", defaults.disk)?,
+        executor: fields.text("executor")?,
+        executor_flags: fields.text("executorFlags")?,
+        task_data: fields.text("taskInfoData")?,
+        epsilon: duration(fields, "epsilon")?.unwrap_or(defaults.epsilon),
+        retries: fields.whole("retries")?.unwrap_or(2),
+        retry_delay: duration(fields, "retryDelay")?,
+        time_limit: duration(fields, "maxCompletionTime")?.filter(|limit| !limit.is_zero()),
+        catch_up: fields.choice("catchUp", &CATCH_UP)?,
+        on_lost: fields.choice("onLost", &ON_LOST)?,
+        disabled: fields.flag("disabled", false)?,
+        concurrent: fields.flag("concurrent", false)?,
+        is_async: fields.flag("async", false)?,
+        soft_error: fields.flag("softError", false)?,
+        high_priority: fields.flag("highPriority", false)?,
+        data_processing: fields.flag("dataProcessingJobType", false)?,
+        owner: fields.text("owner")?,
+        owner_name: fields.text("ownerName")?,
+        description: fields.text("description")?,
+        epsilon_text: iso_text(fields, "epsilon"),
+        retry_delay_text: iso_text(fields, "retryDelay"),
+        secrets: tepui_workload::Secrets::default(),
+    })
+}
+
+fn trigger(fields: Fields, now: Wall) -> Result<Trigger, String> {
+    let parents = fields.texts("parents")?;
+    let parents = parents.iter().map(|parent| JobName::new(parent));
+    let parents: Result<BTreeSet<JobName>, _> = parents.collect();
+    let parents = parents.map_err(|why| format!("'parents': {why}"))?;
+    let scheduled = |text: &str, zone: &str| {
+        let schedule = Schedule::parse(text, zone).map(Trigger::Schedule);
+        schedule.map_err(|why| why.to_string())
+    };
+    let schedule = fields.optional_text("schedule")?;
+    match (schedule, parents.is_empty(), fields.flag("manual", false)?) {
+        (Some(text), true, false) => scheduled(&text, &fields.text("scheduleTimeZone")?),
+        // In Chronos, too, parents take precedence over a schedule.
+        (_, false, false) => Ok(Trigger::Parents(parents)),
+        (None, true, true) => Ok(Trigger::Manual),
+        (None, true, false) => {
+            let once = Schedule::once(now).map_err(|why| why.to_string())?;
+            // The zone must exist, but must not move this time.
+            scheduled(once.text(), &fields.text("scheduleTimeZone")?)?;
+            Ok(Trigger::Schedule(once))
+        }
+        _ => Err("use only one of 'schedule', 'parents' and 'manual'".into()),
+    }
+}
+
+fn resource(fields: Fields, key: &str, default: f64) -> Result<Scalar, String> {
+    let amount = fields.amount(key)?.filter(|amount| *amount > 0.0);
+    Scalar::from_f64(amount.unwrap_or(default)).map_err(|why| format!("'{key}': {why}"))
+}
+
+/// A number of seconds, or an ISO 8601 duration.
+fn duration(fields: Fields, key: &str) -> Result<Option<Duration>, String> {
+    let seconds = fields.amount(key).ok().flatten();
+    match seconds.filter(|seconds| *seconds < f64::from(u32::MAX)) {
+        Some(seconds) => Ok(Some(Duration::from_millis(
+            libm::round(seconds * 1e3) as u64
+        ))),
+        None => fields.parsed(key, parse_duration),
+    }
+}
+
+/// Tools compare what they read with what they have posted, so `PT15M` must not become `PT900S`.
+fn iso_text(fields: Fields, key: &str) -> Option<String> {
+    let text = fields.get(key)?.as_str()?.trim();
+    // The usual form is not stored: posting a job as it was read must leave it equal.
+    (text != iso(parse_duration(text).ok()?)).then(|| text.to_owned())
+}
+
+fn fetch(fields: Fields) -> Result<Fetch, String> {
+    Ok(Fetch {
+        uri: fields.required_text("uri")?,
+        extract: fields.flag("extract", true)?,
+        executable: fields.flag("executable", false)?,
+        cache: fields.flag("cache", false)?,
+        output_file: fields.optional_text("output_file")?,
+    })
+}
+
+/// Checks the number of constraints before parsing them, because a pattern takes long to compile.
+fn constraints(fields: Fields) -> Result<Vec<Constraint>, String> {
+    let most = Job::CONSTRAINTS_MAX;
+    if fields.list("constraints", Ok)?.len() > most {
+        return Err(format!("'constraints' must have at most {most} entries"));
+    }
+    fields.list("constraints", constraint)
+}
+
+fn constraint(value: &Value) -> Result<Constraint, String> {
+    let parts = value
+        .as_array()
+        .and_then(|parts| parts.iter().map(text_of).collect());
+    let parts: Vec<String> = parts.ok_or(r#"write it as ["rack", "EQUALS", "r1"]"#)?;
+    Constraint::parse(&parts).map_err(|error| error.to_string())
+}
+
+/// The counters of a job that was read from another scheduler.
+fn counters(fields: Fields) -> Result<Counters, String> {
+    Ok(Counters {
+        success_count: fields.whole("successCount")?.unwrap_or(0),
+        error_count: fields.whole("errorCount")?.unwrap_or(0),
+        errors_since_last_success: fields.whole("errorsSinceLastSuccess")?.unwrap_or(0),
+        last_success: fields.parsed("lastSuccess", parse_time)?,
+        last_error: fields.parsed("lastError", parse_time)?,
+    })
+}

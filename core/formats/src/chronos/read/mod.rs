@@ -1,0 +1,40 @@
+//! Reads jobs from JSON.
+
+mod container;
+mod fields;
+mod hints;
+mod job;
+mod secrets;
+
+pub use hints::add_hints;
+pub use job::{Defaults, post};
+
+use super::Error;
+use crate::Hints;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use fields::Fields;
+use serde_json::Value;
+use tepui_core::time::Wall;
+use tepui_jobs::Job;
+
+/// Reads a job, with the defaults of `tepui cron`. One without a trigger is due at `now`.
+///
+/// # Errors
+/// The first invalid field.
+pub fn definition(json: &Value, now: Wall) -> Result<(Job, Hints), Error> {
+    let post = post(json, &Defaults::default(), now)?;
+    let mut hints = Hints::default();
+    add_hints(json, &post.job, &mut hints);
+    Ok((Arc::unwrap_or_clone(post.job), hints))
+}
+
+/// The whole number `key` in the body of a request.
+///
+/// # Errors
+/// A sentence for the user, if the number is missing or out of range.
+pub fn whole_number<T: TryFrom<i64>>(body: &Value, key: &str) -> Result<T, String> {
+    let number = Fields::of(body, "the body")?.whole(key)?;
+    number.ok_or_else(|| format!("'{key}' is missing"))
+}

@@ -1,0 +1,69 @@
+//! Reads the secrets of a job. Chronos has none, so the fields follow those of Marathon.
+//!
+//! Chronos ignores unknown keys, and some clients use these names for other things. So they count
+//! only if all of them are valid, and are never a reason to refuse a job.
+
+use super::{Fields, container};
+use alloc::borrow::ToOwned;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use serde_json::Value;
+use tepui_jobs::Job;
+use tepui_workload::Secrets;
+
+/// `plain` with the secrets of `posted`, from which it was read. `None` if it refers to no secret.
+/// The error is the reason to ignore the references.
+pub fn add(posted: Fields, plain: &Job) -> Result<Option<Job>, String> {
+    let secrets = read(posted)?;
+    if secrets.is_empty() {
+        return Ok(None);
+    }
+    let mut job = plain.clone();
+    (job.container, job.network) = container::read(posted, !secrets.files.is_empty())?;
+    (job.environment).retain(|(name, _)| !secrets.variables.contains_key(name));
+    job.secrets = secrets;
+    job.validate().map_err(|error| error.to_string())?;
+    Ok(Some(job))
+}
+
+/// Reads `secrets`, and the references in variables and in the container.
+fn read(job: Fields) -> Result<Secrets, String> {
+    let mut secrets = Secrets::default();
+    secrets
+        .variables
+        .extend(references(job, "environmentVariables", "name")?);
+    if let Some(container) = job.get("container") {
+        let container = Fields::of(container, "container")?;
+        secrets.files = references(container, "volumes", "containerPath")?;
+        let login = container.get("pullConfig");
+        let login = login.and_then(|login| Fields::of(login, "pullConfig").ok());
+        secrets.pull_config = login.and_then(alias_of).map(str::to_owned);
+    }
+    let sources = job.get("secrets").and_then(Value::as_object);
+    for (alias, secret) in sources
+        .filter(|_| !secrets.is_empty())
+        .into_iter()
+        .flatten()
+    {
+        let source = Fields::of(secret, "it").and_then(|one| one.required_text("source"));
+        let source = source.map_err(|why| format!("secrets.{alias}: {why}"))?;
+        secrets.sources.insert(alias.clone(), source);
+    }
+    Ok(secrets)
+}
+
+/// The secret that a variable or a volume refers to, if it has no other source.
+fn alias_of(entry: Fields<'_>) -> Option<&str> {
+    let other = entry.get("value").or(entry.get("hostPath"));
+    entry.get("secret").filter(|_| other.is_none())?.as_str()
+}
+
+/// The field `key` and the alias of each entry of `list` that has a secret.
+fn references(fields: Fields, list: &str, key: &str) -> Result<Vec<(String, String)>, String> {
+    let entries = fields.objects(list, |entry| {
+        let reference = |alias: &str| Ok((entry.required_text(key)?, alias.to_owned()));
+        alias_of(entry).map(reference).transpose()
+    })?;
+    Ok(entries.into_iter().flatten().collect())
+}

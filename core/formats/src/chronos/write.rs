@@ -1,0 +1,241 @@
+//! A job as Chronos shows it, with the fields of both versions. Posting it changes nothing.
+
+use alloc::borrow::ToOwned;
+use alloc::format;
+use alloc::string::String;
+use core::time::Duration;
+use serde_json::{Value, json};
+use tepui_jobs::{After, CatchUp, Job, OnLost, Trigger};
+use tepui_workload::{
+    Constraint, Container, ContainerKind, Fetch, NamedNetwork, Network, Secrets, Volume,
+    VolumeSource,
+};
+
+// The names of values, for reading and writing. The first of each list is the default.
+pub(super) const AFTER: [(&str, After); 3] = [
+    ("success", After::Success),
+    ("failure", After::Failure),
+    ("any", After::Any),
+];
+pub(super) const CATCH_UP: [(&str, CatchUp); 3] = [
+    ("none", CatchUp::Never),
+    ("one", CatchUp::One),
+    ("all", CatchUp::All),
+];
+pub(super) const ON_LOST: [(&str, OnLost); 2] = [("wait", OnLost::Wait), ("retry", OnLost::Retry)];
+pub(super) const KINDS: [(&str, ContainerKind); 2] = [
+    ("DOCKER", ContainerKind::Docker),
+    ("MESOS", ContainerKind::Mesos),
+];
+/// Whether a volume is read-only.
+pub(super) const MODES: [(&str, bool); 2] = [("RW", false), ("RO", true)];
+
+fn name_of<T: PartialEq>(names: &[(&'static str, T)], value: &T) -> Option<&'static str> {
+    let found = names.iter().find(|(_, named)| named == value);
+    found.map(|(name, _)| *name)
+}
+
+/// The value of `on`: which results of its parents start a job.
+#[must_use]
+pub fn after(after: After) -> &'static str {
+    name_of(&AFTER, &after).unwrap_or_default()
+}
+
+/// All keys of a job, without its status. `default_user` is shown for a job that names no user.
+#[must_use]
+pub fn definition(job: &Job, default_user: &str) -> Value {
+    // Without `..`, so that a new field does not compile until it is written.
+    let Job {
+        name,
+        description,
+        owner,
+        owner_name,
+        epsilon,
+        epsilon_text,
+        retries,
+        retry_delay,
+        retry_delay_text,
+        time_limit,
+        catch_up,
+        on_lost,
+        disabled,
+        concurrent,
+        is_async,
+        soft_error,
+        high_priority,
+        data_processing,
+        trigger,
+        after,
+        // In `task`.
+        command: _,
+        shell: _,
+        arguments: _,
+        environment: _,
+        user: _,
+        uris: _,
+        fetch: _,
+        container: _,
+        network: _,
+        constraints: _,
+        cpus: _,
+        mem: _,
+        disk: _,
+        executor: _,
+        executor_flags: _,
+        task_data: _,
+        secrets: _,
+    } = job;
+    let mut shown = task(job, default_user);
+    shown["name"] = json!(name);
+    shown["description"] = json!(description);
+    shown["owner"] = json!(owner);
+    shown["ownerName"] = json!(owner_name);
+    shown["epsilon"] = as_posted(epsilon_text.as_deref(), *epsilon);
+    shown["retries"] = json!(retries);
+    shown["maxCompletionTime"] = seconds(time_limit.unwrap_or_default());
+    shown["catchUp"] = json!(name_of(&CATCH_UP, catch_up));
+    shown["onLost"] = json!(name_of(&ON_LOST, on_lost));
+    shown["disabled"] = json!(disabled);
+    shown["concurrent"] = json!(concurrent);
+    shown["async"] = json!(is_async);
+    shown["softError"] = json!(soft_error);
+    shown["highPriority"] = json!(high_priority);
+    shown["dataProcessingJobType"] = json!(data_processing);
+    if let Some(delay) = retry_delay {
+        shown["retryDelay"] = as_posted(retry_delay_text.as_deref(), *delay);
+    }
+    add_trigger(&mut shown, trigger, *after);
+    shown
+}
+
+/// chronos-python does not send a job that has both the keys `schedule` and `parents`.
+fn add_trigger(shown: &mut Value, trigger: &Trigger, on: After) {
+    match trigger {
+        Trigger::Schedule(schedule) => {
+            shown["schedule"] = json!(schedule.text());
+            shown["scheduleTimeZone"] = json!(schedule.zone());
+        }
+        Trigger::Parents(parents) => {
+            shown["parents"] = json!(parents);
+            shown["on"] = json!(after(on));
+        }
+        Trigger::Manual => shown["manual"] = json!(true),
+    }
+}
+
+/// The fields that describe the task of a run.
+fn task(job: &Job, default_user: &str) -> Value {
+    // An image has its own default. Posting another one back would replace it.
+    let has_image = (job.container.as_ref()).is_some_and(|own| own.image.is_some());
+    let default_user = if has_image { "" } else { default_user };
+    let mut shown = json!({
+        "command": job.command,
+        "shell": job.shell,
+        "arguments": job.arguments,
+        "environmentVariables": pairs("name", job.environment.iter().map(|(k, v)| (k, v))),
+        "runAsUser": job.user.as_deref().unwrap_or(default_user),
+        "uris": job.uris,
+        "fetch": Value::from_iter(job.fetch.iter().map(fetch)),
+        "constraints": Value::from_iter(job.constraints.iter().map(Constraint::parts)),
+        "cpus": job.cpus.to_f64(),
+        "mem": job.mem.to_f64(),
+        "disk": job.disk.to_f64(),
+        "executor": job.executor,
+        "executorFlags": job.executor_flags,
+        "taskInfoData": job.task_data,
+    });
+    if let Some(described) = &job.container {
+        shown["container"] = container(described, &job.network);
+    }
+    add_secrets(&mut shown, &job.secrets);
+    shown
+}
+
+/// A job without secrets has none of these keys, because some clients fail on unknown ones.
+fn add_secrets(shown: &mut Value, secrets: &Secrets) {
+    let push = |list: &mut Value, entry| {
+        if let Some(list) = list.as_array_mut() {
+            list.push(entry);
+        }
+    };
+    for (alias, source) in &secrets.sources {
+        shown["secrets"][alias] = json!({ "source": source });
+    }
+    for (name, alias) in &secrets.variables {
+        let variable = json!({ "name": name, "secret": alias });
+        push(&mut shown["environmentVariables"], variable);
+    }
+    for (path, alias) in &secrets.files {
+        let volume = json!({ "containerPath": path, "secret": alias });
+        push(&mut shown["container"]["volumes"], volume);
+    }
+    if let Some(alias) = &secrets.pull_config {
+        shown["container"]["pullConfig"] = json!({ "secret": alias });
+    }
+}
+
+/// A whole number if possible: typed clients of Chronos read an integer.
+fn seconds(duration: Duration) -> Value {
+    match duration.subsec_millis() {
+        0 => json!(duration.as_secs()),
+        _ => json!(duration.as_millis() as f64 / 1e3),
+    }
+}
+
+pub(super) fn iso(duration: Duration) -> String {
+    format!("PT{}S", seconds(duration))
+}
+
+fn as_posted(text: Option<&str>, duration: Duration) -> Value {
+    json!(text.map_or_else(|| iso(duration), str::to_owned))
+}
+
+fn pairs<'a>(name_key: &str, pairs: impl Iterator<Item = (&'a String, &'a String)>) -> Value {
+    Value::from_iter(pairs.map(|(name, value)| json!({ name_key: name, "value": value })))
+}
+
+fn fetch(file: &Fetch) -> Value {
+    json!({
+        "uri": file.uri,
+        "extract": file.extract,
+        "executable": file.executable,
+        "cache": file.cache,
+        "output_file": file.output_file.as_deref().unwrap_or_default(),
+    })
+}
+
+fn container(container: &Container, network: &Network) -> Value {
+    let (mode, named) = match network {
+        Network::Host => ("HOST", &[][..]),
+        Network::Bridge => ("BRIDGE", &[][..]),
+        Network::None => ("NONE", &[][..]),
+        Network::Named(named) => ("USER", &named[..]),
+    };
+    let info = |network: &NamedNetwork| {
+        let labels = pairs("key", network.labels.iter());
+        json!({ "name": network.name, "labels": labels })
+    };
+    let mut shown = json!({
+        "type": name_of(&KINDS, &container.kind),
+        "image": container.image.as_deref().unwrap_or_default(),
+        "network": mode,
+        "networkInfos": Value::from_iter(named.iter().map(info)),
+        "volumes": Value::from_iter(container.volumes.iter().filter_map(volume)),
+        "forcePullImage": container.force_pull,
+        "privileged": container.privileged,
+        "parameters": pairs("key", container.parameters.iter().map(|(k, v)| (k, v))),
+    });
+    if let Some(first) = named.first() {
+        shown["networkName"] = json!(first.name);
+    }
+    shown
+}
+
+/// Jobs have no other volumes than paths of the host.
+fn volume(volume: &Volume) -> Option<Value> {
+    let VolumeSource::Host(path) = &volume.source else {
+        return None;
+    };
+    let mode = name_of(&MODES, &volume.read_only);
+    Some(json!({ "hostPath": path, "containerPath": volume.container_path, "mode": mode }))
+}

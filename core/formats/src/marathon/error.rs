@@ -1,0 +1,86 @@
+//! Why a document cannot be read.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use tepui_services::Problem;
+
+/// Further problems of a document are not reported.
+pub const PROBLEMS_MAX: usize = 100;
+
+/// The problems of one document. `Display` lists them for people.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Error {
+    /// Values have the wrong type or are missing.
+    WrongTypes(Vec<WrongType>),
+    /// All values have the right type, but some break rules.
+    Invalid(Vec<Problem>),
+}
+
+/// A value that has the wrong type or is missing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WrongType {
+    /// As [`Problem::path`].
+    pub path: String,
+    /// What the reader has expected.
+    pub mismatch: Mismatch,
+}
+
+/// How a value differs from what the reader expects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "each variant has its message")]
+pub enum Mismatch {
+    #[error("is missing")]
+    Missing,
+    #[error("expected a JSON object")]
+    NotObject,
+    #[error("expected a JSON array")]
+    NotArray,
+    #[error("expected a JSON string")]
+    NotString,
+    #[error("expected a JSON boolean")]
+    NotBoolean,
+    #[error("expected a JSON number")]
+    NotNumber,
+    #[error("expected a whole number")]
+    NotWhole,
+    #[error("expected a time such as 2026-01-02T03:04:05.678Z")]
+    NotTime,
+}
+
+impl WrongType {
+    /// The problem as the API reports it, with the code that Marathon's clients expect.
+    #[must_use]
+    pub fn into_problem(self) -> Problem {
+        let code = match self.mismatch {
+            Mismatch::Missing => "error.path.missing",
+            Mismatch::NotObject => "error.expected.jsobject",
+            Mismatch::NotArray => "error.expected.jsarray",
+            Mismatch::NotString => "error.expected.jsstring",
+            Mismatch::NotBoolean => "error.expected.jsboolean",
+            Mismatch::NotNumber => "error.expected.jsnumber",
+            Mismatch::NotWhole => "error.expected.int",
+            Mismatch::NotTime => "error.expected.date",
+        };
+        Problem::new(self.path, code)
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let lines: Vec<String> = match self {
+            Error::WrongTypes(all) => {
+                let line = |one: &WrongType| format!("{}: {}", one.path, one.mismatch);
+                all.iter().map(line).collect()
+            }
+            Error::Invalid(all) => {
+                let line = |one: &Problem| format!("{}: {}", one.path, one.message);
+                all.iter().map(line).collect()
+            }
+        };
+        f.write_str(&lines.join("; "))
+    }
+}
+
+impl core::error::Error for Error {}

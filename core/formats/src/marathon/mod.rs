@@ -1,0 +1,9 @@
+//! Marathon's JSON for apps, pods and groups.
+//!
+//! The reader accepts the forms of Marathon 0.13 to 1.9, and everything that the writer produces.
+
+mod error;
+pub mod read;
+pub mod write;
+
+pub use error::{Error, Mismatch, PROBLEMS_MAX, WrongType};

@@ -1,0 +1,116 @@
+//! Reads `rollout` and `autoscale`, from their keys or from the labels that stand for them.
+
+use super::{Field, Problems};
+use alloc::format;
+use alloc::string::{String, ToString};
+use tepui_services::{App, Autoscale, PathId, Rollout};
+
+/// Has `rollout` as JSON, for clients that fail on keys that they do not know.
+pub const ROLLOUT_LABEL: &str = "TEPUI_ROLLOUT";
+/// The same for `autoscale`.
+pub const AUTOSCALE_LABEL: &str = "TEPUI_AUTOSCALE";
+
+const ROLLOUT_KEYS: &str = "deadlineSeconds, autoRevert, canaries, autoPromoteSeconds, \
+                            minUptimeSeconds";
+const AUTOSCALE_KEYS: &str = "minInstances, maxInstances, cpu, requestsPerSecond, \
+                              scaleDownAfterSeconds, sleepAfterSeconds";
+
+/// Call it after the labels and the instances of `app` were read.
+pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
+    let (label, id) = (app.labels.remove(ROLLOUT_LABEL), &app.id);
+    if let Some(rollout) = setting(json, (id, "rollout", ROLLOUT_KEYS), label, rollout) {
+        app.rollout = rollout;
+    }
+    let label = app.labels.remove(AUTOSCALE_LABEL);
+    let read = |json: &Field<'_>| (autoscale(json), json.at("currentInstances").count());
+    let found = setting(json, (id, "autoscale", AUTOSCALE_KEYS), label, read);
+    let Some((rules, shown)) = found else {
+        return;
+    };
+    app.autoscale = rules;
+    let Some(rules) = rules else { return };
+    let embedded = json.at("tepui").at("autoscale").at("instances");
+    if shown.or(embedded.count()) == Some(app.instances) {
+        // The app was read and is sent back. That must not suspend it if it sleeps.
+        app.instances = rules.bounded(current.map_or(app.instances, |one| one.instances));
+    } else if app.instances > 0 && json.at("instances").is_missing() {
+        app.instances = rules.bounded(app.instances);
+    }
+}
+
+/// `None` if neither the key nor the label is given.
+fn setting<T>(
+    json: &Field<'_>,
+    (id, key, keys): (&PathId, &str, &str),
+    label: Option<String>,
+    read: impl Fn(&Field<'_>) -> T,
+) -> Option<T> {
+    let given = json.at(key);
+    if let Some(all) = given.value().as_object()
+        && (all.is_empty() || keys.split(", ").any(|one| all.contains_key(one)))
+    {
+        return Some(read(&given));
+    }
+    // Unknown keys are accepted, so definitions may have one of this name for another program.
+    if !given.is_missing() {
+        json.hint(
+            id,
+            &format!("{key} is ignored, because it has none of {keys}"),
+        );
+    }
+    let refuse = |why: String| {
+        json.at("labels")
+            .invalid(format!("the label of {key}: {why}"));
+    };
+    let value = serde_json::from_str(&label?);
+    let value = value.map_err(|why| refuse(why.to_string())).ok()?;
+    let problems = Problems::default();
+    let result = problems.root(&value).object().map(read);
+    for problem in problems.into_list() {
+        refuse(format!("{} {}", problem.path, problem.message));
+    }
+    result
+}
+
+/// A misspelt key would silently leave an upgrade without its guard.
+fn refuse_unknown(json: &Field<'_>, keys: &str) {
+    let is_known = |key: &str| key == "currentInstances" || keys.split(", ").any(|one| one == key);
+    for (_, field) in json.entries().filter(|(key, _)| !is_known(key)) {
+        field.invalid(format!("is unknown: use {keys}"));
+    }
+}
+
+fn rollout(json: &Field<'_>) -> Rollout {
+    refuse_unknown(json, ROLLOUT_KEYS);
+    let deadline = json.at("deadlineSeconds").seconds();
+    Rollout {
+        deadline,
+        auto_revert: json.at("autoRevert").flag().unwrap_or(deadline.is_some()),
+        canaries: json.at("canaries").count().unwrap_or(0),
+        auto_promote: json.at("autoPromoteSeconds").seconds(),
+        min_uptime: json.at("minUptimeSeconds").seconds(),
+    }
+}
+
+fn autoscale(json: &Field<'_>) -> Option<Autoscale> {
+    if json.is_empty() {
+        return None;
+    }
+    refuse_unknown(json, AUTOSCALE_KEYS);
+    let (min, sleep) = (
+        json.at("minInstances").count(),
+        json.at("sleepAfterSeconds"),
+    );
+    if min != Some(0) && !sleep.is_missing() {
+        sleep.invalid("needs minInstances 0");
+    }
+    let down_after = json.at("scaleDownAfterSeconds").seconds();
+    Some(Autoscale {
+        min: min.unwrap_or(1),
+        max: json.at("maxInstances").required().count()?,
+        cpu: json.at("cpu").ratio(10.0),
+        requests: json.at("requestsPerSecond").ratio(1e6),
+        down_after: down_after.unwrap_or(Autoscale::DOWN_AFTER),
+        sleep_after: sleep.seconds().unwrap_or(Autoscale::SLEEP_AFTER),
+    })
+}

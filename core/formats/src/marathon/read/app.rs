@@ -1,0 +1,314 @@
+//! Reads an app.
+
+use super::{Field, adaptive, checks, container, either, ignored, lists, network};
+use alloc::borrow::ToOwned;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use tepui_core::resources::Role;
+use tepui_services::{App, KillSelection, PathId, UnreachableStrategy, UpgradeStrategy};
+use tepui_workload::{Constraint, Fetch, Limit, ResourceLimits};
+
+/// With the value `true`, the app runs one task on every agent that satisfies its constraints. It
+/// is a label because clients keep labels when they read an app and send it back.
+pub const EVERY_AGENT_LABEL: &str = "TEPUI_EVERY_AGENT";
+
+/// What a definition refers to.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Surroundings<'a> {
+    /// The definition that the request replaces or changes.
+    pub current: Option<&'a App>,
+    /// For an app within a group: the ids of all apps and groups of the request.
+    pub listed: Option<&'a BTreeSet<PathId>>,
+}
+
+/// Replaces the fields of `app` that the object has.
+pub fn apply(json: &Field<'_>, app: &mut App, around: Surroundings<'_>) {
+    let was_resident = app.is_resident();
+    command(json, app);
+    resources(json, app);
+    files(json, app, around.current);
+    if let Some(given) = json.at("container").object() {
+        // The old web interface removes a container by sending an empty one.
+        app.container = (!given.is_empty()).then(|| container::read(given));
+        app.linux = container::linux(&given.at("linuxInfo").if_set());
+        container::secrets(given, &mut app.secrets);
+        app.disk_constraints = container::disk_constraints(given, "containerPath");
+    }
+    secrets(&json.at("secrets"), app);
+    if !json.at("tty").is_missing() {
+        app.tty = json.at("tty").if_set().flag().unwrap_or(false);
+    }
+    replace(
+        &mut app.health_checks,
+        &json.at("healthChecks"),
+        checks::health,
+    );
+    replace(
+        &mut app.readiness_checks,
+        &json.at("readinessChecks"),
+        checks::readiness,
+    );
+    network::apply(json, app, around.current);
+    replace(&mut app.constraints, &json.at("constraints"), constraint);
+    let id = app.id.clone();
+    replace(&mut app.dependencies, &json.at("dependencies"), |item| {
+        dependency(item, &id, around.listed)
+    });
+    labels(&json.at("labels"), app);
+    if app.is_resident() && !was_resident {
+        (app.upgrade, app.unreachable) = (UpgradeStrategy::RESIDENT, UnreachableStrategy::Disabled);
+    }
+    policies(json, app);
+    adaptive::apply(json, app, around.current);
+    if !json.at("check").is_missing() {
+        let given = json.at("check").if_set();
+        app.check = checks::by_agent(&given, false, &checks::numbered_port);
+    }
+    if !json.at("resourceLimits").is_missing() {
+        app.limits = limits(&json.at("resourceLimits").if_set());
+    }
+    ignored::drop_from(json, app);
+}
+
+/// Replaces `list` if the field is given.
+fn replace<T>(list: &mut Vec<T>, field: &Field<'_>, read: impl Fn(&Field<'_>) -> Option<T>) {
+    if !field.is_missing() {
+        *list = field.items().filter_map(|item| read(&item)).collect();
+    }
+}
+
+fn command(json: &Field<'_>, app: &mut App) {
+    let (cmd, args) = (json.at("cmd"), json.at("args"));
+    // Elsewhere `null` leaves a field as it is. Here it is the only way from one form to the other.
+    let is_null = |key| {
+        json.value()
+            .get(key)
+            .is_some_and(serde_json::Value::is_null)
+    };
+    if is_null("cmd") && !args.is_empty() {
+        app.cmd = None;
+    }
+    if is_null("args") && !cmd.is_empty() {
+        app.args.clear();
+    }
+    app.cmd = cmd.string().or(app.cmd.take());
+    if !args.is_missing() {
+        app.args = args.strings();
+    }
+    app.user = json.at("user").string().or(app.user.take());
+    if let Some(executor) = json.at("executor").string() {
+        app.executor = executor;
+    }
+    if let Some(env) = json.at("env").object() {
+        (app.env, app.secrets.variables) = variables(env);
+    }
+}
+
+/// The variables with values, and those with the aliases of secrets.
+pub fn variables(env: &Field<'_>) -> (BTreeMap<String, String>, BTreeMap<String, String>) {
+    let (mut plain, mut secret) = (BTreeMap::new(), BTreeMap::new());
+    for (name, value) in env.entries() {
+        if value.value().get("secret").is_some() {
+            let alias = value.at("secret").required().string().unwrap_or_default();
+            secret.insert(name.to_owned(), alias);
+        } else if let Some(text) = value.required().string() {
+            plain.insert(name.to_owned(), text);
+        }
+    }
+    (plain, secret)
+}
+
+pub fn secrets(given: &Field<'_>, app: &mut App) {
+    // Clients send an empty list or text for no secrets, too.
+    if given.is_missing() {
+        return;
+    }
+    let given = given.clone().if_set();
+    let source = |(alias, secret): (&str, Field<'_>)| {
+        let source = secret
+            .required()
+            .object()?
+            .at("source")
+            .required()
+            .string()?;
+        Some((alias.to_owned(), source))
+    };
+    app.secrets.sources = given.entries().filter_map(source).collect();
+}
+
+fn resources(json: &Field<'_>, app: &mut App) {
+    let scalar = |key, before| json.at(key).amount().unwrap_or(before);
+    app.cpus = scalar("cpus", app.cpus);
+    app.mem = scalar("mem", app.mem);
+    app.disk = scalar("disk", app.disk);
+    // Less would be rounded up to the minimum.
+    if json
+        .at("cpus")
+        .number()
+        .is_some_and(|cpus| (0.0..0.001).contains(&cpus))
+    {
+        json.at("cpus").invalid("must be at least 0.001");
+    }
+    app.gpus = json.at("gpus").count().unwrap_or(app.gpus);
+    app.instances = json.at("instances").count().unwrap_or(app.instances);
+    app.role = role(&json.at("role")).or(app.role.take());
+    replace(
+        &mut app.accepted_roles,
+        &json.at("acceptedResourceRoles"),
+        role,
+    );
+}
+
+pub fn role(field: &Field<'_>) -> Option<Role> {
+    let role = Role::new(field.text()?);
+    role.map_err(|error| field.invalid(error.to_string())).ok()
+}
+
+pub fn file(item: &Field<'_>) -> Fetch {
+    Fetch {
+        uri: item.at("uri").required().string().unwrap_or_default(),
+        extract: item.at("extract").flag().unwrap_or(true),
+        executable: item.at("executable").flag().unwrap_or(false),
+        cache: item.at("cache").flag().unwrap_or(false),
+        output_file: item.at("destPath").name().or(item.at("outputFile").name()),
+    }
+}
+
+fn files(json: &Field<'_>, app: &mut App, current: Option<&App>) {
+    let (uris, fetch) = (json.at("uris"), json.at("fetch"));
+    let old = |list: &Field<'_>| {
+        list.strings()
+            .iter()
+            .map(|uri| Fetch::of_uri(uri))
+            .collect()
+    };
+    let given = lists(
+        (&uris, old),
+        (&fetch, |list| {
+            list.objects().map(|item| file(&item)).collect()
+        }),
+    );
+    let agree = |one: &Vec<Fetch>, other: &Vec<Fetch>| {
+        one.iter()
+            .map(|file| &file.uri)
+            .eq(other.iter().map(|file| &file.uri))
+    };
+    match either(given, current.map(|current| &current.fetch), agree) {
+        Ok(Some(files)) => app.fetch = files,
+        Ok(None) => {}
+        Err(()) => uris.invalid("You cannot specify both uris and fetch fields"),
+    }
+    // Marathon 1.4 copies these files to a store of its own, from which tasks fetch them.
+    let stored: Vec<Fetch> = old(&json.at("storeUrls").if_set());
+    let known: BTreeSet<String> = app.fetch.iter().map(|file| file.uri.clone()).collect();
+    (app.fetch).extend(stored.into_iter().filter(|file| !known.contains(&file.uri)));
+}
+
+pub fn constraint(item: &Field<'_>) -> Option<Constraint> {
+    // The scheduler checks the value, after it has limited the cost of all patterns.
+    let constraint = Constraint::read(&item.strings());
+    constraint
+        .map_err(|error| item.invalid(error.to_string()))
+        .ok()
+}
+
+/// Marathon resolves `../db` from the app if it is posted alone, and from its group if it is posted
+/// in one. Users expect either, so within a group the one that names something is used.
+fn dependency(item: &Field<'_>, app: &PathId, listed: Option<&BTreeSet<PathId>>) -> Option<PathId> {
+    let text = item.text()?;
+    let from_group = app.parent().unwrap_or_else(PathId::root).join(text);
+    let from_app = app.join(text);
+    let is_listed = |id: &Result<PathId, _>| {
+        id.as_ref()
+            .is_ok_and(|id| listed.is_some_and(|listed| listed.contains(id)))
+    };
+    // An app has no members, so `db` can only be a neighbour.
+    let starts_at_app = text.starts_with("..")
+        && (listed.is_none()
+            || from_group.is_err()
+            || is_listed(&from_app) && !is_listed(&from_group));
+    let id = if starts_at_app { from_app } else { from_group };
+    id.map_err(|error| item.invalid(error.to_string())).ok()
+}
+
+pub fn labels(labels: &Field<'_>, app: &mut App) {
+    if labels.is_missing() {
+        return;
+    }
+    app.labels = labels.texts_by_name();
+    let choices = [("true", true), ("false", false)];
+    app.every_agent = labels
+        .at(EVERY_AGENT_LABEL)
+        .choice(&choices)
+        .unwrap_or(false);
+}
+
+fn policies(json: &Field<'_>, app: &mut App) {
+    backoff(json, ["backoffSeconds", "maxLaunchDelaySeconds"], app);
+    app.kill_grace = json
+        .at("taskKillGracePeriodSeconds")
+        .seconds()
+        .or(app.kill_grace);
+    strategies(json, "upgradeStrategy", app);
+}
+
+/// Apps and pods have other keys for the first and the longest delay.
+pub fn backoff(json: &Field<'_>, [first, max]: [&str; 2], app: &mut App) {
+    let backoff = &mut app.backoff;
+    backoff.first = json.at(first).seconds().unwrap_or(backoff.first);
+    backoff.factor = (json.at("backoffFactor").ratio(1e6)).unwrap_or(backoff.factor);
+    backoff.max = json.at(max).seconds().unwrap_or(backoff.max);
+}
+
+/// Apps and pods have other keys for the strategy of upgrades.
+pub fn strategies(json: &Field<'_>, upgrade: &str, app: &mut App) {
+    let selections = [
+        ("YOUNGEST_FIRST", KillSelection::YoungestFirst),
+        ("OLDEST_FIRST", KillSelection::OldestFirst),
+    ];
+    app.kill_selection = json
+        .at("killSelection")
+        .choice(&selections)
+        .unwrap_or(app.kill_selection);
+    if let Some(strategy) = json.at(upgrade).object() {
+        let default = match app.is_resident() {
+            true => UpgradeStrategy::RESIDENT,
+            false => UpgradeStrategy::DEFAULT,
+        };
+        let share = |key, default| strategy.at(key).ratio(1.0).unwrap_or(default);
+        app.upgrade = UpgradeStrategy {
+            minimum_health_capacity: share(
+                "minimumHealthCapacity",
+                default.minimum_health_capacity,
+            ),
+            maximum_over_capacity: share("maximumOverCapacity", default.maximum_over_capacity),
+        };
+    }
+    let strategy = json.at("unreachableStrategy");
+    if strategy.value().is_string() {
+        let disabled = strategy.choice(&[("disabled", UnreachableStrategy::Disabled)]);
+        app.unreachable = disabled.unwrap_or(app.unreachable);
+    } else if strategy.object().is_some() {
+        // The second names are those of the first releases of 1.4.
+        let seconds = |key, old| strategy.at(key).seconds().or(strategy.at(old).seconds());
+        let inactive = seconds("inactiveAfterSeconds", "unreachableInactiveAfterSeconds");
+        let expunge = seconds("expungeAfterSeconds", "unreachableExpungeAfterSeconds");
+        app.unreachable = UnreachableStrategy::Enabled {
+            inactive_after: inactive.unwrap_or_default(),
+            expunge_after: expunge.or(inactive).unwrap_or_default(),
+        };
+    }
+}
+
+pub fn limits(json: &Field<'_>) -> ResourceLimits {
+    json.object();
+    let limit = |field: Field<'_>| match field.value().is_string() {
+        true => field.choice(&[("unlimited", Limit::Unlimited)]),
+        false => field.amount().map(Limit::AtMost),
+    };
+    ResourceLimits {
+        cpus: limit(json.at("cpus")),
+        mem: limit(json.at("mem")),
+    }
+}

@@ -1,0 +1,126 @@
+//! Reads health checks and readiness checks.
+
+use super::Field;
+use alloc::string::String;
+use alloc::vec::Vec;
+use tepui_services::{HealthCheck, HealthProtocol, ReadinessCheck};
+
+pub const HEALTH_PROTOCOLS: [(&str, HealthProtocol); 7] = [
+    ("HTTP", HealthProtocol::Http),
+    ("HTTPS", HealthProtocol::Https),
+    ("TCP", HealthProtocol::Tcp),
+    ("COMMAND", HealthProtocol::Command),
+    ("MESOS_HTTP", HealthProtocol::MesosHttp),
+    ("MESOS_HTTPS", HealthProtocol::MesosHttps),
+    ("MESOS_TCP", HealthProtocol::MesosTcp),
+];
+
+pub fn health(json: &Field<'_>) -> Option<HealthCheck> {
+    json.object()?;
+    let default = HealthCheck::default();
+    let seconds = |key, default| json.at(key).seconds().unwrap_or(default);
+    let (command, failures) = (json.at("command"), json.at("maxConsecutiveFailures"));
+    let versions = [("IPv4", false), ("IPv6", true)];
+    Some(HealthCheck {
+        protocol: json
+            .at("protocol")
+            .choice(&HEALTH_PROTOCOLS)
+            .unwrap_or(default.protocol),
+        path: json.at("path").name(),
+        command: command
+            .object()
+            .and_then(|command| command.at("value").string()),
+        port_index: json.at("portIndex").count(),
+        port: json.at("port").port(),
+        grace_period: seconds("gracePeriodSeconds", default.grace_period),
+        interval: seconds("intervalSeconds", default.interval),
+        timeout: seconds("timeoutSeconds", default.timeout),
+        max_consecutive_failures: failures.count().unwrap_or(default.max_consecutive_failures),
+        delay: seconds("delaySeconds", default.delay),
+        ignore_http_1xx: json.at("ignoreHttp1xx").flag().unwrap_or(false),
+        ipv6: json.at("ipProtocol").choice(&versions).unwrap_or(false),
+        arguments: Vec::new(),
+    })
+}
+
+/// Reads the port in `http` or `tcp` into the check.
+pub type PortReader<'a> = &'a dyn Fn(&Field<'_>, &mut HealthCheck);
+
+pub fn numbered_port(json: &Field<'_>, check: &mut HealthCheck) {
+    check.port = json.at("port").port();
+    check.port_index = json.at("portIndex").count();
+}
+
+/// `shell` or `argv` in the `command` of an `exec`.
+pub fn exec(json: &Field<'_>) -> (Option<String>, Vec<String>) {
+    let command = json.at("command").required();
+    command.object();
+    (command.at("shell").string(), command.at("argv").strings())
+}
+
+/// A check in the form with `http`, `tcp` or `exec`: a `check`, or the `healthCheck` of a pod's
+/// container. Only the latter `has_verdict`.
+pub fn by_agent(json: &Field<'_>, has_verdict: bool, port: PortReader<'_>) -> Option<HealthCheck> {
+    json.object()?;
+    let mut check = HealthCheck::default();
+    let [http, tcp, run] = ["http", "tcp", "exec"].map(|key| json.at(key));
+    match (http.object(), tcp.object(), run.object()) {
+        (Some(http), None, None) => {
+            let schemes = [
+                ("HTTP", HealthProtocol::MesosHttp),
+                ("HTTPS", HealthProtocol::MesosHttps),
+            ];
+            check.protocol = http.at("scheme").choice(&schemes).unwrap_or(schemes[0].1);
+            check.path = http.at("path").name();
+            port(http, &mut check);
+        }
+        (None, Some(tcp), None) => {
+            check.protocol = HealthProtocol::MesosTcp;
+            port(tcp, &mut check);
+        }
+        (None, None, Some(run)) => {
+            check.protocol = HealthProtocol::Command;
+            (check.command, check.arguments) = exec(run);
+        }
+        _ => json.invalid("must have exactly one of http, tcp and exec"),
+    }
+    let seconds = |key, default| json.at(key).seconds().unwrap_or(default);
+    check.interval = seconds("intervalSeconds", check.interval);
+    check.timeout = seconds("timeoutSeconds", check.timeout);
+    check.delay = seconds("delaySeconds", check.delay);
+    if has_verdict {
+        check.grace_period = seconds("gracePeriodSeconds", check.grace_period);
+        let failures = json.at("maxConsecutiveFailures").count();
+        check.max_consecutive_failures = failures.unwrap_or(check.max_consecutive_failures);
+    }
+    Some(check)
+}
+
+pub fn readiness(json: &Field<'_>) -> Option<ReadinessCheck> {
+    json.object()?;
+    let default = ReadinessCheck::default();
+    let protocols = [("HTTP", false), ("HTTPS", true)];
+    let statuses = json.at("httpStatusCodesForReady");
+    Some(ReadinessCheck {
+        name: json.at("name").string().unwrap_or(default.name),
+        https: json.at("protocol").choice(&protocols).unwrap_or(false),
+        path: json.at("path").string().unwrap_or(default.path),
+        port_name: json.at("portName").string().unwrap_or(default.port_name),
+        interval: json
+            .at("intervalSeconds")
+            .seconds()
+            .unwrap_or(default.interval),
+        timeout: json
+            .at("timeoutSeconds")
+            .seconds()
+            .unwrap_or(default.timeout),
+        statuses: match statuses.is_empty() {
+            true => default.statuses,
+            false => statuses
+                .items()
+                .filter_map(|code| code.whole(999))
+                .collect(),
+        },
+        preserve_last_response: json.at("preserveLastResponse").flag().unwrap_or(false),
+    })
+}

@@ -1,0 +1,327 @@
+//! A position in a JSON document, which records problems with their paths.
+//!
+//! Reading continues after a problem, with a default in place of the value, so that one answer
+//! reports all problems. `null` counts as missing. Unknown keys are ignored, as in Marathon.
+
+use crate::Hints;
+use crate::marathon::{Error, Mismatch, PROBLEMS_MAX, WrongType};
+use alloc::borrow::ToOwned;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::cell::RefCell;
+use core::time::Duration;
+use serde_json::Value;
+use tepui_core::resources::Scalar;
+use tepui_services::{PathId, Problem, Ratio};
+use tepui_workload::Container;
+
+/// About 30 years.
+const SECONDS_MAX: f64 = 1e9;
+
+/// The problems of one document.
+#[derive(Debug, Default)]
+pub struct Problems {
+    wrong_types: RefCell<Vec<WrongType>>,
+    invalid: RefCell<Vec<Problem>>,
+    hints: RefCell<Hints>,
+}
+
+impl Problems {
+    /// The whole document.
+    pub fn root<'a>(&'a self, value: &'a Value) -> Field<'a> {
+        Field {
+            value,
+            path: String::new(),
+            problems: self,
+        }
+    }
+
+    /// All problems, as the API reports them.
+    pub(super) fn into_list(self) -> Vec<Problem> {
+        let wrong_types = self.wrong_types.into_inner().into_iter();
+        let wrong_types = wrong_types.map(WrongType::into_problem);
+        wrong_types.chain(self.invalid.into_inner()).collect()
+    }
+
+    /// Moves the hints that reading has found to `hints`.
+    pub(super) fn move_hints(&self, hints: &mut Hints) {
+        hints.append(self.hints.take());
+    }
+
+    /// Returns `read` if there was no problem.
+    ///
+    /// # Errors
+    /// The problems that reading has found.
+    pub fn or<T>(&self, read: T) -> Result<T, Error> {
+        let wrong_types = self.wrong_types.take();
+        let invalid = self.invalid.take();
+        // The defaults in place of wrong values may break rules that the client did not break.
+        if !wrong_types.is_empty() {
+            return Err(Error::WrongTypes(wrong_types));
+        }
+        match invalid.is_empty() {
+            true => Ok(read),
+            false => Err(Error::Invalid(invalid)),
+        }
+    }
+}
+
+/// A value that may be missing. A method that converts it returns `None` if it is missing. If it
+/// has another type, the method also records a problem.
+#[derive(Clone, Debug)]
+pub struct Field<'a> {
+    value: &'a Value,
+    path: String,
+    problems: &'a Problems,
+}
+
+impl<'a> Field<'a> {
+    /// Runs `read`, and records only the values that have the wrong type.
+    pub(super) fn check_types(&self, read: impl FnOnce(&Field<'a>)) {
+        let earlier = self.problems.invalid.take();
+        let hints = self.problems.hints.take();
+        read(self);
+        self.problems.invalid.replace(earlier);
+        self.problems.hints.replace(hints);
+    }
+
+    /// Records that a valid setting of `app` does not have the effect that it seems to have.
+    pub(super) fn hint(&self, app: &PathId, text: &str) {
+        let mut hints = self.problems.hints.borrow_mut();
+        hints.add(&format!("{app}: {text}."));
+    }
+
+    /// Records what every agent will refuse in the container of `app`.
+    pub(super) fn hint_at_obstacles(&self, app: &PathId, container: &Container, maps_ports: bool) {
+        let mut hints = self.problems.hints.borrow_mut();
+        hints.add_of_container(app, container, maps_ports);
+    }
+
+    /// `null` if the value is missing.
+    pub fn value(&self) -> &'a Value {
+        self.value
+    }
+
+    /// The value of a key of this object.
+    pub fn at(&self, key: &str) -> Field<'a> {
+        Field {
+            value: self.value.get(key).unwrap_or(&Value::Null),
+            path: format!("{}/{key}", self.path),
+            problems: self.problems,
+        }
+    }
+
+    /// Whether it is absent or `null`.
+    pub fn is_missing(&self) -> bool {
+        self.value.is_null()
+    }
+
+    /// Whether it is missing, or an empty text, list or object.
+    pub fn is_empty(&self) -> bool {
+        match self.value {
+            Value::Null => true,
+            Value::String(text) => text.is_empty(),
+            Value::Array(items) => items.is_empty(),
+            Value::Object(entries) => entries.is_empty(),
+            Value::Bool(_) | Value::Number(_) => false,
+        }
+    }
+
+    /// Makes an empty value of any type, and `false`, count as missing.
+    pub fn if_set(mut self) -> Field<'a> {
+        if self.is_empty() || *self.value == false {
+            self.value = &Value::Null;
+        }
+        self
+    }
+
+    /// Records a problem if the value is missing.
+    pub fn required(self) -> Field<'a> {
+        if self.is_missing() {
+            self.wrong_type(Mismatch::Missing);
+        }
+        self
+    }
+
+    /// This field, if it is an object.
+    pub fn object(&self) -> Option<&Field<'a>> {
+        let object = self.expect(Mismatch::NotObject, Value::as_object);
+        object.map(|_| self)
+    }
+
+    /// A string, borrowed from the document.
+    pub fn text(&self) -> Option<&'a str> {
+        self.expect(Mismatch::NotString, Value::as_str)
+    }
+
+    /// A copy of a string.
+    pub fn string(&self) -> Option<String> {
+        self.text().map(str::to_owned)
+    }
+
+    /// An empty text counts as missing.
+    pub fn name(&self) -> Option<String> {
+        self.string().filter(|text| !text.is_empty())
+    }
+
+    pub(super) fn flag(&self) -> Option<bool> {
+        self.expect(Mismatch::NotBoolean, Value::as_bool)
+    }
+
+    pub(super) fn number(&self) -> Option<f64> {
+        self.expect(Mismatch::NotNumber, Value::as_f64)
+    }
+
+    /// A number from `min` to `max`.
+    pub fn within(&self, min: f64, max: f64) -> Option<f64> {
+        let number = self.number()?;
+        if (min..=max).contains(&number) {
+            return Some(number);
+        }
+        self.invalid(format!("got {}, expected {min} to {max}", self.value));
+        None
+    }
+
+    /// A whole number from 0 to `max`. `2.0` counts as whole.
+    pub fn whole<T: TryFrom<u64>>(&self, max: u32) -> Option<T> {
+        let number = self.within(0.0, f64::from(max))?;
+        if number % 1.0 != 0.0 {
+            self.wrong_type(Mismatch::NotWhole);
+            return None;
+        }
+        T::try_from(number as u64).ok()
+    }
+
+    /// The amount of a resource.
+    pub fn amount(&self) -> Option<Scalar> {
+        Scalar::from_f64(self.within(0.0, 1e12)?).ok()
+    }
+
+    /// A whole number from 0 on.
+    pub fn count(&self) -> Option<u32> {
+        self.whole(u32::MAX)
+    }
+
+    pub(super) fn seconds(&self) -> Option<Duration> {
+        // `abs` turns -0.0 into 0.0.
+        Some(Duration::from_secs_f64(
+            self.within(0.0, SECONDS_MAX)?.abs(),
+        ))
+    }
+
+    pub(super) fn ratio(&self, max: f64) -> Option<Ratio> {
+        Ratio::from_f64(self.within(0.0, max)?)
+    }
+
+    pub(super) fn port(&self) -> Option<u16> {
+        self.whole(u32::from(u16::MAX))
+    }
+
+    /// The meaning of a text that must be one of `choices`, in any case.
+    pub fn choice<T: Copy>(&self, choices: &[(&str, T)]) -> Option<T> {
+        let text = self.text()?;
+        let found = choices
+            .iter()
+            .find(|(name, _)| name.eq_ignore_ascii_case(text));
+        if found.is_none() {
+            let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
+            let (text, names) = (excerpt(text), names.join(", "));
+            self.invalid(format!("got '{text}', expected one of {names}"));
+        }
+        found.map(|(_, meaning)| *meaning)
+    }
+
+    /// The items of a list. There are none if the list is missing.
+    pub fn items(&self) -> impl Iterator<Item = Field<'a>> {
+        let items = self.expect(Mismatch::NotArray, Value::as_array);
+        items
+            .into_iter()
+            .flatten()
+            .enumerate()
+            .map(|(index, value)| {
+                let item = Field {
+                    value,
+                    path: match self.path.is_empty() {
+                        true => format!("/({index})"),
+                        false => format!("{}({index})", self.path),
+                    },
+                    problems: self.problems,
+                };
+                item.required()
+            })
+    }
+
+    /// The items of a list of objects.
+    pub fn objects(&self) -> impl Iterator<Item = Field<'a>> {
+        self.items().filter(|item| item.object().is_some())
+    }
+
+    /// The items of a list of strings.
+    pub fn strings(&self) -> Vec<String> {
+        self.items().filter_map(|item| item.string()).collect()
+    }
+
+    /// The entries of an object. There are none if the object is missing.
+    pub fn entries(&self) -> impl Iterator<Item = (&'a str, Field<'a>)> {
+        let entries = self.expect(Mismatch::NotObject, Value::as_object);
+        let keys = entries.into_iter().flat_map(serde_json::Map::keys);
+        keys.map(|key| (key.as_str(), self.at(key)))
+    }
+
+    /// An object whose values are texts.
+    pub fn texts_by_name(&self) -> BTreeMap<String, String> {
+        self.entries()
+            .filter_map(|(key, value)| Some((key.to_owned(), value.required().string()?)))
+            .collect()
+    }
+
+    /// Records that the value breaks a rule.
+    pub fn invalid(&self, error: impl Into<String>) {
+        record(&self.problems.invalid, Problem::new(self.path(), error));
+    }
+
+    pub(super) fn wrong_type(&self, mismatch: Mismatch) {
+        let path = self.path().to_owned();
+        record(&self.problems.wrong_types, WrongType { path, mismatch });
+    }
+
+    fn expect<T>(
+        &self,
+        otherwise: Mismatch,
+        convert: impl FnOnce(&'a Value) -> Option<T>,
+    ) -> Option<T> {
+        let converted = convert(self.value);
+        if converted.is_none() && !self.is_missing() {
+            self.wrong_type(otherwise);
+        }
+        converted
+    }
+
+    fn path(&self) -> &str {
+        if self.path.is_empty() {
+            "/"
+        } else {
+            &self.path
+        }
+    }
+}
+
+fn record<P: PartialEq>(list: &RefCell<Vec<P>>, problem: P) {
+    let mut list = list.borrow_mut();
+    if list.len() < PROBLEMS_MAX && !list.contains(&problem) {
+        list.push(problem);
+    }
+}
+
+/// Shortens untrusted text and removes control characters, so that an error can quote it.
+fn excerpt(text: &str) -> String {
+    const CHARS_MAX: usize = 200;
+    let plain = |c: char| if c.is_control() { ' ' } else { c };
+    let mut short: String = text.chars().take(CHARS_MAX).map(plain).collect();
+    if text.chars().nth(CHARS_MAX).is_some() {
+        short.push_str("...");
+    }
+    short
+}

@@ -1,0 +1,303 @@
+//! Reads networks and ports.
+//!
+//! | up to Marathon 1.4 | since 1.5 |
+//! |---|---|
+//! | `container.docker.network`, `ipAddress` | `networks` |
+//! | `container.docker.portMappings` | `container.portMappings` |
+//! | `ports` | `portDefinitions` |
+
+use super::{Field, either, lists};
+use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
+use tepui_services::{App, HealthCheck, HealthProtocol};
+use tepui_workload::{Container, ContainerKind, NamedNetwork, Network, Port, Protocol};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Host,
+    Bridge,
+    Named,
+    None,
+}
+
+/// Marathon's name for the port of an app that lists none.
+const DEFAULT_PORT_NAME: &str = "default";
+
+/// Replaces the network and the ports of `app`, as far as the object has them. The health checks
+/// and readiness checks must be read already.
+pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
+    read(json, app, current);
+    // Marathon has a default mapping, and names its default port. Here only an app that needs them
+    // gets them.
+    let needs_port =
+        |check: &HealthCheck| check.protocol != HealthProtocol::Command && check.port.is_none();
+    let mut readiness = app.readiness_checks.iter();
+    let needs_name = readiness.any(|check| check.port_name == DEFAULT_PORT_NAME);
+    if app.ports.is_empty()
+        && matches!(app.network, Network::Bridge | Network::Named(_))
+        && (needs_name || app.health_checks.iter().any(needs_port))
+    {
+        app.ports.push(unnumbered(app));
+    }
+    if needs_name && let [only] = &mut app.ports[..] {
+        only.name.get_or_insert_with(|| DEFAULT_PORT_NAME.into());
+    }
+}
+
+fn read(json: &Field<'_>, app: &mut App, current: Option<&App>) {
+    let was_host = app.network == Network::Host;
+    let given = (old_network(json), new_network(&json.at("networks")));
+    match either(given, current.map(|current| &current.network), same_network) {
+        Ok(Some(network)) => app.network = network,
+        Ok(None) => {}
+        Err(()) => {
+            let error = "must agree with container.docker.network and ipAddress: give only one";
+            json.at("networks").invalid(error);
+        }
+    }
+    hint_at_settings_of_named_networks(json, app);
+    app.require_ports = json.at("requirePorts").flag().unwrap_or(app.require_ports);
+    let mappings = mappings(json, app, current);
+    if app.network == Network::Host {
+        // Mappings that are unchanged are left over from the answer that the client has edited.
+        let is_left_over = |ports: &Vec<Port>| current.is_some_and(|own| own.ports == *ports);
+        if mappings.is_some_and(|ports| !ports.is_empty() && !is_left_over(&ports)) {
+            let text = "portMappings is ignored, because the app is on the host's network: use \
+                        the network mode container/bridge, or portDefinitions";
+            json.hint(&app.id, text);
+        }
+        match definitions(json, current) {
+            Some(ports) => app.ports = ports,
+            None if was_host => {}
+            None => app.ports = vec![Port::default()],
+        }
+        return;
+    }
+    let discovered = json.at("ipAddress").at("discovery").at("ports");
+    match mappings.filter(|ports| !ports.is_empty()) {
+        Some(ports) => app.ports = ports,
+        None if !discovered.is_empty() => {
+            let number = |item: Field<'_>| Port {
+                container_port: item.at("number").required().port().unwrap_or(0),
+                ..port(&item)
+            };
+            app.ports = discovered.objects().map(number).collect();
+        }
+        None if was_host || !json.at("container").is_missing() => app.ports.clear(),
+        None => {}
+    }
+    // The ports are shown as a part of the container.
+    app.container.get_or_insert_with(|| Container {
+        kind: ContainerKind::Mesos,
+        ..Container::default()
+    });
+    drop_definitions(json, app, current);
+}
+
+/// A mapping whose numbers are chosen at the launch.
+fn unnumbered(app: &App) -> Port {
+    Port {
+        host_port: (app.network == Network::Bridge).then_some(0),
+        ..Port::default()
+    }
+}
+
+fn hint_at_settings_of_named_networks(json: &Field<'_>, app: &App) {
+    let address = json.at("ipAddress");
+    let has_labels = |network: Field<'_>| !network.at("labels").is_empty();
+    if !matches!(app.network, Network::Named(_))
+        && (!address.at("networkName").is_empty()
+            || has_labels(address)
+            || json.at("networks").objects().any(has_labels))
+    {
+        let text = "the name and the labels of its network are ignored: they need the network \
+                    mode container (USER)";
+        json.hint(&app.id, text);
+    }
+}
+
+fn old_network(json: &Field<'_>) -> Option<Network> {
+    let modes = [
+        ("HOST", Mode::Host),
+        ("BRIDGE", Mode::Bridge),
+        ("USER", Mode::Named),
+        ("NONE", Mode::None),
+    ];
+    let mode = json
+        .at("container")
+        .at("docker")
+        .at("network")
+        .choice(&modes);
+    let address = json.at("ipAddress");
+    Some(match mode.or(address.object().map(|_| Mode::Named))? {
+        Mode::Host => Network::Host,
+        Mode::Bridge => Network::Bridge,
+        Mode::None => Network::None,
+        Mode::Named => Network::Named(vec![NamedNetwork {
+            name: address.at("networkName").string().unwrap_or_default(),
+            labels: address.at("labels").texts_by_name(),
+        }]),
+    })
+}
+
+pub fn new_network(list: &Field<'_>) -> Option<Network> {
+    let modes = [
+        ("host", Mode::Host),
+        ("container/bridge", Mode::Bridge),
+        ("container", Mode::Named),
+    ];
+    let read = |item: Field<'_>| {
+        let network = NamedNetwork {
+            name: item.at("name").string().unwrap_or_default(),
+            labels: item.at("labels").texts_by_name(),
+        };
+        (
+            item.at("mode").choice(&modes).unwrap_or(Mode::Named),
+            network,
+        )
+    };
+    let (modes, networks): (Vec<Mode>, Vec<NamedNetwork>) = list.objects().map(read).unzip();
+    let error = match modes[..] {
+        [] => return None,
+        _ if modes.iter().all(|mode| *mode == Mode::Named) => {
+            return Some(Network::Named(networks));
+        }
+        [Mode::Host] if networks[0] == NamedNetwork::default() => return Some(Network::Host),
+        [Mode::Host] => "a network of mode 'host' may not have a name or labels",
+        [_] if networks[0].name.is_empty() => return Some(Network::Bridge),
+        [_] => "a network of mode 'container/bridge' may not have a name",
+        _ => {
+            "May specify a single host network, single bridge network, or 1-to-n container networks"
+        }
+    };
+    list.invalid(error);
+    None
+}
+
+/// `USER` without `ipAddress` names no network, so it agrees with every named one.
+fn same_network(old: &Network, new: &Network) -> bool {
+    match (old, new) {
+        (Network::Named(old), Network::Named(_)) if *old == [NamedNetwork::default()] => true,
+        _ => old == new,
+    }
+}
+
+/// The fields that all forms of a port share.
+fn port(json: &Field<'_>) -> Port {
+    let protocols = [
+        ("tcp", Protocol::Tcp),
+        ("udp", Protocol::Udp),
+        ("udp,tcp", Protocol::Both),
+        ("tcp,udp", Protocol::Both),
+    ];
+    Port {
+        protocol: json.at("protocol").choice(&protocols).unwrap_or_default(),
+        name: json.at("name").name(),
+        labels: json.at("labels").texts_by_name(),
+        ..Port::default()
+    }
+}
+
+/// With one network there is no choice, so the names are not stored.
+pub fn network_names(port: &Field<'_>, network: &Network) -> Vec<String> {
+    match network {
+        Network::Named(all) if all.len() > 1 => port.at("networkNames").if_set().strings(),
+        _ => Vec::new(),
+    }
+}
+
+fn mappings(json: &Field<'_>, app: &App, current: Option<&App>) -> Option<Vec<Port>> {
+    let mapping = |item: Field<'_>| {
+        let default = (app.network == Network::Bridge).then_some(0);
+        Port {
+            container_port: item.at("containerPort").port().unwrap_or(0),
+            host_port: item.at("hostPort").port().or(default),
+            service_port: item.at("servicePort").port().unwrap_or(0),
+            networks: network_names(&item, &app.network),
+            ..port(&item)
+        }
+    };
+    let read = |list: &Field<'_>| list.objects().map(mapping).collect();
+    let container = json.at("container");
+    let (old, new) = (
+        container.at("docker").at("portMappings"),
+        container.at("portMappings"),
+    );
+    let given = lists((&old, read), (&new, read));
+    either(given, current.map(|own| &own.ports), Vec::eq).unwrap_or_else(|()| {
+        new.invalid("must agree with container.docker.portMappings: give only one");
+        None
+    })
+}
+
+fn numbers(list: &Field<'_>) -> Vec<Port> {
+    let number = |item: Field<'_>| Port {
+        service_port: item.port().unwrap_or(0),
+        ..Port::default()
+    };
+    list.items().map(number).collect()
+}
+
+fn port_definitions(list: &Field<'_>) -> Vec<Port> {
+    let definition = |item: Field<'_>| Port {
+        service_port: item.at("port").port().unwrap_or(0),
+        ..port(&item)
+    };
+    list.objects().map(definition).collect()
+}
+
+fn same_numbers(one: &[Port], other: &[Port]) -> bool {
+    let number = |port: &Port| port.service_port;
+    one.iter().map(number).eq(other.iter().map(number))
+}
+
+/// The ports of an app on the host's network.
+fn definitions(json: &Field<'_>, current: Option<&App>) -> Option<Vec<Port>> {
+    let (old, new) = (json.at("ports"), json.at("portDefinitions"));
+    let given = lists((&old, numbers), (&new, port_definitions));
+    if let (Some(ports), None) = &given {
+        let mut fixed: Vec<u16> = ports.iter().map(|port| port.service_port).collect();
+        fixed.sort_unstable();
+        // The scheduler would report it for `portDefinitions`, which the client did not send.
+        if fixed
+            .windows(2)
+            .any(|pair| pair[0] != 0 && pair[0] == pair[1])
+        {
+            old.invalid("Ports must be unique.");
+        }
+    }
+    let agree = |one: &Vec<Port>, other: &Vec<Port>| same_numbers(one, other);
+    either(given, current.map(|own| &own.ports), agree).unwrap_or_else(|()| {
+        old.invalid("You cannot specify both ports and port definitions");
+        None
+    })
+}
+
+/// Off the host's network, Marathon keeps only the number of `ports` or `portDefinitions`: the app
+/// gets at least as many mappings.
+fn drop_definitions(json: &Field<'_>, app: &mut App, current: Option<&App>) {
+    let (old, new) = (json.at("ports"), json.at("portDefinitions"));
+    let (old, new) = lists((&old, numbers), (&new, port_definitions));
+    // Answers repeat the service ports of mappings in both, as Marathon 1.4 does.
+    let are_news = |ports: &Vec<Port>| {
+        let mut known = current.into_iter().chain([&*app]);
+        !ports.is_empty() && !known.any(|known| same_numbers(ports, &known.ports))
+    };
+    let Some(ports) = new.filter(are_news).or(old.filter(are_news)) else {
+        return;
+    };
+    let count = app.ports.len();
+    // Marathon 0.13 shows `[0]` until it has assigned the ports.
+    if ports.iter().any(|port| *port != Port::default()) {
+        let text = "the values in ports and portDefinitions are ignored, because the app is not \
+                    on the host's network: use container.portMappings";
+        json.hint(&app.id, text);
+    } else if current.is_some_and(|own| own.network == app.network && own.ports.len() == count) {
+        // Earlier releases stored no mappings for zeros. The same file must not restart the app.
+        return;
+    }
+    if app.network != Network::None && count < ports.len() {
+        app.ports.resize(ports.len(), unnumbered(app));
+    }
+}

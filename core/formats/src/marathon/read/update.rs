@@ -1,0 +1,91 @@
+//! Reads the update of an app, whose result depends on the app's current definition.
+
+use super::app::{self, Surroundings};
+use super::{Field, Problems, change};
+use crate::Hints;
+use alloc::vec;
+use alloc::vec::Vec;
+use serde_json::Value;
+use tepui_services::{App, PathId, Problem, Version};
+
+/// One app of a `PUT` or `PATCH`.
+#[derive(Clone, Debug)]
+pub enum AppUpdate {
+    /// Returns to an earlier version.
+    Revert(Version),
+    /// Sets fields.
+    Patch(AppPatch),
+}
+
+/// The fields that a request sets. Their types are checked already.
+#[derive(Clone, Debug)]
+pub struct AppPatch {
+    id: PathId,
+    body: Value,
+    is_partial: bool,
+}
+
+/// `path` is the id in the URL, which wins over that of the body. If `is_partial`, missing fields
+/// keep their values.
+pub fn app_update(json: &Field<'_>, path: Option<PathId>, is_partial: bool) -> (PathId, AppUpdate) {
+    json.object();
+    let id = path.unwrap_or_else(|| change::id(json, &PathId::root()));
+    // An app that was read and is sent back contains its version, too. Some clients drop
+    // `versionInfo`, but they send a complete definition.
+    let has = |key| json.value().get(key).is_some_and(|value| !value.is_null());
+    let is_complete = ["cpus", "mem", "instances"].into_iter().all(has)
+        && ["cmd", "args", "container"].into_iter().any(has);
+    let is_whole = has("versionInfo") || is_complete;
+    if !is_whole && let Some(version) = change::version(json) {
+        return (id, AppUpdate::Revert(version));
+    }
+    // Types do not depend on the current definition, and they have an error of their own. Rules do:
+    // they are checked when the patch is applied.
+    json.check_types(|json| app::apply(json, &mut App::new(id.clone()), Surroundings::default()));
+    let patch = AppPatch {
+        id: id.clone(),
+        body: json.value().clone(),
+        is_partial,
+    };
+    (id, AppUpdate::Patch(patch))
+}
+
+impl AppPatch {
+    /// The new definition. `current` is `None` if the app does not exist.
+    ///
+    /// # Errors
+    /// Each field that breaks a rule.
+    pub fn apply(&self, current: Option<&App>, hints: &mut Hints) -> Result<App, Vec<Problem>> {
+        let mut app = match current {
+            Some(current) if self.is_partial => current.clone(),
+            _ => App::new(self.id.clone()),
+        };
+        let problems = Problems::default();
+        let json = problems.root(&self.body);
+        if app.pod.is_none() {
+            let listed = None;
+            app::apply(&json, &mut app, Surroundings { current, listed });
+        } else if self.only_scales() {
+            app.instances = json.at("instances").count().unwrap_or(app.instances);
+        } else {
+            let text = "This is a pod: change it with PUT /v2/pods/ID, or send only instances.";
+            return Err(vec![Problem::new("/", text)]);
+        }
+        problems.move_hints(hints);
+        let found = problems.into_list();
+        if found.is_empty() {
+            Ok(app)
+        } else {
+            Err(found)
+        }
+    }
+
+    fn only_scales(&self) -> bool {
+        let mut keys = self
+            .body
+            .as_object()
+            .into_iter()
+            .flat_map(serde_json::Map::keys);
+        keys.all(|key| key == "id" || key == "instances")
+    }
+}

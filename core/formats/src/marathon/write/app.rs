@@ -1,0 +1,304 @@
+//! The definition of an app.
+
+use super::{Number, Object, Timestamp, adaptive, container};
+use crate::marathon::read::HEALTH_PROTOCOLS;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use serde_json::{Value, json};
+use tepui_core::resources::Role;
+use tepui_services::{
+    App, Definition, HealthCheck, HealthProtocol, KillSelection, PathId, ReadinessCheck,
+    UnreachableStrategy,
+};
+use tepui_workload::{Constraint, Fetch, Limit, ResourceLimits};
+
+/// All keys of one version of an app, without its status.
+pub fn definition(json: &mut Object<'_>, definition: &Definition) {
+    shown(json, definition, definition.app.instances, false);
+}
+
+/// The same with the instances that the app should have now, and with or without `embed=tepui`.
+pub fn shown(json: &mut Object<'_>, definition: &Definition, instances: u32, with_tepui: bool) {
+    keys(json, &definition.app, instances, with_tepui);
+    version(json, definition);
+    if definition.app.accepted_roles.is_empty() {
+        json.null("acceptedResourceRoles");
+    }
+}
+
+/// An app in the queue. There, DC/OS' command line fails on `"acceptedResourceRoles": null`.
+pub fn queued(json: &mut Object<'_>, definition: &Definition) {
+    keys(json, &definition.app, definition.app.instances, false);
+    version(json, definition);
+}
+
+pub(crate) fn unversioned(json: &mut Object<'_>, app: &App) {
+    keys(json, app, app.instances, true);
+}
+
+fn keys(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
+    // Without `..`, so that a new field does not compile until it is written.
+    let App {
+        id,
+        cmd,
+        args,
+        user,
+        env,
+        cpus,
+        mem,
+        disk,
+        gpus,
+        executor,
+        tty,
+        constraints,
+        fetch,
+        dependencies,
+        instances: _,
+        // In `checks`.
+        health_checks: _,
+        readiness_checks: _,
+        // In `container_and_ports`.
+        container: _,
+        network: _,
+        ports: _,
+        require_ports: _,
+        linux: _,
+        disk_constraints: _,
+        // In `labels_and_settings`.
+        labels: _,
+        every_agent: _,
+        rollout: _,
+        autoscale: _,
+        // In `secrets_and_roles`.
+        secrets: _,
+        limits: _,
+        check: _,
+        role: _,
+        accepted_roles: _,
+        // In `policies`.
+        backoff: _,
+        upgrade: _,
+        kill_selection: _,
+        unreachable: _,
+        kill_grace: _,
+        // The scheduler derives the first from `role`, and a pod has its own writer.
+        has_group_role: _,
+        pod: _,
+    } = app;
+    json.put("id", id.as_str());
+    json.put("cmd", cmd);
+    json.put("args", Some(args).filter(|args| !args.is_empty()));
+    json.put("user", user);
+    variables(json, "env", env, &app.secrets.variables);
+    json.put("instances", instances);
+    json.put("cpus", Number(cpus.to_f64()));
+    json.put("mem", Number(mem.to_f64()));
+    json.put("disk", Number(disk.to_f64()));
+    json.put("gpus", gpus);
+    json.put("executor", executor);
+    json.put_some("tty", tty.then_some(true));
+    json.values("constraints", constraints.iter().map(Constraint::parts));
+    files(json, fetch);
+    container::container_and_ports(json, app);
+    checks(json, app);
+    json.values("dependencies", dependencies.iter().map(PathId::as_str));
+    adaptive::labels_and_settings(json, app, instances, with_tepui);
+    secrets_and_roles(json, app);
+    policies(json, app);
+}
+
+fn checks(json: &mut Object<'_>, app: &App) {
+    json.objects("healthChecks", &app.health_checks, health_check);
+    json.objects("readinessChecks", &app.readiness_checks, readiness_check);
+}
+
+fn files(json: &mut Object<'_>, fetch: &[Fetch]) {
+    json.values("uris", fetch.iter().map(|file| &file.uri));
+    json.objects("fetch", fetch, file);
+    json.empty_list("storeUrls");
+}
+
+/// Also writes the limits and the check, which lie between them.
+fn secrets_and_roles(json: &mut Object<'_>, app: &App) {
+    secrets(json, app);
+    limits(json, app.limits);
+    if let Some(check) = &app.check {
+        json.object("check", |json| {
+            by_agent(json, check, &|json| {
+                json.put_some("portIndex", check.port_index);
+                json.put_some("port", check.port);
+            });
+        });
+    }
+    json.put_some("role", app.role.as_ref().map(Role::as_str));
+    if !app.accepted_roles.is_empty() {
+        let roles = app.accepted_roles.iter().map(Role::as_str);
+        json.values("acceptedResourceRoles", roles);
+    }
+}
+
+fn version(json: &mut Object<'_>, definition: &Definition) {
+    json.put("version", Timestamp::from(definition.version));
+    json.object("versionInfo", |json| {
+        json.put("lastScalingAt", Timestamp::from(definition.last_scaling_at));
+        json.put(
+            "lastConfigChangeAt",
+            Timestamp::from(definition.last_config_change_at),
+        );
+    });
+}
+
+pub(super) fn file(json: &mut Object<'_>, file: &Fetch) {
+    json.put("uri", &file.uri);
+    json.put("extract", file.extract);
+    json.put("executable", file.executable);
+    json.put("cache", file.cache);
+    json.put_some("destPath", file.output_file.as_ref());
+}
+
+pub(super) fn secrets(json: &mut Object<'_>, app: &App) {
+    let sources = app.secrets.sources.iter();
+    let sources = sources.map(|(alias, source)| (alias, BTreeMap::from([("source", source)])));
+    json.put("secrets", sources.collect::<BTreeMap<_, _>>());
+}
+
+pub(super) fn limits(json: &mut Object<'_>, limits: ResourceLimits) {
+    if limits == ResourceLimits::default() {
+        return;
+    }
+    json.object("resourceLimits", |json| {
+        for (name, limit) in limits.named() {
+            match limit {
+                Limit::Unlimited => json.put(name, "unlimited"),
+                Limit::AtMost(amount) => json.put(name, Number(amount.to_f64())),
+            }
+        }
+    });
+}
+
+/// The `command` of an `exec`.
+pub(super) fn command(json: &mut Object<'_>, line: Option<&String>, arguments: &[String]) {
+    json.object("command", |json| match line {
+        Some(line) => json.put("shell", line),
+        None => json.put("argv", arguments),
+    });
+}
+
+/// A check in the form with `http`, `tcp` or `exec`. `port` writes the keys for its port.
+pub(super) fn by_agent(json: &mut Object<'_>, check: &HealthCheck, port: &dyn Fn(&mut Object<'_>)) {
+    match (check.protocol, &check.path) {
+        (HealthProtocol::Command, _) => json.object("exec", |json| {
+            command(json, check.command.as_ref(), &check.arguments);
+        }),
+        (_, None) => json.object("tcp", port),
+        (protocol, Some(path)) => json.object("http", |json| {
+            port(json);
+            json.put("path", path);
+            let is_tls = protocol == HealthProtocol::MesosHttps;
+            json.put("scheme", if is_tls { "HTTPS" } else { "HTTP" });
+        }),
+    }
+    json.put("intervalSeconds", Number::seconds(check.interval));
+    json.put("timeoutSeconds", Number::seconds(check.timeout));
+    json.put("delaySeconds", Number::seconds(check.delay));
+}
+
+/// `secret` has the alias for each variable that is a secret.
+pub(super) fn variables(
+    json: &mut Object<'_>,
+    key: &'static str,
+    plain: &BTreeMap<String, String>,
+    secret: &BTreeMap<String, String>,
+) {
+    // Most apps need no tree of values.
+    if secret.is_empty() {
+        return json.put(key, plain);
+    }
+    let mut all = json!(plain);
+    for (name, alias) in secret {
+        all[name] = Value::from_iter([("secret", alias.as_str())]);
+    }
+    json.put(key, all);
+}
+
+fn policies(json: &mut Object<'_>, app: &App) {
+    json.put("backoffSeconds", Number::seconds(app.backoff.first));
+    json.put("backoffFactor", Number(app.backoff.factor.to_f64()));
+    json.put("maxLaunchDelaySeconds", Number::seconds(app.backoff.max));
+    json.put(
+        "taskKillGracePeriodSeconds",
+        app.kill_grace.map(Number::seconds),
+    );
+    strategies(json, "upgradeStrategy", app);
+    match app.is_resident() {
+        false => json.null("residency"),
+        true => json.object("residency", |json| {
+            json.put("relaunchEscalationTimeoutSeconds", 3600);
+            json.put("taskLostBehavior", "WAIT_FOREVER");
+        }),
+    }
+}
+
+/// Apps and pods have other keys for the strategy of upgrades.
+pub(super) fn strategies(json: &mut Object<'_>, upgrade: &'static str, app: &App) {
+    json.object(upgrade, |json| {
+        let strategy = app.upgrade;
+        json.put(
+            "minimumHealthCapacity",
+            Number(strategy.minimum_health_capacity.to_f64()),
+        );
+        json.put(
+            "maximumOverCapacity",
+            Number(strategy.maximum_over_capacity.to_f64()),
+        );
+    });
+    let selection = match app.kill_selection {
+        KillSelection::YoungestFirst => "YOUNGEST_FIRST",
+        KillSelection::OldestFirst => "OLDEST_FIRST",
+    };
+    json.put("killSelection", selection);
+    match app.unreachable {
+        UnreachableStrategy::Disabled => json.put("unreachableStrategy", "disabled"),
+        UnreachableStrategy::Enabled {
+            inactive_after,
+            expunge_after,
+        } => json.object("unreachableStrategy", |json| {
+            json.put("inactiveAfterSeconds", Number::seconds(inactive_after));
+            json.put("expungeAfterSeconds", Number::seconds(expunge_after));
+        }),
+    }
+}
+
+/// The keys of one entry of `healthChecks`.
+pub fn health_check(json: &mut Object<'_>, check: &HealthCheck) {
+    let named = HEALTH_PROTOCOLS
+        .iter()
+        .find(|(_, protocol)| *protocol == check.protocol);
+    json.put_some("protocol", named.map(|(name, _)| name));
+    json.put_some("path", check.path.as_ref());
+    if let Some(command) = &check.command {
+        json.object("command", |json| json.put("value", command));
+    }
+    json.put_some("portIndex", check.port_index);
+    json.put_some("port", check.port);
+    json.put_some("ipProtocol", check.ipv6.then_some("IPv6"));
+    json.put("gracePeriodSeconds", Number::seconds(check.grace_period));
+    json.put("intervalSeconds", Number::seconds(check.interval));
+    json.put("timeoutSeconds", Number::seconds(check.timeout));
+    json.put("maxConsecutiveFailures", check.max_consecutive_failures);
+    match check.protocol.is_by_agent() {
+        true => json.put("delaySeconds", Number::seconds(check.delay)),
+        false => json.put("ignoreHttp1xx", check.ignore_http_1xx),
+    }
+}
+
+fn readiness_check(json: &mut Object<'_>, check: &ReadinessCheck) {
+    json.put("name", &check.name);
+    json.put("protocol", if check.https { "HTTPS" } else { "HTTP" });
+    json.put("path", &check.path);
+    json.put("portName", &check.port_name);
+    json.put("intervalSeconds", Number::seconds(check.interval));
+    json.put("timeoutSeconds", Number::seconds(check.timeout));
+    json.put("httpStatusCodesForReady", &check.statuses);
+    json.put("preserveLastResponse", check.preserve_last_response);
+}

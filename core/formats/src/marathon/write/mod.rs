@@ -1,0 +1,12 @@
+//! Writes definitions as Marathon's JSON.
+//!
+//! marathon-python fails on keys that it does not know. Check its models before you add a key
+//! outside of `tepui`.
+
+mod adaptive;
+pub mod app;
+mod container;
+mod object;
+pub mod pod;
+
+pub use object::{Number, Object, Timestamp, array, object};

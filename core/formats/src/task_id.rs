@@ -1,0 +1,62 @@
+//! The ids of the tasks of apps and pods.
+
+use tepui_services::PathId;
+
+/// The parts of the id that a master shows for a task of Tepui or Marathon.
+///
+/// | id | written by |
+/// |---|---|
+/// | `shop_web.UUID` | both, for an app |
+/// | `shop_web.UUID_db` | Tepui, for the container `db` of a pod |
+/// | `shop_web.UUID.2` | Marathon, for the second launch on a volume |
+/// | `shop_web.instance-UUID._app.1` | Marathon since 1.8, for an app |
+/// | `shop_web.instance-UUID.db` | Marathon, for the container `db` of a pod |
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TaskIdParts<'a> {
+    /// The id of the app, as in `shop_web`.
+    pub flat_app_id: &'a str,
+    /// The id of the instance, as in `shop_web.UUID`. All containers of a pod's instance share it.
+    pub instance_id: &'a str,
+    /// The name of the container, if the task belongs to a pod.
+    pub container: Option<&'a str>,
+}
+
+impl<'a> TaskIdParts<'a> {
+    /// `None` if the id has no dot. Tasks of other frameworks can have ids of the same form.
+    #[must_use]
+    pub fn parse(task_id: &'a str) -> Option<TaskIdParts<'a>> {
+        // The id of an app may contain dots too, so search for the instance from the end.
+        let mut dots = task_id.rmatch_indices('.').map(|(dot, _)| dot);
+        let before_instance = dots.find(|dot| is_instance(&task_id[dot + 1..]));
+        let dot = before_instance.or(task_id.rfind('.'))?;
+        let rest = &task_id[dot + 1..];
+        let (instance, suffix) = rest.split_at(rest.find(['.', '_']).unwrap_or(rest.len()));
+        let container = match suffix.strip_prefix('.') {
+            None => suffix.strip_prefix('_'),
+            // After a plain UUID, the suffix counts the launches.
+            Some(_) if !instance.starts_with("instance-") => None,
+            Some(names) => names.split('.').next().filter(|name| *name != "_app"),
+        };
+        Some(TaskIdParts {
+            flat_app_id: &task_id[..dot],
+            instance_id: &task_id[..dot + 1 + instance.len()],
+            container,
+        })
+    }
+
+    /// The id of the app or pod. `None` if no app can have it.
+    #[must_use]
+    pub fn app_id(&self) -> Option<PathId> {
+        PathId::parse(&self.flat_app_id.replace('_', "/")).ok()
+    }
+}
+
+/// Whether `text` begins with a UUID, or with the prefix that Marathon writes before one.
+fn is_instance(text: &str) -> bool {
+    const UUID: &[u8] = b"00000000-0000-0000-0000-000000000000";
+    let fits = |(given, model): (u8, &u8)| match model {
+        b'-' => given == b'-',
+        _ => given.is_ascii_hexdigit(),
+    };
+    text.starts_with("instance-") || (text.len() >= UUID.len() && text.bytes().zip(UUID).all(fits))
+}

@@ -1,0 +1,23 @@
+//! A job as Chronos shows it: its definition with its counters. Posting it changes nothing.
+
+use serde_json::{Value, json};
+use tepui_core::time::Wall;
+use tepui_jobs::{JobStatus, format_utc};
+
+/// `default_user` is shown for a job that names no user.
+pub fn job(status: &JobStatus, default_user: &str) -> Value {
+    let mut shown = tepui_formats::chronos::write::definition(status.job(), default_user);
+    let counters = status.counters();
+    let time = |at: Option<Wall>| at.map(format_utc).unwrap_or_default();
+    shown["successCount"] = json!(counters.success_count);
+    shown["errorCount"] = json!(counters.error_count);
+    shown["errorsSinceLastSuccess"] = json!(counters.errors_since_last_success);
+    shown["lastSuccess"] = json!(time(counters.last_success));
+    shown["lastError"] = json!(time(counters.last_error));
+    if status.job().trigger.schedule().is_some() {
+        // Chronos shows what is left of the schedule, not the text that was posted.
+        shown["schedule"] = json!(status.schedule_text());
+        shown["nextRun"] = json!(super::status::next_runs(status).next());
+    }
+    shown
+}
