@@ -95,15 +95,16 @@ impl Soak {
         for deployment in list(&self.get(self.site.cluster.service(), "/v2/deployments")) {
             let actions = list(&deployment["steps"]).flat_map(|step| list(&step["actions"]));
             let actions: Vec<&Value> = actions.collect();
-            let starts = actions
-                .iter()
-                .copied()
-                .filter(|one| text(&one["action"]).unwrap().starts_with("Start"));
+            let of_kind = |kind: &'static str| {
+                let all = actions.iter().copied();
+                all.filter(move |one| text(&one["action"]).unwrap().starts_with(kind))
+            };
             let name = |one: &Value| workload(one.get("app").unwrap_or(&one["pod"]));
             overview.deployments.push(DeploymentRow {
                 id: text(&deployment["id"]).unwrap(),
                 apps: actions.iter().copied().map(name).collect(),
-                creates: starts.map(name).collect(),
+                creates: of_kind("Start").map(name).collect(),
+                upgrades: of_kind("Restart").map(name).collect(),
             });
         }
         for volume in self.site.volumes() {

@@ -63,7 +63,10 @@ impl Approvals {
         let Some(web) = overview.app(Workload::Web).filter(|_| self.has_served) else {
             return;
         };
-        let deployment = overview.deployment_of(Workload::Web).map(|one| &one.id);
+        // A deployment that only scales has no version to hold back.
+        let upgrade = overview.deployment_of(Workload::Web);
+        let upgrade = upgrade.filter(|one| one.upgrades.contains(&Workload::Web));
+        let deployment = upgrade.map(|one| &one.id);
         match order {
             Order::Deploy { build, .. } if build.number == web.build && build.canaries > 0 => {
                 self.canary = Some(web.build);

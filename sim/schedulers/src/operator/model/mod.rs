@@ -143,6 +143,8 @@ pub struct DeploymentRow {
     pub apps: Vec<Workload>,
     /// The apps that did not exist before it.
     pub creates: Vec<Workload>,
+    /// The apps whose tasks it replaces.
+    pub upgrades: Vec<Workload>,
 }
 
 /// A volume in an [`Overview`].

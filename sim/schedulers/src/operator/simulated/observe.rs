@@ -38,10 +38,13 @@ pub(super) fn overview(leader: &Services, hosts: &[HostRow]) -> Overview {
     for view in leader.deployments() {
         let apps = &view.deployment.apps;
         let created = apps.iter().filter(|app| app.before.is_none());
+        let actions = view.deployment.steps.iter().flatten();
+        let restarts = actions.filter(|action| action.kind == tepui_services::ActionKind::Restart);
         overview.deployments.push(DeploymentRow {
             id: view.deployment.id.to_string(),
             apps: apps.iter().map(|app| workload(&app.id)).collect(),
             creates: created.map(|app| workload(&app.id)).collect(),
+            upgrades: restarts.map(|action| workload(&action.app)).collect(),
         });
     }
     for view in leader.volumes() {
