@@ -4,7 +4,8 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::AgentId;
-use tepui_core::model::{Domain, Offer};
+use tepui_core::model::{AgentInfo, Domain, Offer};
+use tepui_core::resources::Attributes;
 
 /// An agent, as its offers describe it. It is small enough to be stored with each instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,19 +22,34 @@ pub struct Agent {
     pub domain: Option<Domain>,
 }
 
+fn texts(attributes: &Attributes) -> Vec<(String, String)> {
+    let all = attributes.iter();
+    all.map(|one| (one.name.to_string(), one.value.to_string()))
+        .collect()
+}
+
 impl Agent {
     /// The agent of an offer.
     #[must_use]
     pub fn of(offer: &Offer) -> Agent {
-        let attributes = offer.attributes.iter();
         Agent {
             id: offer.agent_id.clone(),
             hostname: offer.hostname.clone(),
             port: offer.port,
-            attributes: attributes
-                .map(|attribute| (attribute.name.to_string(), attribute.value.to_string()))
-                .collect(),
+            attributes: texts(&offer.attributes),
             domain: offer.domain.clone(),
+        }
+    }
+
+    /// The agent with this id and description.
+    #[must_use]
+    pub fn of_info(id: &AgentId, info: &AgentInfo) -> Agent {
+        Agent {
+            id: id.clone(),
+            hostname: info.hostname.clone(),
+            port: info.port,
+            attributes: texts(&info.attributes),
+            domain: info.domain.clone(),
         }
     }
 

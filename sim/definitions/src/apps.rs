@@ -1,5 +1,6 @@
 //! Prepares the workload `apps`, with its steps and its demands.
 
+use crate::copy::{Copy, existing_instances};
 use crate::sources::{self, Source};
 use crate::{START, bad, validator};
 use serde_json::Value;
@@ -26,7 +27,8 @@ pub fn apps(json: &Value) -> Result<Vec<App>, String> {
     tepui_formats::apps(json).map_err(|error| error.to_string())
 }
 
-fn each_app(change: &mut Change, act: &mut dyn FnMut(&mut App)) {
+/// Calls `act` with each whole definition in a change.
+pub fn each_app(change: &mut Change, act: &mut dyn FnMut(&mut App)) {
     fn in_group(group: &mut GroupUpdate, act: &mut dyn FnMut(&mut App)) {
         let members = group.apps.iter_mut().chain(&mut group.pods);
         members.flatten().for_each(&mut *act);
@@ -142,18 +144,25 @@ pub(crate) fn logic(
     entry: &Apps,
     folder: &Path,
 ) -> Result<ReplicatedLogic, BadSetting> {
-    let settings = apply(&AppSettings::default(), &entry.settings)?;
-    Ok(settings.logic(script(scenario, entry, folder).map_err(bad)?))
+    let script = script(scenario, entry, folder).map_err(bad)?;
+    let settings = apply(&AppSettings::of(&script.config), &entry.settings)?;
+    Ok(settings.logic(script))
 }
 
 fn script(scenario: &Scenario, entry: &Apps, folder: &Path) -> Result<AppScript, String> {
-    let config = Config {
-        role: Role::new(&entry.role).map_err(|why| format!("role: {why}"))?,
-        ..Config::default()
+    let copy = Copy::of(scenario)?;
+    let config = match copy.as_ref().and_then(Copy::apps) {
+        Some(apps) => apps.config.clone(),
+        None => Config {
+            role: Role::new(&entry.role).map_err(|why| format!("role: {why}"))?,
+            ..Config::default()
+        },
     };
+    let copied = copy.as_ref().and_then(|copy| copy.services.clone());
+    let copied_ids = copy.as_ref().map_or_else(Vec::new, Copy::ids);
     let mut reader = Reader {
-        validator: validator(&config),
-        names: Vec::new(),
+        validator: copied.unwrap_or_else(|| validator(&config)),
+        names: copied_ids.iter().map(PathId::to_string).collect(),
         secrets: BTreeMap::new(),
         hints: Vec::new(),
     };
@@ -166,11 +175,30 @@ fn script(scenario: &Scenario, entry: &Apps, folder: &Path) -> Result<AppScript,
         config,
         agents: scenario.cluster.agents.count() as usize,
         first,
-        behave: behaviours(ids, &[&entry.behave]),
+        behave: behaviours([copied_ids, ids].concat(), &[&entry.behave]),
         clients_at: entry.clients_at.clone(),
         ..AppScript::default()
     };
     place(scenario, entry, &reader, &mut script)?;
+    add_steps(scenario, entry, folder, &mut reader, &mut script)?;
+    script.secrets = SecretVersions::new(reader.secrets);
+    script.hints = reader.hints;
+    if let Some(Copy { export, services }) = copy {
+        let existing = services.map(|services| existing_instances(&export, &services));
+        script.existing = Some(existing.unwrap_or_default());
+        script.secrets = export.secrets;
+    }
+    Ok(script)
+}
+
+/// Adds the steps and the demands.
+fn add_steps(
+    scenario: &Scenario,
+    entry: &Apps,
+    folder: &Path,
+    reader: &mut Reader,
+    script: &mut AppScript,
+) -> Result<(), String> {
     for (index, step) in sources::steps(scenario) {
         let AppStep::Deploy(step) = step else {
             continue;
@@ -189,6 +217,7 @@ fn script(scenario: &Scenario, entry: &Apps, folder: &Path) -> Result<AppScript,
         let order = match step {
             AppStep::Deploy(_) => continue,
             AppStep::Scale(app, instances) => AppOrder::Scale(reader.id("scale", app)?, *instances),
+            AppStep::Restart(app) => AppOrder::Restart(reader.id("restart_app", app)?),
             AppStep::RollBack(app) => AppOrder::RollBack(reader.id("roll_back", app)?),
         };
         script.steps.insert(index, order);
@@ -203,9 +232,7 @@ fn script(scenario: &Scenario, entry: &Apps, folder: &Path) -> Result<AppScript,
     for app in scenario.apps_with_failing_checks() {
         reader.id("fail_checks", app)?;
     }
-    script.secrets = SecretVersions::new(reader.secrets);
-    script.hints = reader.hints;
-    Ok(script)
+    Ok(())
 }
 
 /// Checks `placed`, and leaves only the placed instances in the first definitions.

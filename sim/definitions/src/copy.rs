@@ -44,14 +44,19 @@ impl Copy {
 
     /// The ids of all apps.
     pub fn ids(&self) -> Vec<PathId> {
-        let views = self.services.iter().flat_map(|all| all.apps(&PathId::root()));
+        let views = self
+            .services
+            .iter()
+            .flat_map(|all| all.apps(&PathId::root()));
         views.map(|view| view.definition.app.id.clone()).collect()
     }
 
     /// The containers on each agent.
     fn containers(&self, framework: &Framework) -> BTreeMap<AgentId, Vec<InitialContainer>> {
         let executors = framework.executors.iter();
-        let executors: BTreeMap<_, _> = executors.map(|one| ((&one.agent_id, &one.id), one)).collect();
+        let executors: BTreeMap<_, _> = executors
+            .map(|one| ((&one.agent_id, &one.id), one))
+            .collect();
         let mut containers: BTreeMap<AgentId, Vec<InitialContainer>> = BTreeMap::new();
         let mut places: BTreeMap<(&AgentId, &ExecutorId), usize> = BTreeMap::new();
         for task in &framework.tasks {

@@ -4,12 +4,15 @@
 //! cluster, so that a scenario with an invalid one is refused before it runs.
 
 mod apps;
+mod copy;
 mod jobs;
 mod sources;
 
-pub use apps::apps;
+pub use apps::{apps, each_app};
+pub use copy::existing_instances;
 pub use jobs::job;
 pub use sources::{Source, behaviour, collect};
+pub use tepui_sim_schedulers::own::{Condition, refusal};
 
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
@@ -26,7 +29,9 @@ const START: Now = Now {
 /// All schedulers that `tepui sim` can run.
 #[must_use]
 pub fn schedulers() -> Schedulers {
-    tepui_sim_schedulers::schedulers().with_definitions(apps::logic, jobs::logic)
+    tepui_sim_schedulers::schedulers()
+        .with_definitions(apps::logic, jobs::logic)
+        .with_copies(copy::initial_state)
 }
 
 /// A scheduler without a cluster, which only validates requests.

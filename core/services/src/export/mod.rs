@@ -155,6 +155,25 @@ pub fn redact(entries: &mut Entries, config: &Config) -> Result<(), DecodeError>
     Ok(())
 }
 
+/// Completes entries that were made from a description of a cluster: all tasks serve, and apps have
+/// the instances that autoscaling has chosen.
+///
+/// # Errors
+/// If an entry is invalid.
+pub fn assume_healthy(
+    entries: &mut Entries,
+    scaled: &BTreeMap<PathId, u32>,
+) -> Result<(), DecodeError> {
+    for (name, value) in entries {
+        if name.starts_with(keys::TASK) {
+            *value = service::healthy_task(value)?.into();
+        } else if let Some(id) = name.strip_prefix(keys::SERVICE) {
+            *value = service::settled_service(value, scaled.get(id).copied())?.into();
+        }
+    }
+    Ok(())
+}
+
 /// The settings that the leader of `term` has stored with [`crate::Request::StoreSettings`].
 #[must_use]
 pub fn stored_settings(entries: &Entries, term: u64) -> Option<Config> {

@@ -2,7 +2,8 @@
 
 use super::{Services, Turn};
 use crate::catalog::Archive;
-use crate::{Config, keys};
+use crate::service::Service;
+use crate::{Config, PathId, keys};
 use alloc::string::String;
 use alloc::vec::Vec;
 use tepui_core::rng::Rng;
@@ -25,6 +26,12 @@ impl Services {
             wall: at,
         };
         Services::restore(config, now, 1, Rng::from_seed(0, "reader"), entries)
+    }
+
+    /// Whether tasks of an app have failed, and none has run for long since.
+    #[must_use]
+    pub fn has_launch_delay(&self, id: &PathId) -> bool {
+        self.services.get(id).is_some_and(Service::has_delay)
     }
 
     /// The keys of the definitions to which no other entry refers.

@@ -48,6 +48,11 @@ pub(super) fn elapsed(then: Wall, now: Now) -> Duration {
 }
 
 impl Service {
+    /// Whether the next failure would lengthen a back-off.
+    pub fn has_delay(&self) -> bool {
+        self.delay.is_some()
+    }
+
     /// What is left of the back-off.
     pub(super) fn delay_left(&self, now: Now) -> Duration {
         let left = self.delay.map(|delay| delay.end.since(now.mono));

@@ -36,7 +36,9 @@ pub use hosts::{Hosts, is_same_host};
 pub use pod::outlines;
 #[cfg(test)]
 pub use record::trace;
-pub use record::{restore, service_without_messages, task_without_messages};
+pub use record::{
+    healthy_task, restore, service_without_messages, settled_service, task_without_messages,
+};
 pub use rollout::{RolloutPlan, Verdict};
 pub use spec::spare_needs;
 pub use volumes::{Detached, Past};

@@ -127,6 +127,27 @@ pub fn service_without_messages(bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
     Ok(wire::encode(&record))
 }
 
+/// A stored task that has passed all its checks.
+pub fn healthy_task(bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
+    let mut record: TaskRecord<'_> = wire::decode(bytes)?;
+    for health in record.health.to_mut() {
+        health.alive = Some(true);
+        health.first_success = Some(record.staged_at);
+    }
+    record.is_ready = true;
+    record.is_on_trial = false;
+    Ok(wire::encode(&record))
+}
+
+/// A stored service whose versions have all served.
+pub fn settled_service(bytes: &[u8], scaled: Option<u32>) -> Result<Vec<u8>, DecodeError> {
+    let mut record: ServiceRecord = wire::decode(bytes)?;
+    record.unserved.clear();
+    record.setback = None;
+    record.scaled = scaled;
+    Ok(wire::encode(&record))
+}
+
 pub(super) fn delete_task(task_id: &TaskId, writes: &mut Writes) {
     writes.delete(key(TASK, task_id));
 }

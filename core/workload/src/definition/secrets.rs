@@ -124,6 +124,13 @@ impl SecretVersions {
         self
     }
 
+    /// Adds secrets, each with its version.
+    #[must_use]
+    pub fn with_more(mut self, secrets: Vec<(String, u64)>) -> SecretVersions {
+        Arc::make_mut(self.current.get_or_insert_default()).extend(secrets);
+        self
+    }
+
     /// Whether the masters keep this previous value.
     #[must_use]
     pub fn has_previous(&self, name: &str, version: u64) -> bool {

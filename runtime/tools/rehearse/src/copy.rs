@@ -1,28 +1,24 @@
 //! The copy of a cluster: read from its leader, or from a file.
-//!
-//! A copy is one JSON object. It has the keys of a master's pages, so that the planner reads it
-//! too, and also `apps` and `jobs`.
 
-use crate::strip::{self, PROGRAM, items};
+use crate::described::{self, items};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::Path;
 use tepui_commands::code;
 use tepui_commands::daily::Get;
+use tepui_export::Export;
+use tepui_export::file::{self, FileError};
 use tepui_node::cli::Failure;
 use tepui_page::encoded;
 use tepui_plan::input::files::{PAGE_BYTES_MAX, read_bytes};
-
-/// Increase this if a former release would misread a new copy. All former versions must open.
-const VERSION: u64 = 1;
-const VERSION_KEY: &str = "tepui_copy";
+use tepui_services::export::Program;
 
 /// How many definitions one request asks for, and the most requests for one list.
 const PAGE: usize = 500;
 const PAGES_MAX: usize = 400;
 
-/// The whole definitions of a live cluster's apps, by id. They are never written.
-pub type Originals = BTreeMap<String, Value>;
+/// What the apps of a live cluster run, by their ids. It is never written.
+pub type Programs = BTreeMap<String, Program>;
 
 fn unreadable(message: String) -> Failure {
     let code = code::NO_MASTER;
@@ -39,18 +35,16 @@ fn page(get: Get<'_>, path: &str) -> Result<Value, Failure> {
         .map_err(|error| unreadable(format!("the leader's {path} is not JSON: {error}")))
 }
 
-/// The id of a scheduler's framework and all its definitions; `None` if there is no scheduler.
-fn list(
-    get: Get<'_>,
-    things: &str,
-    selector: &str,
-) -> Result<Option<(Value, Vec<Value>)>, Failure> {
+/// The id of a scheduler's framework and all its definitions; null if there is no scheduler.
+fn list(get: Get<'_>, things: &str, selector: &str) -> Result<Value, Failure> {
     let mut all = Vec::new();
     for _ in 0..PAGES_MAX {
         let (framework, offset) = (encoded(selector), all.len());
         let query = format!("definitions=true&limit={PAGE}&offset={offset}&framework={framework}");
         let rows = match page(get, &format!("/tepui/v1/{things}?{query}")) {
-            Err(none) if none.code == code::MISSING && selector.is_empty() => return Ok(None),
+            Err(none) if none.code == code::MISSING && selector.is_empty() => {
+                return Ok(Value::Null);
+            }
             rows => rows?,
         };
         let listed = items(&rows["items"]);
@@ -61,7 +55,7 @@ fn list(
         }
         all.extend_from_slice(listed);
         if rows["next"].is_null() {
-            return Ok(Some((rows["scheduler"]["framework_id"].clone(), all)));
+            return Ok(json!({ "framework_id": rows["scheduler"]["framework_id"], "items": all }));
         }
     }
     let most = PAGE * PAGES_MAX;
@@ -70,82 +64,76 @@ fn list(
     )))
 }
 
-/// Reads a live cluster. `selectors` name the frameworks of apps and of jobs, or are empty.
-pub fn take(get: Get<'_>, selectors: [&str; 2]) -> Result<(Value, Originals), Failure> {
-    let pages = [
-        page(get, "/state")?,
-        page(get, "/slaves")?,
-        page(get, "/roles")?,
-    ];
-    let mut copy = strip::pages(&pages);
-    copy[VERSION_KEY] = VERSION.into();
-    let mut originals = Originals::new();
-    if let Some((framework, apps)) = list(get, "apps", selectors[0])? {
-        let strip = strip::apps();
-        let kept = apps.iter().map(|app| {
-            let (listed, progress) = (&app["definition"], &app["progress"]);
-            let whole = progress.get("spec").unwrap_or(listed);
-            let id = listed["id"].as_str().unwrap_or_default();
-            originals.insert(id.into(), whole.clone());
-            let pod = progress.get("spec").and_then(|pod| {
-                let app = tepui_definitions::apps(pod).ok()?.pop()?;
-                let mut flat = strip::pod_as_app(pod, &app);
-                for key in ["instances", "rollout", "autoscale"] {
-                    flat[key] = listed[key].clone();
-                }
-                Some(flat)
-            });
-            let definition = strip(pod.as_ref().unwrap_or(listed), PROGRAM);
-            let mut item = json!({ "definition": definition, "status": progress["status"] });
-            if let Some(count) = progress["autoscale"]["instances"].as_u64() {
-                item["scaled_to"] = count.into();
-            }
-            item
-        });
-        copy["apps"] = json!({ "framework_id": framework, "items": Value::from_iter(kept) });
-    }
-    match list(get, "jobs", selectors[1]) {
-        Ok(None) => {}
-        Ok(Some((framework, jobs))) => {
-            let strip = strip::jobs();
-            let kept = jobs
-                .iter()
-                .map(|job| json!({ "definition": strip(&job["definition"]) }));
-            copy["jobs"] = json!({ "framework_id": framework, "items": Value::from_iter(kept) });
+/// The names or ids of the frameworks of apps and of jobs. An empty one chooses the usual one.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Selectors<'a> {
+    pub apps: &'a str,
+    pub jobs: &'a str,
+}
+
+/// Reads a live cluster.
+pub fn take(get: Get<'_>, selectors: Selectors<'_>) -> Result<Export, Failure> {
+    match page(get, tepui_export::PATH) {
+        Ok(document) => {
+            file::read(&document).map_err(|why| unreadable(format!("the leader's export {why}")))
         }
+        // A leader of 0.2.0 does not have the route, and refuses it to all but administrators.
+        Err(failure) if matches!(failure.code, code::MISSING | code::REFUSED) => {
+            described::export(&describe(get, selectors)?).map_err(unreadable)
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+fn describe(get: Get<'_>, selectors: Selectors<'_>) -> Result<Value, Failure> {
+    let mut copy = json!({
+        "frameworks": page(get, "/state")?["frameworks"],
+        "slaves": page(get, "/slaves")?["slaves"],
+        "roles": page(get, "/roles")?["roles"],
+        "apps": list(get, "apps", selectors.apps)?,
+    });
+    match list(get, "jobs", selectors.jobs) {
+        Ok(jobs) => copy["jobs"] = jobs,
         // A user who deploys apps need not have the right to see jobs.
         Err(failure) if failure.code == code::REFUSED => copy["jobs_hidden"] = true.into(),
         Err(failure) => return Err(failure),
     }
-    Ok((copy, originals))
+    Ok(copy)
+}
+
+/// Reads what an export lacks, and what tells whether a file replaces the instances of an app.
+pub fn programs(get: Get<'_>, selector: &str) -> Result<Programs, Failure> {
+    let mut programs = Programs::new();
+    for item in items(&list(get, "apps", selector)?["items"]) {
+        let definition = item["progress"].get("spec").unwrap_or(&item["definition"]);
+        for mut app in tepui_formats::apps(definition).unwrap_or_default() {
+            programs.insert(app.id.to_string(), app.take_program());
+        }
+    }
+    Ok(programs)
 }
 
 /// Reads a file with JSON or YAML of at most `most` bytes. Several documents become a list.
 pub fn read_json(path: &Path, most: u64) -> Result<Value, Failure> {
     let bytes = read_bytes(path, most).map_err(|error| Failure::usage(error.to_string()))?;
-    let documents = tepui_node::json_file::parse_or(&bytes, tepui_page::schedulers::read_yaml)
+    let documents = tepui_documents::read(&bytes)
         .map_err(|why| Failure::usage(format!("cannot read {}: {why}", path.display())))?;
     Ok(<[Value; 1]>::try_from(documents).map_or_else(Value::Array, |[one]| one))
 }
 
 /// Reads a saved copy.
-pub fn load(path: &Path) -> Result<Value, Failure> {
+pub fn load(path: &Path) -> Result<Export, Failure> {
     let name = path.display();
-    let make = "`tepui rehearse --save FILE` makes one";
     if !path.exists() {
-        let live = "a live cluster is named by --master or --context";
         return Err(Failure::usage(format!(
-            "there is no copy {name}: {make}; {live}"
+            "there is no copy {name}: `tepui rehearse --save FILE` makes one; a live cluster is \
+             named by --master or --context"
         )));
     }
-    let copy = read_json(path, PAGE_BYTES_MAX)?;
-    match copy[VERSION_KEY].as_u64() {
-        Some(1..=VERSION) => Ok(copy),
-        Some(later @ 1..) => Err(Failure::usage(format!(
-            "{name} is a copy of version {later}, and this tepui reads up to {VERSION}: upgrade it"
-        ))),
-        _ => Err(Failure::usage(format!(
-            "{name} is no copy of a cluster: {make}"
-        ))),
-    }
+    let document = read_json(path, PAGE_BYTES_MAX)?;
+    let export = match file::read(&document) {
+        Err(FileError::Described) => described::export(&document).map_err(|why| format!(": {why}")),
+        read => read.map_err(|why| format!(" {why}")),
+    };
+    export.map_err(|why| Failure::usage(format!("{name}{why}")))
 }

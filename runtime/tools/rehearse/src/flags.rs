@@ -15,6 +15,7 @@ Exit codes:
   4    the cluster could not be read
   5    not allowed to read it
   6    the simulation itself failed; please report this, with the file of --scenario
+  7    cannot tell: every run went well, but something that matters is not known
   130  ended by ctrl-C before a run went wrong";
 
 /// The longest time in a flag.
@@ -38,6 +39,12 @@ pub struct Flags {
     /// change of apps, this happens in the middle of that change.
     #[arg(long, value_name = "HOST")]
     pub(crate) drain: Vec<String>,
+    /// Move the instances before the drain, as `tepui drain --start-first` does.
+    #[arg(long, requires = "drain")]
+    pub(crate) start_first: bool,
+    /// Cancel the open deployments of the changed apps, as `--force` of other commands does.
+    #[arg(long)]
+    pub(crate) force: bool,
     /// Cut the power of a host, or of all hosts with an attribute such as rack=r1, for good. With
     /// another change, this happens in the middle of it.
     #[arg(long, value_name = "HOST")]
@@ -58,8 +65,7 @@ pub struct Flags {
     #[command(flatten)]
     pub(crate) outputs: Outputs,
     /// Read a saved copy instead of a live cluster.
-    #[arg(long, value_name = "COPY", conflicts_with_all = ["save", "framework"])]
-    #[arg(help_heading = "Cluster")]
+    #[arg(long, value_name = "COPY", help_heading = "Cluster")]
     pub(crate) from: Option<PathBuf>,
     /// Save a copy of the cluster. It has no commands, variables or secrets.
     #[arg(long, value_name = "COPY", help_heading = "Cluster")]
@@ -89,6 +95,13 @@ pub(crate) struct Programs {
     /// The new version fails this long after each start.
     #[arg(long, value_name = "TIME[..TIME]", value_parser = times)]
     pub crashes_after: Option<[Duration; 2]>,
+}
+
+impl Programs {
+    /// Whether the new version does not work.
+    pub fn are_broken(&self) -> bool {
+        self.never_healthy || self.crashes_after.is_some()
+    }
 }
 
 #[derive(Clone, Debug, Args)]

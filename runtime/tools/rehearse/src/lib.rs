@@ -3,30 +3,34 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `copy`, `strip` | reads a cluster, and drops all that could be secret |
-//! | `twin` | the planner's snapshot of that copy, with its apps and jobs |
+//! | `copy`, `described` | reads the export of a cluster, or makes one of what 0.2.0 shows |
+//! | `cluster` | that export, with its apps, jobs and hosts |
 //! | `flags`, `file`, `change` | what the user asks |
-//! | `scenario` | one run as the text of a scenario, which is all that the simulator receives |
+//! | `scenario` | one run as a scenario, which is all that the simulator receives |
+//! | `doubts` | what cannot be told |
 //! | `runs`, `rehearsal` | runs seeds, and finds the smallest run that goes wrong |
 //! | `remedies`, `words` | what would help; the sentences |
 
 mod change;
+mod cluster;
 mod copy;
+mod described;
+mod doubts;
 mod file;
 mod flags;
 mod rehearsal;
 mod remedies;
 mod runs;
 mod scenario;
-mod strip;
 #[cfg(test)]
 mod tests;
-mod twin;
 mod words;
 
 pub use flags::Flags;
 
 use change::Change;
+use cluster::{Cluster, choose_scheduler};
+use copy::{Programs, Selectors};
 use rehearsal::{Rehearsal, Say};
 use runs::{Player, Wrong};
 use serde_json::{Value, json};
@@ -34,15 +38,19 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use tepui_commands::daily::Get;
 use tepui_commands::{code, command_line, daily};
+use tepui_export::Scheduler;
 use tepui_node::cli::{Failure, process, report};
 use tepui_page::text::counted;
 use tepui_render::{plain, say};
 use tepui_sim::explain;
-use twin::Twin;
 
 /// The most bytes of a definition, as for `tepui run`.
 const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// The exit code if all runs went well, but something that matters is not known.
+const CANNOT_TELL: u8 = 7;
 
 /// Runs `tepui rehearse`.
 #[must_use]
@@ -55,29 +63,65 @@ pub fn run(flags: &Flags) -> ExitCode {
     }))
 }
 
-/// Returns the exit code. `say` receives each line of the standard output.
-fn rehearse(flags: &Flags, say: Say<'_>, watch: &dyn Fn(Arc<AtomicBool>)) -> Result<u8, Failure> {
+/// Reads the copy or the live cluster. Only the latter has programs to compare `file` with.
+fn read_cluster(
+    flags: &Flags,
+    file: Option<&Value>,
+) -> Result<(Cluster, Option<Programs>), Failure> {
+    let chosen = flags.framework.as_deref().unwrap_or_default();
+    let mut selectors = Selectors::default();
+    if file.is_some_and(tepui_formats::is_job) {
+        selectors.jobs = chosen;
+    } else {
+        selectors.apps = chosen;
+    }
+    let has_apps = file.is_some_and(|file| !tepui_formats::is_job(file));
+    let mut read_live = |get: Get<'_>| {
+        let export = copy::take(get, selectors)?;
+        let programs = has_apps.then(|| copy::programs(get, selectors.apps));
+        Ok((export, programs.transpose()?))
+    };
+    let (name, (mut export, programs)) = match &flags.from {
+        Some(path) => (path.display().to_string(), (copy::load(path)?, None)),
+        None => (
+            "the cluster".into(),
+            daily::reading(&flags.to, &mut read_live)?,
+        ),
+    };
+    let missing = |message| Failure {
+        message,
+        code: code::MISSING,
+    };
+    let is_of_apps = |one: &Scheduler| matches!(one, Scheduler::Apps(_));
+    choose_scheduler(&mut export, is_of_apps, selectors.apps, "marathon").map_err(missing)?;
+    let is_of_jobs = |one: &Scheduler| matches!(one, Scheduler::Jobs(_));
+    choose_scheduler(&mut export, is_of_jobs, selectors.jobs, "chronos").map_err(missing)?;
+    let cluster = Cluster::of(&name, export).map_err(Failure::usage)?;
+    Ok((cluster, programs))
+}
+
+/// Runs `tepui rehearse`, and returns the exit code. `say` receives each line of the standard
+/// output, and `watch` the flag that Ctrl-C should set.
+///
+/// # Errors
+/// If the cluster or the change cannot be read.
+pub fn rehearse(
+    flags: &Flags,
+    say: &mut dyn FnMut(&str),
+    watch: &dyn Fn(Arc<AtomicBool>),
+) -> Result<u8, Failure> {
     let file = flags
         .file
         .as_deref()
         .map(|path| copy::read_json(path, FILE_BYTES_MAX));
     let file = file.transpose()?;
-    let (name, copy, originals) = match &flags.from {
-        Some(path) => (path.display().to_string(), copy::load(path)?, None),
-        None => {
-            let mut selectors = ["", ""];
-            selectors[usize::from(file.as_ref().is_some_and(file::is_job))] =
-                flags.framework.as_deref().unwrap_or_default();
-            let (copy, originals) =
-                daily::reading(&flags.to, &mut |get| copy::take(get, selectors))?;
-            ("the cluster".to_owned(), copy, Some(originals))
-        }
-    };
-    let mut twin = Twin::of(&name, &copy).map_err(Failure::usage)?;
-    write(flags.save.as_deref(), &|| format!("{copy}\n"))?;
-    let change = Change::of(flags, file.as_ref(), &twin, originals.as_ref())?;
+    let (mut cluster, programs) = read_cluster(flags, file.as_ref())?;
+    write(flags.save.as_deref(), &|| {
+        format!("{}\n", tepui_export::file::write(&cluster.export))
+    })?;
+    let change = Change::of(flags, file.as_ref(), &cluster, programs.as_ref())?;
     if !change.deploys() && !change.removes_hosts() {
-        let (agents, apps) = (twin.snapshot.machines.len(), twin.apps.len());
+        let (agents, apps) = (cluster.machines.len(), cluster.apps.len());
         say(&match (flags.outputs.json, &flags.save) {
             (_, None) => return Err(Failure::usage("the file defines no app")),
             (true, _) => json!({ "agents": agents, "apps": apps }).to_string(),
@@ -89,18 +133,18 @@ fn rehearse(flags: &Flags, say: Say<'_>, watch: &dyn Fn(Arc<AtomicBool>)) -> Res
         });
         return Ok(code::DONE);
     }
-    if originals.is_none() && file.is_some() && change.after.keys().any(|id| twin.running(id) > 0) {
+    let mut changed = change.orders.new_versions.iter();
+    if programs.is_none() && file.is_some() && changed.any(|id| cluster.serving(id) > 0) {
         let text = "The file replaces all instances: a copy has no commands to compare it with.";
-        twin.doubts.push(text.into());
+        cluster.notes.push(text.into());
     }
-    let definitions = file.iter().flat_map(file::definitions).cloned();
-    twin.doubts
-        .extend(definitions.filter_map(file::ignored_keys));
+    let definitions = file.iter().flat_map(file::definitions);
+    (cluster.notes).extend(definitions.filter_map(file::ignored_keys));
     let interrupted = Arc::new(AtomicBool::new(false));
     watch(Arc::clone(&interrupted));
     let cores = || std::thread::available_parallelism().map_or(1, usize::from);
     let player = Player {
-        twin: &twin,
+        cluster: &cluster,
         threads: flags.outputs.jobs.map_or_else(cores, usize::from),
         interrupted: &interrupted,
     };
@@ -136,10 +180,10 @@ fn conclude(
         line(text);
     }
     let remedies = match shown.wrong {
-        None | Some(Wrong::Broken(_)) => Vec::new(),
+        None | Some(Wrong::Broken(_) | Wrong::Refused(_)) => Vec::new(),
         Some(_) => remedies::find(player, change, &rehearsal.failed()),
     };
-    let assumed = words::assumed(player.twin, change, shown, rehearsal.count);
+    let assumed = words::assumed(player.cluster, change, shown);
     for (title, items) in [("What would help:", &remedies), ("Assumed:", &assumed)] {
         if !items.is_empty() {
             line("");
@@ -155,12 +199,12 @@ fn conclude(
         .as_ref()
         .map(|file| command_line(&["sim", "run", file]));
     write(outputs.scenario.as_deref(), &|| {
-        scenario::text(player.twin, change, shown.seed, shown.draw)
+        player.text(change, shown.seed, Some(&player.copy(change, shown.seed)))
     })?;
     if outputs.html.is_some() || outputs.svg.is_some() {
         let name = file.as_deref().unwrap_or("rehearsal");
-        let plan = player.plan(change, [shown.seed, shown.draw], name)?;
-        let mut story = explain::story(&plan, &explain::outcome(&plan, shown.draw));
+        let plan = player.plan(change, shown.seed, name)?;
+        let mut story = explain::story(&plan, &explain::outcome(&plan, shown.seed));
         story.title = format!("Rehearsal of {}", words::what(change, shown.seed));
         story.answer.clone_from(&answer);
         story.repeat = repeat.clone().unwrap_or_default();
@@ -170,7 +214,8 @@ fn conclude(
         write(outputs.html.as_deref(), &|| story.html(&Default::default()))?;
         write(outputs.svg.as_deref(), &|| story.svg())?;
     }
-    if shown.wrong.is_some() || repeat.is_some() {
+    let has_run = !matches!(shown.wrong, None | Some(Wrong::Refused(_)));
+    if has_run || repeat.is_some() {
         line("");
         line(&match &repeat {
             Some(command) => format!("Repeat the run: {command}"),
@@ -195,7 +240,9 @@ fn verdict(rehearsal: &Rehearsal, runs: u64) -> (&'static str, u8) {
         Some(Wrong::NotDone(_)) => ("not_done", code::FAILED),
         Some(Wrong::Failed(_)) => ("deployment_failed", code::FAILED),
         Some(Wrong::TooFew(_)) => ("too_few_serve", code::FAILED),
+        Some(Wrong::Refused(_)) => ("refused", code::FAILED),
         None if (rehearsal.count as u64) < runs => ("interrupted", code::INTERRUPTED),
+        None if !rehearsal.doubts.is_empty() => ("cannot_tell", CANNOT_TELL),
         None if shown.returned.is_some() => ("returned", code::DONE),
         None => ("fits", code::DONE),
     }
@@ -216,6 +263,7 @@ fn as_json(rehearsal: &Rehearsal) -> Value {
     json!({
         "answer": rehearsal.answer(), "notes": rehearsal.notes, "done_after_s": times,
         "runs": rehearsal.count, "runs_wrong": rehearsal.wrong,
+        "removes": rehearsal.change.orders.removed, "unknown": rehearsal.doubts,
         "run": { "seed": run.seed, "lost": lost, "apps": Value::from_iter(apps) },
     })
 }

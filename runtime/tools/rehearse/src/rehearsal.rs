@@ -3,6 +3,7 @@
 //! Seeds run in batches of fixed sizes, so that the answer does not depend on the number of cores.
 
 use crate::change::Change;
+use crate::doubts;
 use crate::remedies::SEEDS_MAX;
 use crate::runs::{Played, Player, Wrong};
 use crate::words;
@@ -34,6 +35,10 @@ pub struct Rehearsal {
     pub wrong: usize,
     /// Sentences that follow the answer.
     pub notes: Vec<String>,
+    /// Why the answer cannot be "Fits", even if all runs go well.
+    pub doubts: Vec<String>,
+    /// A sentence about the apps that the change removes.
+    removal: Option<String>,
 }
 
 impl Rehearsal {
@@ -44,13 +49,23 @@ impl Rehearsal {
         runs: u64,
         say: Say<'_>,
     ) -> Result<Option<Rehearsal>, Failure> {
-        let is_large = player.twin.snapshot.machines.len() > AGENTS_LARGE;
+        if let Some(why) = doubts::obstacle(player.cluster, &change) {
+            let refused = Played {
+                seed: 1,
+                wrong: Some(Wrong::Refused(why)),
+                ..Played::default()
+            };
+            let mut all = Rehearsal::of(player, change, vec![refused]);
+            all.notes.clear();
+            return Ok(Some(all));
+        }
+        let is_large = player.cluster.machines.len() > AGENTS_LARGE;
         let first = 1..=(FIRST >> u8::from(is_large)).min(runs);
         if let Some([alone, _]) = change.parts() {
             // The rest happens in the middle of the first part, so its duration is needed.
             let played = player.many(&alone, &first)?;
             if played.iter().any(|run| run.wrong.is_some()) {
-                let mut all = Rehearsal::of(alone, played);
+                let mut all = Rehearsal::of(player, alone, played);
                 all.notes
                     .push("So the hosts that go in the middle of it were not tried.".into());
                 return Ok(Some(all));
@@ -61,12 +76,11 @@ impl Rehearsal {
         if played.is_empty() {
             return Ok(None);
         }
-        let mut all = Rehearsal::of(change, played);
+        let mut all = Rehearsal::of(player, change, played);
         if all.goes_on(runs) {
+            // The losses that are left will be tried.
+            all.doubts = doubts::find(player.cluster, &all.change, runs as usize);
             say(&format!("So far: {}", all.answer()));
-        }
-        if let Some(lost) = all.with_rivals(player, runs)? {
-            return Ok(Some(lost));
         }
         if all.goes_on(runs) {
             all = all.with_more(player, runs)?;
@@ -75,29 +89,13 @@ impl Rehearsal {
         Ok(Some(all))
     }
 
-    /// Runs in which instances that wait already compete, if one of them goes wrong. There are few,
-    /// because each lasts until its deadline if these instances find no room.
-    fn with_rivals(&self, player: &Player<'_>, runs: u64) -> Result<Option<Rehearsal>, Failure> {
-        let mut change = self.change.clone();
-        let rivals = change.rivals(player.twin);
-        if self.wrong > 0 || rivals.is_empty() {
-            return Ok(None);
-        }
-        change.has_rivals = true;
-        let played = player.many(&change, &(1..=FIRST.min(runs)))?;
-        let mut all = Rehearsal::of(change, played);
-        all.notes.push(format!(
-            "Instances of {} wait already, and take room that the change needs.",
-            words::some(&rivals)
-        ));
-        Ok((all.wrong > 0).then_some(all))
-    }
-
-    fn of(change: Change, runs: Vec<Played>) -> Rehearsal {
+    fn of(player: &Player<'_>, change: Change, runs: Vec<Played>) -> Rehearsal {
         let wrong = runs.iter().filter(|run| run.wrong.is_some()).count();
         let notes = Vec::from_iter((wrong > 0).then(|| words::how_often(&change, &runs)));
         Rehearsal {
             count: runs.len(),
+            doubts: doubts::find(player.cluster, &change, runs.len()),
+            removal: words::removal(player.cluster, &change),
             change,
             runs,
             wrong,
@@ -133,7 +131,7 @@ impl Rehearsal {
             self.count = self.runs.len();
         }
         bar.finish_and_clear();
-        Ok(Rehearsal::of(self.change, self.runs))
+        Ok(Rehearsal::of(player, self.change, self.runs))
     }
 
     /// Leaves out the first part of the change, if the rest goes wrong in the same way without it.
@@ -197,9 +195,12 @@ impl Rehearsal {
 
     pub fn answer(&self) -> String {
         let run = self.shown();
-        match &run.wrong {
+        let mut sentences = vec![match &run.wrong {
             Some(wrong) => words::goes_wrong(&self.change, run, wrong),
+            None if !self.doubts.is_empty() => words::cannot_tell(&self.doubts, self.count),
             None => words::fits(run, self.count, self.times().unwrap_or_default()),
-        }
+        }];
+        sentences.extend(self.removal.clone());
+        sentences.join(" ")
     }
 }

@@ -2,15 +2,14 @@
 
 use crate::change::Change;
 use crate::runs::{Played, Player, Serving, Wrong};
-use crate::strip::items_at;
 use crate::words::{some, time};
-use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::time::Duration;
-use tepui_core::placement::{Amounts, Dimension};
+use tepui_core::placement::Dimension;
+use tepui_core::resources::Role;
 use tepui_page::text::counted;
 use tepui_plan::cluster::amount_in_words;
-use tepui_plan::cluster::roles::covers;
-use tepui_services::UnreachableStrategy;
+use tepui_services::{App, HealthCheck, HealthProtocol, Ratio, UnreachableStrategy};
 
 /// Each remedy is tried with this many of the seeds that went wrong.
 pub const SEEDS_MAX: usize = 3;
@@ -38,9 +37,10 @@ pub fn find(player: &Player<'_>, change: &Change, failed: &[&Played]) -> Vec<Str
     let mut trials = of_definition(change, run, is_stuck);
     if is_stuck {
         trials.extend(fewer(change, run));
-        trials.extend(without_limits(player, change));
+        trials.extend(without_limits(player, change, run));
         trials.extend(longer(player, change, run));
     }
+    trials.extend(starting_first(change));
     trials.extend(working_program(change));
     trials.extend(without_rivals(player, change));
     trials.retain(|(_, other)| helps(other));
@@ -61,50 +61,49 @@ fn short(run: &Played) -> impl Iterator<Item = (&String, &Serving)> {
 
 /// As many instances as there was room for, if one app is scaled.
 fn fewer(change: &Change, run: &Played) -> Option<(String, Change)> {
-    let (id, serving) = short(run).find(|(id, _)| change.scale.iter().any(|one| one.0 == **id))?;
+    let (id, serving) =
+        short(run).find(|(id, _)| change.orders.scale.iter().any(|one| one.0 == **id))?;
     let (mut other, count) = (change.clone(), serving.at_end);
-    other.scale.iter_mut().find(|one| one.0 == *id)?.1 = count;
-    other.after.get_mut(id)?.instances = count;
+    other.orders.scale.iter_mut().find(|one| one.0 == *id)?.1 = count;
+    other.orders.after.get_mut(id)?.instances = count;
     (count > serving.before).then(|| (format!("Scale {id} to {count} instead"), other))
 }
 
 /// Other settings, if one definition is deployed and it is no group.
 fn of_definition(change: &Change, run: &Played, is_stuck: bool) -> Vec<(String, Change)> {
     let mut trials = Vec::new();
-    let read = |definition: &Value| tepui_definitions::apps(definition).ok()?.pop();
-    let (app, definition) = match (
-        change.definitions.first().and_then(read),
-        &change.definitions[..],
-    ) {
-        (Some(app), [definition]) if definition["apps"].is_null() => (app, definition),
-        _ => return trials,
+    let Some(app) = change.orders.only_definition() else {
+        return trials;
     };
-    let mut with = |text: String, key: &str, value: Value| {
+    let mut with = |text: String, edit: &dyn Fn(&mut App)| {
         let mut other = change.clone();
-        other.definitions[0][key] = value;
-        let edited = read(&other.definitions[0]);
-        other
-            .after
-            .extend(edited.map(|app| (app.id.to_string(), app)));
+        other.orders.edit(edit);
         trials.push((text, other));
     };
     let slowest = change.programs.healthy_after[1];
-    let grace = 2 * slowest.as_secs().max(1);
-    if app.health_checks.is_empty() {
+    let grace = Duration::from_secs(2 * slowest.as_secs().max(1));
+    if app.health_checks.is_empty() && app.pod.is_none() {
+        let check = HealthCheck {
+            protocol: HealthProtocol::Command,
+            path: None,
+            command: Some("check".into()),
+            grace_period: grace.max(Duration::from_secs(300)),
+            ..HealthCheck::default()
+        };
         let text = "Add a health check, so that old instances stay until new ones serve";
-        let check = json!({ "protocol": "COMMAND", "command": { "value": "check" },
-            "gracePeriodSeconds": grace.max(300) });
-        with(text.into(), "healthChecks", json!([check]));
+        with(text.into(), &|app| app.health_checks = vec![check.clone()]);
     } else if app
         .health_checks
         .iter()
         .any(|one| one.grace_period < slowest)
     {
-        let mut checks = definition["healthChecks"].clone();
-        (items_at(&mut checks, "").iter_mut())
-            .for_each(|one| one["gracePeriodSeconds"] = grace.into());
-        let text = format!("Set gracePeriodSeconds of its health checks to {grace}");
-        with(text, "healthChecks", checks);
+        let seconds = grace.as_secs();
+        let text = format!("Set gracePeriodSeconds of its health checks to {seconds}");
+        with(text, &|app| {
+            for check in &mut app.health_checks {
+                check.grace_period = grace;
+            }
+        });
     }
     // The other settings lower the number that must serve. That is no remedy for too few.
     let count = app.instances as usize;
@@ -115,19 +114,26 @@ fn of_definition(change: &Change, run: &Played, is_stuck: bool) -> Vec<(String, 
             "Set upgradeStrategy.minimumHealthCapacity to {share}, so that an old instance ends \
              first; {least} of {count} then serve"
         );
-        let over = app.upgrade.maximum_over_capacity.to_f64();
-        let strategy = json!({ "minimumHealthCapacity": share, "maximumOverCapacity": over });
-        with(text, "upgradeStrategy", strategy);
+        let ratio = Ratio::percent(percent as _);
+        with(text, &|app| app.upgrade.minimum_health_capacity = ratio);
     }
     let served = run.apps.get(app.id.as_str()).map_or(0, |one| one.at_end);
     if is_stuck && (1..app.instances).contains(&served) {
-        with(
-            format!("Set instances to {served}"),
-            "instances",
-            served.into(),
-        );
+        let text = format!("Set instances to {served}");
+        with(text, &|app| app.instances = served);
     }
     trials
+}
+
+fn starting_first(change: &Change) -> Option<(String, Change)> {
+    if change.starts_first || change.drain.machines.is_empty() {
+        return None;
+    }
+    let mut other = change.clone();
+    other.starts_first = true;
+    let text = "Use `tepui drain --start-first`, which starts each replacement before it stops an \
+                instance";
+    Some((text.into(), other))
 }
 
 /// While a broken program occupies the only free room, the scheduler reports a lack of room.
@@ -145,30 +151,47 @@ fn working_program(change: &Change) -> Option<(String, Change)> {
 }
 
 fn without_rivals(player: &Player<'_>, change: &Change) -> Option<(String, Change)> {
+    let rivals = change.rivals(player.cluster);
+    if rivals.is_empty() {
+        return None;
+    }
     let mut other = change.clone();
-    let rivals = some(&change.rivals(player.twin));
+    other.is_alone = true;
+    let rivals = some(&rivals);
     let text = format!("Scale {rivals} down to the instances that run, until the change is done");
-    std::mem::take(&mut other.has_rivals).then_some((text, other))
+    Some((text, other))
 }
 
-fn without_limits(player: &Player<'_>, change: &Change) -> Option<(String, Change)> {
-    let twin = player.twin;
-    let (role, _) = twin.snapshot.roles.0.iter().find(|(role, settings)| {
-        !settings.limits.is_empty() && twin.roles.iter().flatten().any(|own| covers(role, own))
-    })?;
-    let other = Change {
-        is_unlimited: true,
-        ..change.clone()
-    };
-    Some((
-        format!("Lift the limit of role {role}, which keeps offers too small; see `tepui quota`"),
-        other,
-    ))
+/// One trial for each limited role in which the run starts tasks.
+fn without_limits(player: &Player<'_>, change: &Change, run: &Played) -> Vec<(String, Change)> {
+    let cluster = player.cluster;
+    let current = run
+        .apps
+        .keys()
+        .filter_map(|id| Some(cluster.apps.get(id)?.app()));
+    let apps = current.chain(change.orders.after.values());
+    let roles = apps.filter_map(|app| cluster.role_of(app));
+    let of_job = cluster.jobs_role().filter(|_| change.orders.job.is_some());
+    let roles: BTreeSet<Role> = roles.chain(of_job).map(Role::top).collect();
+    let mut trials = Vec::new();
+    for role in roles {
+        let quota = cluster.export.operator.quotas.get(&role);
+        if quota.is_some_and(|quota| !quota.limits.is_empty()) {
+            let text = format!(
+                "Lift the limit of role {role}, which keeps offers too small; see `tepui quota`"
+            );
+            let mut other = change.clone();
+            other.unlimited = Some(role);
+            trials.push((text, other));
+        }
+    }
+    trials
 }
 
 /// More time, if the change may only be slow. Long runs are costly, so this is not always tried.
 fn longer(player: &Player<'_>, change: &Change, run: &Played) -> Option<(String, Change)> {
-    let delays = short(run).filter_map(|(id, _)| match player.twin.apps.get(id)?.app.unreachable {
+    let apps = short(run).filter_map(|(id, _)| player.cluster.apps.get(id));
+    let delays = apps.filter_map(|service| match service.app().unreachable {
         UnreachableStrategy::Enabled { inactive_after, .. } => Some(inactive_after),
         UnreachableStrategy::Disabled => None,
     });
@@ -199,18 +222,23 @@ fn more_agents(
     run: &Played,
     helps: &dyn Fn(&Change) -> bool,
 ) -> Option<String> {
-    let twin = player.twin;
-    let machines = &twin.snapshot.machines;
+    let cluster = player.cluster;
+    let size = |machine: usize| {
+        let resources = &cluster.agent(machine).info.resources;
+        [resources.scalar("cpus"), resources.scalar("mem")]
+    };
     // An agent that has an instance satisfies the constraints on attributes.
-    let ids = short(run).map(|(id, _)| id).chain(change.after.keys());
-    let first = ids.filter_map(|id| twin.apps.get(id)).next();
-    let homes: Vec<usize> = first
-        .iter()
-        .flat_map(|service| twin.homes(service))
-        .collect();
-    let model = (0..machines.len()).rev().max_by_key(|one| {
-        let size = Amounts::of_capacity(&machines[*one].capacity).to_array();
-        (homes.contains(one), !change.removes(*one, run.seed), size)
+    let ids = short(run)
+        .map(|(id, _)| id)
+        .chain(change.orders.after.keys());
+    let first = ids.filter_map(|id| cluster.apps.get(id)).next();
+    let homes = first.map_or(&[][..], |service| &service.homes);
+    let model = (0..cluster.machines.len()).rev().max_by_key(|one| {
+        (
+            homes.contains(one),
+            !change.removes(*one, run.seed),
+            size(*one),
+        )
     })?;
     let with = |count| Change {
         added: (model, count),
@@ -228,23 +256,32 @@ fn more_agents(
     }
     let mut fewer = ADDED.into_iter().filter(|count| *count < most);
     let count = fewer.find(|count| helps(&with(*count))).unwrap_or(most);
-    let amounts = Amounts::of_capacity(&machines[model].capacity);
-    let [cpus, mem] =
-        [Dimension::Cpu, Dimension::Memory].map(|one| amount_in_words(one, amounts[one]));
-    let (agents, host) = (counted(count, "agent"), machines[model].host());
+    let [cpus, mem] = size(model);
+    let cpus = amount_in_words(Dimension::Cpu, cpus.milli());
+    let mem = amount_in_words(Dimension::Memory, mem.milli() / 1000);
+    let (agents, host) = (counted(count, "agent"), cluster.machines[model].host());
     Some(format!("Add {agents} like {host}, with {cpus} and {mem}"))
 }
 
 /// For an app that has all its instances on the hosts that go.
 fn spread(player: &Player<'_>, change: &Change, run: &Played) -> Option<String> {
-    let twin = player.twin;
-    let (id, _) = run.apps.iter().find(|(id, serving)| {
-        let service = twin.apps.get(*id).filter(|_| serving.least < serving.floor);
-        service.is_some_and(|one| twin.homes(one).all(|home| change.removes(home, run.seed)))
-    })?;
-    Some(match twin.running(id) {
+    let short = run.apps.iter().filter(|(_, one)| one.least < one.floor);
+    let mut apps = short.filter_map(|(id, _)| Some((id, player.cluster.apps.get(id)?)));
+    let (id, service) =
+        apps.find(|(_, one)| one.homes.iter().all(|home| change.removes(*home, run.seed)))?;
+    let advice = match service.homes.len() {
         0 => return None,
+        // A second instance would have an empty volume.
+        _ if service.app().is_resident() && change.losses.is_empty() => {
+            format!(
+                "Move the data of {id} first, with `tepui volumes move`: it cannot leave alone."
+            )
+        }
+        _ if service.app().is_resident() => {
+            format!("Keep a copy of the data of {id}, with `tepui volumes save`: it is only there.")
+        }
         1 => format!("Run a second instance of {id} on another host first: its only one is there."),
         all => format!("Run an instance of {id} elsewhere first: all {all} are there."),
-    })
+    };
+    Some(advice)
 }

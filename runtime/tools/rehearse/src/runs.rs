@@ -1,30 +1,29 @@
 //! Runs seeds, and reduces each outcome to what a user asks about.
 
 use crate::change::Change;
-use crate::scenario;
-use crate::twin::Twin;
+use crate::cluster::Cluster;
+use crate::scenario::{self, Stage};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tepui_node::cli::Failure;
+use tepui_services::{PathId, Services, Setback};
 use tepui_sim::explain;
 use tepui_sim::observe::Gauge;
 use tepui_sim::run::{Outcome, Plan, Verdict};
 use tepui_sim::time::SimTime;
+use tepui_sim::world::World;
 
 /// The exit code if the simulation itself failed.
 pub const BROKEN: u8 = 6;
 
-/// Placed instances take random ports, and one may take the fixed port of another. The run is then
-/// made again with other random numbers: the seed plus a multiple of the step.
-const DRAWS_MAX: u64 = 20;
-const DRAW_STEP: u64 = 1_000_000;
-
 /// How many instances of one app served in a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Serving {
-    /// How many ran before the change, should run after it, and must always serve.
+    /// How many served before the change, should serve after it, and must always serve.
     pub before: u32,
     pub wanted: u32,
     pub floor: u32,
@@ -43,16 +42,16 @@ pub enum Wrong {
     NotDone(String),
     /// Its deployment missed its deadline. The text says how it ended, and why.
     Failed(String),
+    /// It could not begin. The text says why.
+    Refused(String),
     /// The simulator found an error in itself or in the core, or could not build the cluster.
     Broken(String),
 }
 
 /// The result of one run.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Played {
     pub seed: u64,
-    /// The seed that the simulator received.
-    pub draw: u64,
     pub wrong: Option<Wrong>,
     /// Why the deployment failed, if it has undone itself.
     pub returned: Option<String>,
@@ -66,31 +65,50 @@ pub struct Played {
 
 /// Runs changes on one cluster.
 pub struct Player<'a> {
-    pub twin: &'a Twin,
+    pub cluster: &'a Cluster,
     pub threads: usize,
     pub interrupted: &'a AtomicBool,
 }
 
 impl Player<'_> {
-    /// The plan of a seed and a draw. `file` is the name of its scenario.
-    pub fn plan(&self, change: &Change, seeds: [u64; 2], file: &str) -> Result<Plan, Failure> {
-        let text = scenario::text(self.twin, change, seeds[0], seeds[1]);
-        let scenario = tepui_sim::scenario::parse(file, &text);
-        let schedulers = tepui_definitions::schedulers();
-        let plan = scenario.and_then(|scenario| Plan::new(file, scenario, &schedulers));
+    /// The copy with which the run of a seed begins.
+    pub fn copy(&self, change: &Change, seed: u64) -> Value {
+        tepui_export::file::write(&scenario::copy(self.cluster, change, seed))
+    }
+
+    /// The scenario of a seed, with `copy` if that is given.
+    pub fn text(&self, change: &Change, seed: u64, copy: Option<&Value>) -> String {
+        let cluster = self.cluster;
+        let stage = Stage {
+            cluster,
+            change,
+            seed,
+        };
+        stage.text(copy)
+    }
+
+    /// The plan of a seed. `file` is the name of its scenario.
+    pub fn plan(&self, change: &Change, seed: u64, file: &str) -> Result<Plan, Failure> {
+        let text = self.text(change, seed, None);
+        let plan = tepui_sim::scenario::parse(file, &text).and_then(|mut scenario| {
+            scenario.cluster.copy = Some(self.copy(change, seed));
+            Plan::new(file, scenario, &tepui_definitions::schedulers())
+        });
         plan.map_err(|bad| Failure::usage(bad.to_string()))
     }
 
     pub fn one(&self, change: &Change, seed: u64) -> Result<Played, Failure> {
-        let mut draw = seed;
-        loop {
-            let outcome = explain::outcome(&self.plan(change, [seed, draw], "the change")?, draw);
-            let mut judged = outcome.judged.iter();
-            let is_placed = !judged.any(|one| one.expectation == "placed" && !one.held);
-            draw += DRAW_STEP;
-            if is_placed || draw > DRAWS_MAX * DRAW_STEP || self.is_interrupted() {
-                return Ok(self.judge(change, seed, &outcome));
-            }
+        Ok(self.run(change, seed, &self.plan(change, seed, "the change")?))
+    }
+
+    fn run(&self, change: &Change, seed: u64, plan: &Plan) -> Played {
+        match explain::outcome_and_world(plan, seed) {
+            Ok((outcome, world)) => self.judge(change, &outcome, &world),
+            Err(panic) => Played {
+                seed,
+                wrong: Some(Wrong::Broken(panic)),
+                ..Played::default()
+            },
         }
     }
 
@@ -100,15 +118,25 @@ impl Player<'_> {
         change: &Change,
         seeds: &RangeInclusive<u64>,
     ) -> Result<Vec<Played>, Failure> {
+        // Unless times or hosts are drawn, all seeds have the same scenario.
+        let is_drawn = !change.losses.is_empty() || !change.span.is_zero();
+        let shared = OnceLock::new();
+        let play = |seed: u64| {
+            if is_drawn {
+                return self.one(change, seed);
+            }
+            match shared.get_or_init(|| self.plan(change, seed, "the change")) {
+                Ok(plan) => Ok(self.run(change, seed, plan)),
+                Err(failure) => Err(Failure::usage(failure.message.clone())),
+            }
+        };
         let next = AtomicU64::new(*seeds.start());
         let work = || {
             let seeds = std::iter::from_fn(|| {
                 let seed = (!self.is_interrupted()).then(|| next.fetch_add(1, Ordering::Relaxed));
                 seed.filter(|seed| seeds.contains(seed))
             });
-            seeds
-                .map(|seed| self.one(change, seed))
-                .collect::<Result<Vec<_>, _>>()
+            seeds.map(play).collect::<Result<Vec<_>, _>>()
         };
         let parts: Result<Vec<_>, _> = std::thread::scope(|scope| {
             let threads: Vec<_> = (0..self.threads).map(|_| scope.spawn(work)).collect();
@@ -126,50 +154,66 @@ impl Player<'_> {
         self.interrupted.load(Ordering::Relaxed)
     }
 
-    fn judge(&self, change: &Change, seed: u64, outcome: &Outcome) -> Played {
-        let placed = outcome
-            .gauges
-            .get("placed")
-            .and_then(|gauge| gauge.points.last());
-        let begin = placed.map_or(SimTime::ZERO, |(at, _)| *at) + change.times(seed)[0];
+    fn judge(&self, change: &Change, outcome: &Outcome, world: &World) -> Played {
+        let (cluster, seed) = (self.cluster, outcome.seed);
+        let ready = outcome.gauges.get("placed");
+        let ready = ready.and_then(|gauge| gauge.points.last());
+        let begin = ready.map_or(SimTime::ZERO, |(at, _)| *at) + change.times(seed)[0];
         let end = SimTime::ZERO + Duration::from_secs_f64(outcome.simulated_s);
-        let mut apps = BTreeMap::new();
+        let (mut apps, mut last_change) = (BTreeMap::new(), begin);
         for (name, gauge) in &outcome.gauges {
-            if let Some(id) = name.strip_prefix("serving ") {
+            let id = name.strip_prefix("serving ");
+            if let Some(id) = id.filter(|id| change.concerns(id, cluster, seed)) {
                 let counts = Serving {
-                    before: self.twin.running(id),
-                    wanted: change.wanted(id, self.twin),
-                    floor: change.floor(id, self.twin),
+                    before: cluster.serving(id),
+                    wanted: change.wanted(id, cluster),
+                    floor: change.floor(id, cluster),
                     ..Serving::default()
                 };
                 apps.insert(id.to_owned(), measured(counts, gauge, [begin, end]));
+                last_change = last_change.max(gauge.points.last().map_or(begin, |(at, _)| *at));
             }
         }
-        let changes = outcome
-            .gauges
-            .values()
-            .filter_map(|gauge| gauge.points.last());
-        let last_change = changes.map(|(at, _)| *at).max().unwrap_or(begin);
-        let open = outcome.gauges.get("deployments");
-        let open = open.and_then(|gauge| gauge.points.last());
-        let is_done = open.is_some_and(|(_, count)| *count == 0)
-            && apps.values().all(|one| one.at_end >= one.wanted);
-        // That the rivals still wait is not the fault of the change.
-        let is_excused =
-            |wrong: &Wrong| change.has_rivals && is_done && matches!(wrong, Wrong::NotDone(_));
-        let mut judged = outcome.judged.iter();
-        let returned =
-            judged.find_map(|one| one.found.strip_prefix("returned after ")?.split_once(". "));
+        let setback = self.setback(change, world);
+        let is_undone = |one: &&Setback| one.outcome != tepui_services::Outcome::Failed;
+        let returned = setback.as_ref().filter(is_undone);
+        let returned = returned.filter(|_| change.programs.are_broken());
+        let failure =
+            setback
+                .as_ref()
+                .filter(|_| returned.is_none())
+                .map(|one| match is_undone(&one) {
+                    true => format!("fails, and undoes itself. {}", one.why),
+                    false => format!("fails. {}", one.why),
+                });
         Played {
             seed,
-            returned: returned.map(|(_, why)| why.to_owned()),
-            draw: outcome.seed,
-            last_change: last_change.since(begin.min(last_change)),
-            wrong: wrong(outcome, &apps).filter(|wrong| !is_excused(wrong)),
+            returned: returned.map(|one| one.why.clone()),
+            last_change: last_change.since(begin),
+            wrong: wrong(outcome, world, failure, &apps),
             took: end.since(begin.min(end)).saturating_sub(change.aftermath()),
             events: outcome.events,
             apps,
         }
+    }
+
+    /// The failure of the change's deployment. One that stays counts more than one that is undone.
+    fn setback(&self, change: &Change, world: &World) -> Option<Setback> {
+        use tepui_services::Outcome::{Failed, Reverted};
+        let mut leaders = world.groups.iter().filter_map(|group| group.leader(world));
+        let services: &Services = leaders.find_map(|(_, one)| one.any_logic()?.downcast_ref())?;
+        let before = self
+            .cluster
+            .services
+            .as_ref()?
+            .group(&PathId::root())?
+            .version;
+        let ids = change.orders.after.values().map(|app| &app.id);
+        let setbacks = ids.filter_map(|id| services.app(id)?.setback);
+        let failures = setbacks
+            .filter(|one| one.version > before && matches!(one.outcome, Failed | Reverted(_)));
+        let worst = failures.max_by_key(|one| one.outcome == Failed)?;
+        Some(Setback::clone(&worst))
     }
 }
 
@@ -189,45 +233,35 @@ fn measured(mut serving: Serving, gauge: &Gauge, [begin, end]: [SimTime; 2]) -> 
     serving
 }
 
-/// The verdict is the simulator's, so that `tepui sim run` agrees with it.
-fn wrong(outcome: &Outcome, apps: &BTreeMap<String, Serving>) -> Option<Wrong> {
-    let broken = |start: &str| {
-        let mut all = outcome.judged.iter();
-        all.find(|one| !one.held && one.expectation.starts_with(start))
-    };
+/// A run goes wrong exactly if its scenario fails, so that `tepui sim run` agrees.
+fn wrong(
+    outcome: &Outcome,
+    world: &World,
+    failure: Option<String>,
+    apps: &BTreeMap<String, Serving>,
+) -> Option<Wrong> {
     let first = outcome.violations.first();
-    let found = first.map_or("", |one| &one.found);
-    // Users do not see the names of the simulated schedulers anywhere else.
-    let found = found
-        .trim_start_matches("services: ")
-        .trim_start_matches("cron: ")
-        .to_owned();
-    let short = apps
-        .iter()
-        .filter(|(id, _)| broken(&format!("serving: {id} ")).is_some());
-    let short = short.min_by_key(|(_, serving)| serving.least);
-    let mut steps = ["deploy ", "scale "].into_iter().filter_map(broken);
-    let failed = steps.find_map(|step| {
-        let (how, why) = step.found.split_once(". ")?;
-        match how.split_once(" after ")?.0 {
-            "failed" => Some(format!("fails. {why}")),
-            "returned" => Some(format!("fails, and undoes itself. {why}")),
-            _ => None,
-        }
-    });
-    let is_sound = matches!(outcome.verdict, Verdict::Liveness | Verdict::Expectation);
-    if let Some(text) = failed.filter(|_| is_sound && broken("placed").is_none()) {
+    let found = first.map_or(String::new(), |one| one.found.clone());
+    let broken = || {
+        let invariant = first.map_or("", |one| &one.invariant);
+        Wrong::Broken(format!("{invariant}: {found}"))
+    };
+    match outcome.verdict {
+        Verdict::Passed => return None,
+        Verdict::Liveness | Verdict::Expectation => {}
+        _ => return Some(broken()),
+    }
+    if let Some(text) = failure {
         return Some(Wrong::Failed(text));
     }
-    Some(match (outcome.verdict, broken("placed"), short) {
-        (Verdict::Passed, ..) => return None,
-        (_, Some(placed), _) => Wrong::Broken(placed.found.clone()),
-        (Verdict::Liveness, ..) if broken("eventually").is_some() => Wrong::NotDone(found),
-        (Verdict::Liveness | Verdict::Expectation, _, Some((id, _))) => Wrong::TooFew(id.clone()),
-        (Verdict::Liveness, ..) => Wrong::NotDone(found),
-        _ => Wrong::Broken(format!(
-            "{}: {found}",
-            first.map_or("", |one| &one.invariant)
-        )),
+    if let Some(awaited) = world.awaited_by_users().next()
+        && outcome.verdict == Verdict::Liveness
+    {
+        return Some(Wrong::NotDone(awaited));
+    }
+    let short = apps.iter().filter(|(_, one)| one.least < one.floor);
+    Some(match short.min_by_key(|(_, one)| one.least) {
+        Some((id, _)) => Wrong::TooFew(id.clone()),
+        None => Wrong::NotDone(found),
     })
 }

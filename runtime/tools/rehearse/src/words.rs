@@ -1,14 +1,15 @@
 //! The answer and its assumptions, as sentences.
 
 use crate::change::Change;
+use crate::cluster::Cluster;
 use crate::runs::{Played, Serving, Wrong};
 use crate::scenario::{jobs, simulated};
-use crate::twin::Twin;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tepui_core::words::by_number;
+use tepui_export::{AgentState, Gap};
 use tepui_page::text::{counted, ended};
-use tepui_services::App;
+use tepui_services::{App, PathId};
 
 /// At most this many apps or hosts are named one by one.
 const NAMED: usize = 5;
@@ -86,10 +87,49 @@ pub fn fits(worst: &Played, runs: usize, times: [Duration; 2]) -> String {
     format!("Fits. At least {least} of {all} of {id} {serve} in {which}, and it is {done}.")
 }
 
+/// The answer if all runs went well, but `doubts` remain.
+pub fn cannot_tell(doubts: &[String], runs: usize) -> String {
+    let doubts = doubts[..doubts.len().min(NAMED)].join(" ");
+    let runs = counted(runs, "run");
+    format!("Cannot tell. {doubts} Apart from that, {runs} went well.")
+}
+
+/// Names the apps that the change removes, and says what becomes of their data.
+pub fn removal(cluster: &Cluster, change: &Change) -> Option<String> {
+    let removed = Vec::from_iter(change.orders.removed.iter().map(String::as_str));
+    let apps = cluster.framework_of_apps()?.apps()?;
+    if removed.is_empty() {
+        return None;
+    }
+    let mut resident = removed.clone();
+    resident.retain(|id| change.orders.after[*id].is_resident());
+    let (resident, kept) = (some(&resident), apps.config.keep_volumes);
+    let volumes = if resident.is_empty() {
+        String::new()
+    } else if cluster.export.gaps.contains(&Gap::Described) {
+        format!(", with the volumes of {resident}")
+    } else if kept.is_zero() {
+        format!(", and deletes the volumes of {resident}")
+    } else {
+        format!(
+            "; the volumes of {resident} are kept for {}",
+            long_time(kept)
+        )
+    };
+    Some(format!("It removes {}{volumes}.", some(&removed)))
+}
+
+fn long_time(length: Duration) -> String {
+    match length.as_secs() / 3600 {
+        hours @ 2.. => format!("{hours} hours"),
+        _ => time(length),
+    }
+}
+
 /// What happens in the run of a seed, as in `the loss of web-7, 12 s into the change of /shop`.
 pub fn what(change: &Change, seed: u64) -> String {
-    let mut names: Vec<&str> = change.after.keys().map(|id| &**id).collect();
-    names.extend(change.job.iter().filter_map(|job| job["name"].as_str()));
+    let mut names: Vec<&str> = change.orders.after.keys().map(|id| &**id).collect();
+    names.extend(change.orders.job.iter().map(|job| job.name.as_str()));
     let mut parts = Vec::from_iter(
         change
             .deploys()
@@ -118,7 +158,7 @@ pub fn goes_wrong(change: &Change, run: &Played, wrong: &Wrong) -> String {
                 ended(why)
             )
         }
-        Wrong::Failed(how) => format!("Goes wrong: {what} {}", ended(how)),
+        Wrong::Failed(how) | Wrong::Refused(how) => format!("Goes wrong: {what} {}", ended(how)),
         Wrong::TooFew(id) => {
             let Serving {
                 least,
@@ -163,16 +203,16 @@ pub fn how_often(change: &Change, runs: &[Played]) -> String {
     format!("{text}, with {count} of {tried} losses: {names}.")
 }
 
-/// What the answer rests on. `run` is the run that is shown, and `runs` is how many there were.
-pub fn assumed(twin: &Twin, change: &Change, run: &Played, runs: usize) -> Vec<String> {
-    let (programs, snapshot) = (&change.programs, &twin.snapshot);
+/// What the answer rests on. `run` is the run that is shown.
+pub fn assumed(cluster: &Cluster, change: &Change, run: &Played) -> Vec<String> {
+    let programs = &change.programs;
     let mut all = vec![format!(
         "A program serves {} after its start, and ends {} after SIGTERM (--healthy-after, \
          --stops-after).",
         between(programs.healthy_after),
         between(programs.stops_after)
     )];
-    if !change.definitions.is_empty() {
+    if !change.orders.definitions.is_empty() {
         all.push(match (programs.never_healthy, programs.crashes_after) {
             (false, None) => "The new version works (--never-healthy, --crashes-after).".into(),
             (false, Some(times)) => format!("The new version fails after {}.", between(times)),
@@ -194,46 +234,46 @@ pub fn assumed(twin: &Twin, change: &Change, run: &Played, runs: usize) -> Vec<S
         "It must be done within {} (--within){serve}.",
         time(change.within)
     ));
-    match change.losses.len() {
-        0 => {}
-        count if count > runs => all.push(format!(
-            "Only the {runs} of {count} losses with the most tasks were tried (--runs)."
-        )),
-        _ => all.push("A lost host never returns, and is not marked gone by an operator.".into()),
+    if !change.losses.is_empty() {
+        all.push("A lost host never returns, and is not marked gone by an operator.".into());
     }
-    let apps = simulated(twin, change, run.seed);
-    let tasks: usize = apps
-        .values()
-        .map(|service| service.all_tasks().count())
-        .sum();
-    let job_runs = jobs(twin, change, run.seed).len();
+    let apps = simulated(cluster, change, run.seed);
+    let is_simulated = |task: &&tepui_export::Task| {
+        PathId::of_task(&task.id).is_some_and(|id| apps.contains(id.as_str()))
+    };
+    let tasks = cluster.export.frameworks.iter().flat_map(|one| &one.tasks);
+    let new = change.orders.after.keys();
+    let new = new.filter(|id| !cluster.apps.contains_key(*id));
     all.push(format!(
         "Simulated: {}, {} and {}. Other tasks ({}) keep their resources, and none start.",
-        counted(snapshot.machines.len(), "agent"),
-        counted(run.apps.len(), "app"),
-        counted(job_runs, "job run"),
-        snapshot.running.len() - tasks,
+        counted(cluster.machines.len(), "agent"),
+        counted(apps.len() + new.count(), "app"),
+        counted(jobs(cluster, change, run.seed).len(), "job run"),
+        tasks.filter(|task| !is_simulated(task)).count(),
     ));
-    all.push("Masters and schedulers have their default settings, and do not fail.".into());
-    all.extend(adaptive(twin, change, run));
-    all.extend(doubts(twin, change, run.seed));
+    all.push("Masters and schedulers do not fail.".into());
+    all.extend(adaptive(cluster, change, run));
+    all.extend(cluster.export.gaps.iter().map(Gap::to_string));
+    all.extend(cluster.notes.iter().cloned());
+    all.extend(other_work(cluster, change, run.seed));
     all
 }
 
 /// What the rehearsal does in place of a user, and of the load.
-fn adaptive(twin: &Twin, change: &Change, run: &Played) -> Vec<String> {
+fn adaptive(cluster: &Cluster, change: &Change, run: &Played) -> Vec<String> {
+    let orders = &change.orders;
     let names = |wanted: &dyn Fn(&App) -> bool| {
         let app = |id: &String| {
-            change
+            orders
                 .after
                 .get(id)
-                .or(twin.apps.get(id).map(|one| &one.app))
+                .or(cluster.apps.get(id).map(|one| one.app()))
         };
         let ids = run.apps.keys().filter(|id| app(id).is_some_and(wanted));
         Some(some(&Vec::from_iter(ids.map(|id| &**id)))).filter(|names| !names.is_empty())
     };
     let manual = names(&|app| {
-        let is_new = change.after.contains_key(app.id.as_str()) && !change.definitions.is_empty();
+        let is_new = orders.new_versions.contains(app.id.as_str());
         is_new && app.rollout.canaries > 0 && app.rollout.auto_promote.is_none()
     });
     let promoted = manual.map(|ids| {
@@ -244,29 +284,32 @@ fn adaptive(twin: &Twin, change: &Change, run: &Played) -> Vec<String> {
     promoted.into_iter().chain(scaled).collect()
 }
 
-fn doubts(twin: &Twin, change: &Change, seed: u64) -> Vec<String> {
-    let mut all = twin.doubts.clone();
-    let unsettled = twin
-        .apps
-        .iter()
-        .filter(|(_, one)| !matches!(&*one.status, "running" | "suspended"));
-    let unsettled: Vec<&str> = unsettled.map(|(id, _)| &**id).collect();
-    if !unsettled.is_empty() {
+fn other_work(cluster: &Cluster, change: &Change, seed: u64) -> Vec<String> {
+    let mut all = Vec::new();
+    let machines = cluster.machines.iter().enumerate();
+    let silent = machines.filter(|(index, _)| cluster.agent(*index).state == AgentState::Silent);
+    let silent = Vec::from_iter(silent.map(|(_, machine)| machine.host()));
+    if !silent.is_empty() {
+        let hosts = some(&silent);
         all.push(format!(
-            "Not all instances of {} serve now. Those that run count as serving, and those that \
-             wait compete for room in the first runs only.",
-            some(&unsettled)
+            "The hosts that do not answer now never return: {hosts}."
         ));
     }
-    let of_apps: BTreeSet<usize> = twin
-        .apps
-        .values()
-        .flat_map(|one| one.all_tasks().copied())
-        .collect();
-    let running = twin.snapshot.running.iter().enumerate();
-    let others =
-        running.filter(|(at, one)| !of_apps.contains(at) && change.removes(one.machine, seed));
-    match others.count() {
+    let rivals = change.rivals(cluster);
+    if !rivals.is_empty() {
+        let apps = some(&rivals);
+        all.push(format!(
+            "Instances of {apps} wait already, and compete for room."
+        ));
+    }
+    let others = cluster
+        .export
+        .frameworks
+        .iter()
+        .filter(|one| one.apps().is_none());
+    let homes = others.flat_map(|framework| &framework.tasks);
+    let homes = homes.filter_map(|task| cluster.machine_of(&task.agent_id));
+    match homes.filter(|home| change.removes(*home, seed)).count() {
         0 => {}
         count => all.push(format!(
             "Jobs and other frameworks lose {}, and start none again. `tepui plan what-if` shows \

@@ -1,0 +1,244 @@
+//! What the schedulers are asked to do. The scheduler of the copy validates and plans it, so a
+//! rehearsal refuses what the cluster would refuse.
+
+use super::{absolute, unknown_app};
+use crate::cluster::Cluster;
+use crate::copy::Programs;
+use crate::file::{definitions, written};
+use crate::flags::Flags;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tepui_core::scheduler::replicated::{Replicated, Step};
+use tepui_core::time::{Now, Time};
+use tepui_definitions::{each_app, refusal};
+use tepui_formats::is_job;
+use tepui_jobs::Job;
+use tepui_node::cli::Failure;
+use tepui_services::{App, AppChange, Change, Changed, Mode, PathId, Reply, Request, Services};
+
+/// The command of an app whose program differs from the current one.
+const NEW_PROGRAM: &str = "new program";
+
+/// The requests of a change, and their effects by the scheduler's plan.
+#[derive(Clone, Debug, Default)]
+pub struct Orders {
+    /// Apps and groups, without their programs.
+    pub definitions: Vec<Change>,
+    pub scale: Vec<(String, u32)>,
+    pub restart: Vec<String>,
+    /// Without its program.
+    pub job: Option<Job>,
+    /// Each changed app as it is afterwards, with the instances that it then wants. One that is
+    /// removed has none.
+    pub after: BTreeMap<String, App>,
+    pub removed: BTreeSet<String>,
+    /// The apps that are new, or get tasks that differ from their current ones.
+    pub new_versions: BTreeSet<String>,
+    /// The changed apps that another deployment locks.
+    pub locked: BTreeSet<String>,
+}
+
+struct Planner<'a> {
+    cluster: &'a Cluster,
+    programs: Option<&'a Programs>,
+    /// With the orders so far.
+    services: Option<Services>,
+    orders: Orders,
+}
+
+fn no_scheduler() -> String {
+    "no scheduler for it is visible: start `tepui service` for apps, or `tepui cron` for jobs"
+        .into()
+}
+
+fn of_one_app(id: &PathId, change: AppChange) -> Change {
+    let (apps, mode) = (vec![(id.clone(), change)], Mode::Put);
+    Change::Apps { apps, mode }
+}
+
+impl Orders {
+    /// `programs` is `None` for a saved copy.
+    pub fn of(
+        flags: &Flags,
+        file: Option<&Value>,
+        cluster: &Cluster,
+        programs: Option<&Programs>,
+    ) -> Result<Orders, Failure> {
+        let mut planner = Planner {
+            cluster,
+            programs,
+            services: cluster.services.clone(),
+            orders: Orders::default(),
+        };
+        if let Some((path, file)) = flags.file.as_ref().zip(file) {
+            for definition in definitions(file) {
+                let defined = planner.define(definition);
+                defined.map_err(|why| Failure::usage(format!("{}: {why}", path.display())))?;
+            }
+        }
+        for name in &flags.restart {
+            let app = planner.named(name)?;
+            let planned = planner.restart(&app, flags.programs.are_broken());
+            planned.map_err(Failure::usage)?;
+        }
+        for (name, count) in &flags.scale {
+            let app = planner.named(name)?;
+            planner.scale(&app, *count).map_err(Failure::usage)?;
+        }
+        if flags.force {
+            planner.orders.locked.clear();
+        }
+        Ok(planner.orders)
+    }
+
+    /// The app that is defined, if that is all.
+    pub fn only_definition(&self) -> Option<&Arc<App>> {
+        match &self.definitions[..] {
+            [Change::Apps { apps, .. }] => match &apps[..] {
+                [(_, AppChange::Replace(app))] => Some(app),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+
+    /// Edits the [`Orders::only_definition`].
+    pub fn edit(&mut self, edit: &dyn Fn(&mut App)) {
+        for change in &mut self.definitions {
+            each_app(change, &mut |app| {
+                edit(app);
+                self.after.get_mut(app.id.as_str()).map(edit);
+            });
+        }
+    }
+}
+
+impl Planner<'_> {
+    fn named(&self, name: &str) -> Result<Arc<App>, Failure> {
+        let id = absolute(name);
+        let service = self.cluster.apps.get(&id).ok_or_else(|| unknown_app(&id))?;
+        if self.orders.after.contains_key(&id) {
+            let text = format!("{id} is changed twice: name it once");
+            return Err(Failure::usage(text));
+        }
+        Ok(Arc::clone(&service.view.definition.app))
+    }
+
+    fn ask(&mut self, change: Change, dry_run: bool) -> Result<Changed, String> {
+        let services = self.services.as_mut().ok_or_else(no_scheduler)?;
+        let now = Now {
+            mono: Time::ZERO,
+            wall: self.cluster.export.taken_at,
+        };
+        let request = Request::Change {
+            change,
+            force: true,
+            dry_run,
+        };
+        match services.on_request(now, request, &mut Step::default()) {
+            Ok(Reply::Changed(changed)) => Ok(changed),
+            Ok(_) => unreachable!("a change has this reply"),
+            Err(error) => Err(refusal(&error)),
+        }
+    }
+
+    /// Applies a change, and notes its effects. `named` are listed even if they stay as they are.
+    fn plan(&mut self, change: Change, mut named: Vec<PathId>) -> Result<(), String> {
+        let changed = self.ask(change, false)?;
+        let orders = &mut self.orders;
+        for difference in &changed.deployment.apps {
+            let id = difference.id.to_string();
+            let current = self.cluster.apps.get(&id);
+            if current.is_some_and(|service| service.view.deployment.is_some()) {
+                orders.locked.insert(id.clone());
+            }
+            match (&difference.before, &difference.after) {
+                (Some(before), None) => {
+                    let mut removed = App::clone(&before.app);
+                    removed.instances = 0;
+                    orders.after.insert(id.clone(), removed);
+                    orders.removed.insert(id);
+                }
+                (Some(before), Some(after)) if before.app.same_tasks(&after.app) => {}
+                _ => drop(orders.new_versions.insert(id)),
+            }
+            named.push(difference.id.clone());
+        }
+        let services = self.services.as_ref().expect("it has answered");
+        for view in named.iter().filter_map(|id| services.app(id)) {
+            let mut app = App::clone(&view.definition.app);
+            app.instances = view.instances;
+            orders.after.insert(app.id.to_string(), app);
+        }
+        Ok(())
+    }
+
+    fn define(&mut self, definition: &Value) -> Result<(), String> {
+        if is_job(definition) {
+            return self.define_job(definition);
+        }
+        if !definition["id"].is_string() {
+            return Err("an app or a group needs an \"id\", a job a \"name\"".into());
+        }
+        let (mut change, _) = tepui_formats::app_or_group(definition).map_err(|e| e.to_string())?;
+        if written(&change).is_none() {
+            return Err("a rehearsal needs whole definitions, without scaleBy or version".into());
+        }
+        // The rules for commands and variables can only be checked before these are removed.
+        self.ask(change.clone(), true)?;
+        let mut named = Vec::new();
+        each_app(&mut change, &mut |app| {
+            let program = app.take_program();
+            let is_same = self.programs.and_then(|all| all.get(app.id.as_str())) == Some(&program);
+            let current = self.cluster.apps.get(app.id.as_str()).filter(|_| is_same);
+            let command = current.and_then(|service| service.app().program());
+            app.set_program(command.unwrap_or(NEW_PROGRAM));
+            named.push(app.id.clone());
+        });
+        self.orders.definitions.push(change.clone());
+        self.plan(change, named)
+    }
+
+    fn define_job(&mut self, definition: &Value) -> Result<(), String> {
+        self.cluster.jobs_role().ok_or_else(no_scheduler)?;
+        let read = tepui_formats::job(definition, self.cluster.export.taken_at);
+        let (job, _) = read.map_err(|error| error.to_string())?;
+        job.validate().map_err(|error| error.to_string())?;
+        match self.orders.job.replace(tepui_export::without_program(&job)) {
+            Some(_) => Err("a rehearsal has at most one job: put the others in other files".into()),
+            None => Ok(()),
+        }
+    }
+
+    fn restart(&mut self, app: &App, is_broken: bool) -> Result<(), String> {
+        let named = vec![app.id.clone()];
+        if !is_broken {
+            self.orders.restart.push(app.id.to_string());
+            return self.plan(Change::Restart(app.id.clone()), named);
+        }
+        // The simulator tells how a program behaves by its command. A restart has no canaries.
+        let mut new = app.clone();
+        new.set_program(NEW_PROGRAM);
+        new.rollout.canaries = 0;
+        new.rollout.auto_promote = None;
+        let change = of_one_app(&app.id, AppChange::Replace(Arc::new(new)));
+        self.orders.definitions.push(change.clone());
+        self.plan(change, named)
+    }
+
+    fn scale(&mut self, app: &App, count: u32) -> Result<(), String> {
+        let id = &app.id;
+        if let Some(rules) = app.autoscale
+            && count > 0
+            && rules.bounded(count) != count
+        {
+            let (least, most) = rules.awake().into_inner();
+            return Err(format!(
+                "autoscale allows {least} to {most} instances of {id}"
+            ));
+        }
+        self.orders.scale.push((id.to_string(), count));
+        self.plan(of_one_app(id, AppChange::Scale(count)), vec![id.clone()])
+    }
+}

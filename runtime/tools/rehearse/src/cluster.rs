@@ -1,0 +1,266 @@
+//! The export of a cluster, with the indices that a rehearsal needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use tepui_core::ids::AgentId;
+use tepui_core::resources::Role;
+use tepui_definitions::{Condition, existing_instances};
+use tepui_export::{Agent, AgentState, Export, Framework, Scheduler};
+use tepui_jobs::Job;
+use tepui_plan::cluster::Machine;
+use tepui_services::{App, AppView, PathId, Services, VolumeState};
+use tepui_workload::Census;
+
+/// The most agents of a rehearsal. Larger ones take minutes, and more memory than most computers
+/// have.
+const AGENTS_MAX: usize = 5_000;
+
+/// Jobs of further sizes and constraints are not examined, because each visits all agents.
+const JOB_KINDS_MAX: usize = 1000;
+
+/// An app of the cluster.
+pub struct Service {
+    pub view: AppView,
+    /// The machine of each instance that runs.
+    pub homes: Vec<usize>,
+    /// How many of them serve.
+    pub serving: u32,
+    /// Whether some of its instances fail their checks, or keep ending.
+    pub is_failing: bool,
+    /// Whether it does nothing unless it is changed, or loses a host.
+    pub is_steady: bool,
+}
+
+impl Service {
+    pub fn app(&self) -> &App {
+        &self.view.definition.app
+    }
+
+    /// Whether it has fewer instances than it should.
+    pub fn waits(&self) -> bool {
+        !self.app().every_agent && self.homes.len() < self.view.instances as usize
+    }
+}
+
+/// A job that stands for all jobs with the same size and constraints.
+pub struct JobPlaces {
+    pub job: Job,
+    /// The open machines on which a run would fit if they were empty.
+    pub machines: Vec<usize>,
+}
+
+/// A cluster as a rehearsal uses it.
+pub struct Cluster {
+    /// It has at most one scheduler of apps, and one of jobs.
+    pub export: Export,
+    /// The agents that are not unreachable, in the order of the export. Only their names and
+    /// attributes are set.
+    pub machines: Vec<Machine>,
+    pub agent_ids: Vec<AgentId>,
+    /// The scheduler of apps as a new leader begins.
+    pub services: Option<Services>,
+    pub apps: BTreeMap<String, Service>,
+    pub jobs: Vec<JobPlaces>,
+    /// Sentences about what is left out.
+    pub notes: Vec<String>,
+}
+
+/// Leaves one scheduler of a kind. The others become frameworks like any other.
+///
+/// `selector` is a framework's name or id, or empty for the only one, or for the one named `usual`.
+pub fn choose_scheduler(
+    export: &mut Export,
+    is_of_kind: fn(&Scheduler) -> bool,
+    selector: &str,
+    usual: &str,
+) -> Result<(), String> {
+    let all = export.frameworks.iter_mut();
+    let mut all = Vec::from_iter(all.filter(|one| one.scheduler.as_ref().is_some_and(is_of_kind)));
+    if selector.is_empty() && all.len() <= 1 {
+        return Ok(());
+    }
+    let wanted = if selector.is_empty() { usual } else { selector };
+    let is_wanted = |one: &Framework| {
+        one.info.name == wanted || one.info.id.as_ref().is_some_and(|id| id.as_str() == wanted)
+    };
+    if !all.iter().any(|one| is_wanted(one)) {
+        let names = Vec::from_iter(all.iter().map(|one| one.info.name.as_str())).join(", ");
+        return Err(match selector {
+            "" => format!("there are several schedulers ({names}): choose one with --framework"),
+            _ => format!("there is no scheduler {selector}: `tepui frameworks` lists them"),
+        });
+    }
+    for other in all.iter_mut().filter(|one| !is_wanted(one)) {
+        other.scheduler = None;
+    }
+    Ok(())
+}
+
+fn machine(id: &AgentId, agent: &Agent) -> Machine {
+    let described = tepui_workload::Agent::of_info(id, &agent.info);
+    let mut attributes: BTreeMap<String, String> = described.attributes.into_iter().rev().collect();
+    if let Some(domain) = described.domain {
+        attributes.insert("@region".into(), domain.region);
+        attributes.insert("@zone".into(), domain.zone);
+    }
+    Machine {
+        name: id.to_string(),
+        hostname: described.hostname,
+        attributes,
+        ..Machine::default()
+    }
+}
+
+impl Cluster {
+    /// `name` is for messages.
+    pub fn of(name: &str, export: Export) -> Result<Cluster, String> {
+        let present = export.agents.iter();
+        let present = present.filter(|(_, one)| !matches!(one.state, AgentState::Unreachable(_)));
+        let (agent_ids, machines): (Vec<_>, Vec<_>) =
+            (present.map(|(id, agent)| (id.clone(), machine(id, agent)))).unzip();
+        if !(1..=AGENTS_MAX).contains(&machines.len()) {
+            let agents = machines.len();
+            return Err(format!(
+                "{name} has {agents} agents: a rehearsal needs 1 to {AGENTS_MAX}"
+            ));
+        }
+        let apps = export.frameworks.iter().find_map(Framework::apps);
+        let services = apps.map(|apps| apps.restore(export.taken_at)).transpose();
+        let mut cluster = Cluster {
+            services: services.map_err(|why| format!("{name}: {why}"))?,
+            export,
+            machines,
+            agent_ids,
+            apps: BTreeMap::new(),
+            jobs: Vec::new(),
+            notes: Vec::new(),
+        };
+        cluster.add_apps();
+        cluster.add_jobs();
+        Ok(cluster)
+    }
+
+    /// The index of an agent among the machines.
+    pub fn machine_of(&self, agent_id: &AgentId) -> Option<usize> {
+        self.agent_ids.binary_search(agent_id).ok()
+    }
+
+    pub fn agent(&self, machine: usize) -> &Agent {
+        &self.export.agents[&self.agent_ids[machine]]
+    }
+
+    /// Whether tasks may have to leave a machine without any change.
+    fn is_leaving(&self, machine: usize) -> bool {
+        let (agent, operator) = (self.agent(machine), &self.export.operator);
+        let mark = operator.marks.get(&self.agent_ids[machine]);
+        agent.state == AgentState::Silent
+            || mark.is_some_and(|mark| mark.drain.is_some())
+            || (operator.machine_of(&agent.info.hostname, &agent.info.ip)).is_some()
+    }
+
+    fn add_apps(&mut self) {
+        let Some(services) = &self.services else {
+            return;
+        };
+        let existing = existing_instances(&self.export, services);
+        // The scheduler may delete these volumes, and so make room.
+        let volumes = services.volumes().into_iter();
+        let unattached = volumes.filter(|volume| volume.state != VolumeState::Attached);
+        let unattached: BTreeSet<PathId> = unattached
+            .map(|one| one.definition.app.id.clone())
+            .collect();
+        let mut apps = BTreeMap::new();
+        for view in services.apps(&PathId::root()) {
+            let (mut homes, mut serving, mut is_unhealthy) = (Vec::new(), 0, false);
+            for one in view.tasks.keys().filter_map(|id| existing.get(id)) {
+                homes.extend(self.machine_of(&one.task.agent.id));
+                if one.condition == Condition::Serving {
+                    serving += 1;
+                }
+                is_unhealthy |= one.task.health.iter().any(|one| one.alive == Some(false));
+            }
+            let (app, wanted) = (&view.definition.app, view.instances as usize);
+            let is_complete = serving == view.tasks.len() && (app.every_agent || serving == wanted);
+            let is_steady = is_complete
+                && view.deployment.is_none()
+                && !unattached.contains(&app.id)
+                && !homes.iter().any(|machine| self.is_leaving(*machine));
+            let service = Service {
+                is_failing: is_unhealthy || (!is_complete && services.has_launch_delay(&app.id)),
+                is_steady,
+                serving: serving as u32,
+                homes,
+                view: view.clone(),
+            };
+            apps.insert(app.id.to_string(), service);
+        }
+        self.apps = apps;
+    }
+
+    fn add_jobs(&mut self) {
+        let Some((role, jobs)) = self.jobs_role().zip(self.framework_of_jobs()) else {
+            return;
+        };
+        let mut open = Vec::new();
+        for (machine, id) in self.agent_ids.iter().enumerate() {
+            let agent = self.agent(machine);
+            if agent.state == AgentState::Connected && !self.export.operator.marks.contains_key(id)
+            {
+                let described = tepui_workload::Agent::of_info(id, &agent.info);
+                open.push((
+                    machine,
+                    described,
+                    agent.info.resources.allocatable_to(role),
+                ));
+            }
+        }
+        let (mut kinds, mut places) = (BTreeSet::new(), Vec::new());
+        for job in jobs.jobs().unwrap_or_default() {
+            let constraints = Vec::from_iter(job.constraints.iter().map(|one| one.parts()));
+            if job.disabled || !kinds.insert((job.cpus, job.mem, job.disk, constraints)) {
+                continue;
+            }
+            if kinds.len() > JOB_KINDS_MAX {
+                break;
+            }
+            let census = Census::new(&job.constraints);
+            let needs = [("cpus", job.cpus), ("mem", job.mem), ("disk", job.disk)];
+            let fitting = open.iter().filter(|(_, agent, resources)| {
+                census.matches(agent) && needs.iter().all(|(name, n)| resources.scalar(name) >= *n)
+            });
+            places.push(JobPlaces {
+                job: job.clone(),
+                machines: fitting.map(|(machine, ..)| *machine).collect(),
+            });
+        }
+        if kinds.len() > JOB_KINDS_MAX {
+            let note = format!("Only {JOB_KINDS_MAX} different sizes of jobs are examined.");
+            self.notes.push(note);
+        }
+        self.jobs = places;
+    }
+
+    pub fn framework_of_apps(&self) -> Option<&Framework> {
+        let mut all = self.export.frameworks.iter();
+        all.find(|framework| framework.apps().is_some())
+    }
+
+    pub fn framework_of_jobs(&self) -> Option<&Framework> {
+        let mut all = self.export.frameworks.iter();
+        all.find(|framework| framework.jobs().is_some())
+    }
+
+    pub fn jobs_role(&self) -> Option<&Role> {
+        self.framework_of_jobs()?.info.roles.first()
+    }
+
+    /// The role in which the tasks of an app run.
+    pub fn role_of<'a>(&'a self, app: &'a App) -> Option<&'a Role> {
+        let apps = self.framework_of_apps()?.apps()?;
+        Some(app.group_role().unwrap_or(&apps.config.role))
+    }
+
+    /// How many instances of an app serve now.
+    pub fn serving(&self, id: &str) -> u32 {
+        self.apps.get(id).map_or(0, |service| service.serving)
+    }
+}

@@ -1,0 +1,136 @@
+//! What a rehearsal cannot tell. If all runs go well, any of this turns "Fits" into "Cannot tell".
+
+use crate::change::Change;
+use crate::cluster::{Cluster, Service};
+use std::collections::BTreeSet;
+use tepui_core::resources::Role;
+use tepui_export::{Export, Gap};
+use tepui_services::App;
+use tepui_workload::DiskKind;
+
+/// Whether a secret that an export does not list does not exist.
+pub fn lists_all_secrets(export: &Export) -> bool {
+    !export.gaps.contains(&Gap::HiddenSecrets) && !export.gaps.contains(&Gap::Described)
+}
+
+/// Sentences about what matters for the change, and is not known. `runs` were made.
+pub fn find(cluster: &Cluster, change: &Change, runs: usize) -> Vec<String> {
+    let mut doubts = Vec::new();
+    let losses = change.losses.len();
+    if losses > runs {
+        doubts.push(format!(
+            "Only the {runs} of {losses} losses with the most tasks were tried (--runs)."
+        ));
+    }
+    let seeds = || 1..=losses.clamp(1, runs.max(1)) as u64;
+    let concerned = cluster.apps.iter();
+    let concerned =
+        concerned.filter(|(id, _)| seeds().any(|seed| change.concerns(id, cluster, seed)));
+    let concerned: Vec<&Service> = concerned.map(|(_, service)| service).collect();
+    let after = || change.orders.after.values();
+    let apps = concerned.iter().map(|one| one.app()).chain(after());
+    let mut roles: BTreeSet<&Role> = apps.filter_map(|app| cluster.role_of(app)).collect();
+    let mut frameworks = Vec::from_iter(cluster.framework_of_apps().filter(|_| !roles.is_empty()));
+    if change.orders.job.is_some() {
+        roles.extend(cluster.jobs_role());
+        frameworks.extend(cluster.framework_of_jobs());
+    }
+    for away in frameworks.iter().filter(|one| !one.is_connected) {
+        let name = &away.info.name;
+        doubts.push(format!(
+            "The scheduler {name} is not connected, and starts nothing."
+        ));
+    }
+    for gap in &cluster.export.gaps {
+        match gap {
+            Gap::HiddenQuota(role) if roles.iter().any(|own| role.covers(own)) => {
+                doubts.push(gap.to_string());
+            }
+            Gap::HiddenDeployment(id) if change.orders.after.contains_key(id.as_str()) => {
+                doubts.push(gap.to_string());
+            }
+            Gap::HiddenApps => doubts.extend(after().filter_map(|app| new_port(cluster, app))),
+            Gap::Described => doubts.extend(after().filter_map(|app| of_old_copy(cluster, app))),
+            Gap::HiddenQuota(_) | Gap::HiddenDeployment(_) | Gap::HiddenJobs => {}
+            Gap::HiddenSecrets | Gap::SchedulerSettings(_) => {}
+        }
+    }
+    doubts.extend(unlisted_secrets(cluster, change));
+    for service in concerned {
+        doubts.extend(failing(change, service));
+    }
+    doubts
+}
+
+/// The simulated programs work, but the real ones of this version may not.
+fn failing(change: &Change, service: &Service) -> Option<String> {
+    let id = service.app().id.as_str();
+    let is_shrunk = |app: &App| app.instances <= service.serving && !change.removes_hosts();
+    let is_restarted = change.orders.restart.iter().any(|other| other == id);
+    let starts_none = change.orders.after.get(id).is_some_and(is_shrunk) && !is_restarted;
+    let starts_current = !change.orders.new_versions.contains(id) && !starts_none;
+    (service.is_failing && starts_current).then(|| {
+        format!("Instances of {id} fail now, so further ones may too: see `tepui why {id}`.")
+    })
+}
+
+/// The scheduler refuses a service port that a hidden app has.
+fn new_port(cluster: &Cluster, app: &App) -> Option<String> {
+    let apps = cluster.framework_of_apps()?.apps()?;
+    let current = cluster.apps.get(app.id.as_str());
+    let is_known =
+        |port: &u16| current.is_some_and(|one| one.app().service_ports().any(|p| p == *port));
+    // The scheduler has chosen those within its range itself, unless a file names one.
+    let is_named = |port: &u16| *port != 0 && !apps.config.service_ports.contains(port);
+    let port = app
+        .service_ports()
+        .filter(is_named)
+        .find(|port| !is_known(port))?;
+    Some(format!(
+        "An app that you may not see can have the service port {port} of {}.",
+        app.id
+    ))
+}
+
+fn of_old_copy(cluster: &Cluster, app: &App) -> Option<String> {
+    let volumes = app.persistent_volumes();
+    let current = cluster.apps.get(app.id.as_str());
+    let lacks = if volumes.iter().any(|(_, one)| one.disk != DiskKind::Root) {
+        "the kinds of disks"
+    } else if app.is_resident() && current.is_some_and(|one| one.serving < app.instances) {
+        "the idle volumes"
+    } else {
+        return None;
+    };
+    Some(format!(
+        "A copy of 0.2.0 lacks {lacks}, which {} can need: save a new one.",
+        app.id
+    ))
+}
+
+fn unlisted_secrets(cluster: &Cluster, change: &Change) -> Option<String> {
+    if lists_all_secrets(&cluster.export) {
+        return None;
+    }
+    let of_apps = change.orders.after.values().flat_map(App::secret_names);
+    let of_job = change.orders.job.iter().flat_map(|job| job.secrets.names());
+    let mut names = of_apps.chain(of_job);
+    let name = names.find(|name| cluster.export.secrets.get(name).is_none())?;
+    Some(format!(
+        "The copy does not show whether the secret {name} exists."
+    ))
+}
+
+/// Why the change goes wrong before any task starts.
+pub fn obstacle(cluster: &Cluster, change: &Change) -> Option<String> {
+    if let Some(id) = change.orders.locked.first() {
+        return Some(format!(
+            "is refused, because a deployment of {id} is open. Wait for its end, or add --force to \
+             both commands."
+        ));
+    }
+    let job = change.orders.job.as_ref()?;
+    let why = cluster.export.secrets.why_waiting(job.secrets.names());
+    let why = why.filter(|_| lists_all_secrets(&cluster.export))?;
+    Some(format!("starts no run. {why}"))
+}
