@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tepui_core::ids::{AgentId, ExecutorId};
-use tepui_core::model::{AgentMark, CommandInfo, ExecutorInfo, TaskInfo};
+use tepui_core::model::{CommandInfo, ExecutorInfo, TaskInfo};
 use tepui_export::{AgentState, Apps, Export, Framework, file};
 use tepui_services::{PathId, Services, Task};
 use tepui_sim::run::{InitialAgent, InitialContainer, InitialScheduler, InitialState};
@@ -165,7 +165,7 @@ pub(crate) fn initial_state(scenario: &Scenario) -> Result<InitialState, String>
             }
             AgentState::Closed => {
                 let marks = &mut state.operator.marks;
-                marks.entry(id.clone()).or_insert(AgentMark::default());
+                marks.entry(id.clone()).or_default();
             }
             AgentState::Connected | AgentState::Silent => {}
         }

@@ -8,7 +8,7 @@ use tepui_export::{Agent, AgentState, Export, Framework, Scheduler};
 use tepui_jobs::Job;
 use tepui_plan::cluster::Machine;
 use tepui_services::{App, AppView, PathId, Services, VolumeState};
-use tepui_workload::Census;
+use tepui_workload::{Census, Constraint};
 
 /// The most agents of a rehearsal. Larger ones take minutes, and more memory than most computers
 /// have.
@@ -215,7 +215,7 @@ impl Cluster {
         }
         let (mut kinds, mut places) = (BTreeSet::new(), Vec::new());
         for job in jobs.jobs().unwrap_or_default() {
-            let constraints = Vec::from_iter(job.constraints.iter().map(|one| one.parts()));
+            let constraints = Vec::from_iter(job.constraints.iter().map(Constraint::parts));
             if job.disabled || !kinds.insert((job.cpus, job.mem, job.disk, constraints)) {
                 continue;
             }

@@ -1,12 +1,13 @@
 //! Rehearsals on saved copies.
 
-use crate::{Change, Flags, Twin, copy, rehearse};
+use crate::{Flags, copy, rehearse};
 use clap::Parser;
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::process::ExitCode;
 use tempfile::TempDir;
 use tepui_node::cli::Failure;
+use tepui_services::export::Program;
 
 /// Saved from a real cluster, and never changed: later releases must read it. There are four agents
 /// with 4 CPUs in two racks. `/shop` has four instances with 2.5 CPUs, `/api` has one in each rack,
@@ -77,6 +78,17 @@ impl Folder {
     }
 }
 
+fn items_at<'a>(value: &'a mut Value, pointer: &str) -> &'a mut [Value] {
+    value.pointer_mut(pointer).unwrap().as_array_mut().unwrap()
+}
+
+/// Whether a text is in the export within a copy or a scenario.
+fn export_contains(file: &str, text: &str) -> bool {
+    let (_, document) = file.split_once("copy: ").unwrap_or(("", file));
+    let export = tepui_export::file::read(&serde_json::from_str(document).unwrap()).unwrap();
+    String::from_utf8_lossy(&tepui_core::wire::encode(&export)).contains(text)
+}
+
 fn shop(least: f64) -> Value {
     json!({
         "id": "/shop", "cmd": "serve --key=hunter2", "cpus": 2.5, "mem": 256, "instances": 4,
@@ -101,6 +113,7 @@ fn an_upgrade_without_room_gets_remedies_and_its_scenario_fails_too() {
     assert_eq!(folder.repeat("s.yaml"), ExitCode::from(4));
     assert!(folder.read("s.html").contains(parts[0]));
     assert!(!(folder.read("s.yaml") + &folder.read("s.html")).contains("hunter2"));
+    assert!(export_contains(&folder.read("s.yaml"), "/shop"));
 }
 
 #[test]
@@ -150,8 +163,8 @@ fn new_versions_that_do_not_work_go_wrong() {
 
 /// Gives each agent 8 CPUs.
 fn with_room(copy: &mut Value) {
-    for agent in crate::strip::items_at(copy, "/slaves") {
-        let all = crate::strip::items_at(agent, "/unreserved_resources_full");
+    for agent in items_at(copy, "/slaves") {
+        let all = items_at(agent, "/unreserved_resources_full");
         let cpus = all.iter_mut().find(|one| one["name"] == "cpus").unwrap();
         cpus["scalar"]["value"] = 8.into();
     }
@@ -185,9 +198,9 @@ fn a_loss_in_the_middle_of_a_change_is_shown_alone_if_that_is_enough() {
 fn tasks_that_are_not_simulated_count_for_the_quota() {
     let folder = Folder::with(|copy| {
         copy["roles"] = json!([{ "name": "web", "quota": { "limit": { "cpus": 12 } } }]);
-        for framework in crate::strip::items_at(copy, "/frameworks") {
+        for framework in items_at(copy, "/frameworks") {
             framework["roles"] = json!(["web"]);
-            let tasks = crate::strip::items_at(framework, "/tasks").iter_mut();
+            let tasks = items_at(framework, "/tasks").iter_mut();
             tasks.for_each(|task| task["role"] = "web".into());
         }
     });
@@ -211,32 +224,80 @@ fn bad_input_is_refused() {
         &json!({ "id": "/a", "cmd": "x", "cpus": "many" }),
     );
     folder.expect("@bad.json", 2, &["bad.json", "cpus"]);
-    let later = Folder::with(|copy| copy["tepui_copy"] = 2.into());
-    later.expect("--restart /api", 2, &["version 2"]);
+    let later = Folder::with(|copy| copy["tepui_copy"] = 3.into());
+    later.expect("--restart /api", 2, &["version 3"]);
     let other = Folder::with(|copy| *copy = json!([]));
     other.expect("--restart /api", 2, &["no copy of a cluster"]);
 }
 
 #[test]
-fn a_copy_has_its_version_and_no_values_that_could_be_secret() {
+fn a_leader_without_an_export_is_read_by_its_pages_and_without_secrets() {
     let mut state: Value = serde_json::from_str(VERSION_1).unwrap();
     state["flags"] = json!({ "zk": "hunter2" });
-    let task = &mut crate::strip::items_at(&mut state, "/frameworks")[0]["tasks"];
+    let task = &mut items_at(&mut state, "/frameworks")[0]["tasks"];
     *task = json!([{ "id": "a", "labels": [{ "key": "token", "value": "hunter2" }] }]);
     let job = json!({ "name": "j", "command": "hunter2", "arguments": ["hunter2"] });
-    let get = &mut |path: &str| {
-        let page = match path.split('?').next() {
-            Some("/tepui/v1/apps") => json!({ "items": [{ "definition": shop(1.0) }] }),
-            Some("/tepui/v1/jobs") => json!({ "items": [{ "definition": job }] }),
-            _ => state.clone(),
-        };
-        Ok::<_, Failure>(page.to_string().into_bytes())
+    let listed = |things: &str, definition: &Value| {
+        let scheduler = json!({ "framework_id": state[things]["framework_id"] });
+        json!({ "scheduler": scheduler, "items": [{ "definition": definition }] })
     };
-    let (copy, _) = copy::take(get, ["", ""]).unwrap();
-    assert_eq!(copy["tepui_copy"], 1);
-    assert_eq!(copy["slaves"], state["slaves"]);
-    assert_eq!(copy["apps"]["items"][0]["definition"]["cpus"], 2.5);
-    assert!(!copy.to_string().contains("hunter2"), "{copy}");
+    let get = &mut |path: &str| {
+        let page = match path.split('?').next().unwrap() {
+            "/tepui/v1/apps" => listed("apps", &shop(1.0)),
+            "/tepui/v1/jobs" => listed("jobs", &job),
+            "/state" | "/slaves" | "/roles" => state.clone(),
+            _ => {
+                let (message, code) = (String::new(), tepui_commands::code::MISSING);
+                return Err(Failure { message, code });
+            }
+        };
+        Ok(page.to_string().into_bytes())
+    };
+    let export = copy::take(get, copy::Selectors::default()).unwrap();
+    let file = tepui_export::file::write(&export).to_string();
+    assert!(export_contains(&file, "/shop") && !export_contains(&file, "hunter2"));
+    assert_eq!(export.frameworks[0].tasks.len(), 6);
+}
+
+#[test]
+fn a_copy_of_the_previous_release_can_be_saved_again_and_says_what_it_lacks() {
+    let folder = Folder::with(|_| {});
+    folder.expect("--save @copy.json", 0, &["Saved 4 agents and 2 apps."]);
+    assert!(folder.read("copy.json").contains(r#""tepui_copy":2"#));
+    folder.expect("--scale /api=1", 0, &["Fits.", "A copy of 0.2.0 lacks"]);
+    let volume = json!({ "containerPath": "d", "mode": "RW", "persistent": { "size": 1 } });
+    let app = json!({ "id": "a", "cmd": "x", "cpus": 0.1, "secrets": { "s": { "source": "db" } },
+        "env": { "S": { "secret": "s" } } });
+    folder.write("secret.json", &app);
+    folder.expect("@secret.json", 7, &["Cannot tell.", "the secret db"]);
+    let app = json!({ "id": "a", "cmd": "x", "container": { "volumes": [volume] } });
+    folder.write("volume.json", &app);
+    folder.expect("@volume.json", 2, &["role"]);
+}
+
+#[test]
+fn losses_that_were_not_tried_leave_no_verdict() {
+    let folder = Folder::with(|copy| {
+        with_room(copy);
+        copy["jobs"]["items"] = json!([]);
+    });
+    let parts = ["Cannot tell. Only the 2 of 4 losses"];
+    folder.expect("--lose-any host", 7, &parts);
+    folder.expect("--lose-any host --runs 4", 0, &["Fits."]);
+}
+
+#[test]
+fn the_only_instance_of_an_app_survives_a_drain_that_starts_first() {
+    let folder = Folder::with(|copy| {
+        with_room(copy);
+        copy["apps"]["items"][1]["definition"]["instances"] = 1.into();
+        let tasks = copy["frameworks"][1]["tasks"].as_array_mut().unwrap();
+        tasks.retain(|task| task["slave_id"] == "f15de2fb-1.1-S0" || task["name"] != "shop");
+    });
+    let host = serde_json::from_str::<Value>(VERSION_1).unwrap()["slaves"][0]["hostname"].take();
+    let drain = format!("--drain {} --at-least /api=0", host.as_str().unwrap());
+    folder.expect(&drain, 1, &["no instance of /shop", "--start-first"]);
+    folder.expect(&format!("{drain} --start-first"), 0, &["Fits."]);
 }
 
 #[test]
@@ -268,7 +329,8 @@ fn a_group_replaces_its_apps_in_all_forms_of_definitions() {
         { "id": "logs", "args": ["x"], "cpus": 0.1, "labels": { "TEPUI_EVERY_AGENT": "true" } },
     ]}], "apps": [] });
     folder.write("group.json", &group);
-    folder.expect("@group.json --scenario @s.yaml", 0, &["Fits."]);
+    let parts = ["Fits.", "It removes /api, /shop."];
+    folder.expect("@group.json --scenario @s.yaml", 0, &parts);
     assert!(!folder.read("s.yaml").contains("hunter2"));
 }
 
@@ -280,7 +342,7 @@ fn add_app(copy: &mut Value, definition: &Value) {
 #[test]
 fn an_instance_that_waits_already_takes_the_room_that_an_upgrade_frees() {
     for (cpus, code, part) in [(2.5, 1, "Scale /batch down"), (5.0, 0, "Fits.")] {
-        let batch = json!({ "id": "/batch", "cpus": cpus });
+        let batch = json!({ "id": "/batch", "cmd": "program", "cpus": cpus });
         let folder = Folder::with(|copy| add_app(copy, &batch));
         folder.write("shop.json", &shop(0.75));
         folder.expect("@shop.json --within 2min", code, &[part]);
@@ -301,23 +363,22 @@ fn a_random_port_of_a_placed_instance_does_not_keep_out_a_fixed_one() {
 }
 
 #[test]
-fn each_setting_of_a_health_check_replaces_instances() {
-    let old = shop(1.0);
-    let twin = Twin::of("copy", &serde_json::from_str(VERSION_1).unwrap()).unwrap();
-    let flags = Arguments::parse_from(["rehearse", "shop.json"]).flags;
-    let originals = [("/shop".to_owned(), old.clone())].into();
-    let stripped = |file: &Value| {
-        let change = Change::of(&flags, Some(file), &twin, Some(&originals));
-        change.unwrap().definitions
+fn all_that_is_removed_from_a_definition_counts_for_its_program() {
+    let program = |definition: &Value| -> Program {
+        tepui_formats::apps(definition).unwrap()[0].take_program()
     };
-    for (key, value) in [
-        ("ignoreHttp1xx", json!(true)),
-        ("ipProtocol", json!("IPv6")),
+    let old = shop(1.0);
+    for pointer in [
+        "/cmd",
+        "/env/PASSWORD",
+        "/fetch/0/uri",
+        "/healthChecks/0/path",
     ] {
         let mut new = old.clone();
-        new["healthChecks"][0][key] = value;
-        assert_ne!(stripped(&new), stripped(&old), "{key}");
+        *new.pointer_mut(pointer).unwrap() = "/other".into();
+        assert!(program(&new) != program(&old), "{pointer}");
     }
+    assert!(program(&shop(0.5)) == program(&old));
 }
 
 #[test]
@@ -363,15 +424,7 @@ fn an_app_that_scales_by_load_keeps_its_instances() {
 fn listing(api: &Value, progress: &Value, edit: impl FnOnce(&mut Value)) -> Folder {
     Folder::with(|copy| {
         edit(copy);
-        let state = copy.clone();
-        let get = &mut |path: &str| {
-            let page = match path.starts_with("/tepui/v1/apps") {
-                true => json!({ "items": [{ "definition": api, "progress": progress }] }),
-                false => state.clone(),
-            };
-            Ok::<_, Failure>(page.to_string().into_bytes())
-        };
-        copy["apps"]["items"][0] = copy::take(get, ["", ""]).unwrap().0["apps"]["items"][0].take();
+        copy["apps"]["items"][0] = json!({ "definition": api, "progress": progress });
     })
 }
 
@@ -381,7 +434,8 @@ fn a_pod_from_a_yaml_file_needs_room_for_all_its_containers() {
         json!({ "name": name, "image": { "kind": "DOCKER", "id": "hunter2" },
         "resources": { "cpus": 0.2 } })
     };
-    let spec = json!({ "id": "/api", "containers": [container("a"), container("b")] });
+    let spec = json!({ "id": "/api", "scaling": { "instances": 2 },
+        "containers": [container("a"), container("b")] });
     let listed = json!({ "id": "/api", "instances": 2 });
     let folder = listing(&listed, &json!({ "spec": spec }), |copy| {
         let tasks = copy["frameworks"][1]["tasks"].as_array_mut().unwrap();
@@ -392,7 +446,8 @@ fn a_pod_from_a_yaml_file_needs_room_for_all_its_containers() {
             }
         }
     });
-    assert!(!folder.read("copy.json").contains("hunter2"));
+    folder.expect("--save @copy.json", 0, &[]);
+    assert!(!export_contains(&folder.read("copy.json"), "hunter2"));
     for (cpus, code, part) in [(0.3, 0, "At least 2 of 2"), (0.8, 1, "too few cpus")] {
         let container = |name| {
             format!(

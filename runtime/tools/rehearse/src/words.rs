@@ -1,7 +1,7 @@
 //! The answer and its assumptions, as sentences.
 
 use crate::change::Change;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Service};
 use crate::runs::{Played, Serving, Wrong};
 use crate::scenario::{jobs, simulated};
 use std::collections::BTreeSet;
@@ -267,7 +267,7 @@ fn adaptive(cluster: &Cluster, change: &Change, run: &Played) -> Vec<String> {
             orders
                 .after
                 .get(id)
-                .or(cluster.apps.get(id).map(|one| one.app()))
+                .or(cluster.apps.get(id).map(Service::app))
         };
         let ids = run.apps.keys().filter(|id| app(id).is_some_and(wanted));
         Some(some(&Vec::from_iter(ids.map(|id| &**id)))).filter(|names| !names.is_empty())

@@ -33,7 +33,7 @@ pub struct Change {
     /// How long the first part of the change takes. Later parts happen within this time.
     pub span: Duration,
     /// A host fails at any moment between two pings of the master.
-    ping_interval: Duration,
+    pub ping_interval: Duration,
     pub programs: Programs,
     /// By app; the empty name stands for all.
     pub at_least: BTreeMap<String, u32>,

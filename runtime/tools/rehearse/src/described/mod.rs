@@ -32,6 +32,7 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
+#[expect(clippy::needless_pass_by_value, reason = "`map_err` passes it so")]
 fn failure(error: impl ToString) -> String {
     error.to_string()
 }
