@@ -59,6 +59,7 @@ impl<L: HostedRecordable> InstanceLoop<L> {
             owner,
             answers: HashMap::new(),
             reads: HashMap::new(),
+            refusals: HashMap::new(),
             to_publish: Vec::new(),
             is_subscribed: false,
             oldest_version: None,
@@ -133,6 +134,24 @@ impl<L: HostedRecordable> InstanceLoop<L> {
                 self.node.ports_mut().ports.answers.insert(id, answer);
                 Input::Request { id, request }
             }
+            (Command::Prepare { prepare, answer }, Some(logic)) => match prepare(logic, now) {
+                Ok(request) => {
+                    self.node.ports_mut().ports.answers.insert(id, answer);
+                    // The step gets the time for which the request was prepared.
+                    return self.node.handle(now, Input::Request { id, request });
+                }
+                // A refusal shows something of the state, so it waits like a read.
+                Err(refusal) => {
+                    let refusals = &mut self.node.ports_mut().ports.refusals;
+                    refusals.insert(id, (answer, refusal));
+                    Input::Barrier { id }
+                }
+            },
+            (Command::Prepare { answer, .. }, None) => {
+                // The caller may have stopped waiting.
+                let _ = answer.send(Err(Unavailable::NotLeading));
+                return ControlFlow::Continue(());
+            }
             (Command::Read(read), Some(logic)) => {
                 let release = read(Some((logic, now)));
                 self.node.ports_mut().ports.reads.insert(id, release);
@@ -172,6 +191,7 @@ struct InstancePorts<L: Hosted> {
     /// The node answers each request and each barrier exactly once, and bounds their number.
     answers: HashMap<u64, Answer<L>>,
     reads: HashMap<u64, Release>,
+    refusals: HashMap<u64, (Answer<L>, L::Answer)>,
     /// These wait for [`Ports::observe`], which can read the term.
     to_publish: Vec<Publication<L::Output>>,
     is_subscribed: bool,
@@ -202,7 +222,11 @@ impl<L: Hosted> Ports<ReplicatedNode<L>> for InstancePorts<L> {
                 }
             }
             Effect::Barrier { id, result } => {
-                if let (Some(release), Ok(())) = (self.reads.remove(&id), result) {
+                let result = result.map_err(|failure| unavailable(&failure));
+                if let Some((answer, refusal)) = self.refusals.remove(&id) {
+                    // The caller may have stopped waiting.
+                    let _ = answer.send(result.map(|()| refusal));
+                } else if let (Some(release), Ok(())) = (self.reads.remove(&id), result) {
                     release();
                 }
             }

@@ -1,7 +1,7 @@
 //! Prepares the workload `apps`, with its steps and its demands.
 
 use crate::sources::{self, Source};
-use crate::{START, bad, validator};
+use crate::{START, bad, refusals, validator};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,7 +15,7 @@ use tepui_services::{
 };
 use tepui_sim::replicated::ReplicatedLogic;
 use tepui_sim::scenario::{AppStep, Apps, BadSetting, Behaviour, Scenario, apply, nearest};
-use tepui_sim_schedulers::own::{AppOrder, AppScript, AppSettings, refusal};
+use tepui_sim_schedulers::own::{AppOrder, AppScript, AppSettings};
 use tepui_workload::SecretVersions;
 
 /// Reads an app, a pod, a group or a list of them.
@@ -83,7 +83,8 @@ impl Reader {
                     singles.push(source);
                 }
                 group => {
-                    self.validate(&group).map_err(|why| source.error(&why))?;
+                    let valid = self.validate(&group);
+                    valid.map_err(|error| source.error(&refusals::text(error)))?;
                     changes.push(group);
                 }
             }
@@ -91,29 +92,21 @@ impl Reader {
         if !apps.is_empty() {
             let mode = Mode::Put;
             changes.push(Change::Apps { apps, mode });
-            self.validate(&changes[changes.len() - 1]).map_err(|why| {
-                // Of several apps, the scheduler names the invalid one by its place in the list.
-                let place = why.strip_prefix("/(").and_then(|why| why.split_once(')'));
-                let place = place.and_then(|(n, why)| Some((n.parse::<usize>().ok()?, why)));
-                match place.and_then(|(n, why)| Some(singles.get(n)?.error(why))) {
-                    Some(error) => error,
-                    None if singles.len() == 1 => singles[0].error(&why),
-                    None => why,
-                }
-            })?;
+            let valid = self.validate(&changes[changes.len() - 1]);
+            valid.map_err(|error| refusals::of_apps(&singles, error))?;
         }
         self.names.extend(ids.iter().map(PathId::to_string));
         Ok((changes, ids))
     }
 
-    fn validate(&mut self, change: &Change) -> Result<(), String> {
+    fn validate(&mut self, change: &Change) -> Result<(), tepui_services::Error> {
         let request = Request::Change {
             change: change.clone(),
             force: true,
             dry_run: false,
         };
         let answer = (self.validator).on_request(START, request, &mut Step::default());
-        answer.map(drop).map_err(|error| refusal(&error))
+        answer.map(drop)
     }
 
     /// The id of an app that the scenario names under `key`.

@@ -5,6 +5,7 @@
 
 mod apps;
 mod jobs;
+mod refusals;
 mod sources;
 
 pub use apps::apps;

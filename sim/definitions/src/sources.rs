@@ -31,10 +31,6 @@ impl Source {
     }
 
     pub(crate) fn error(&self, why: &str) -> String {
-        let why = why.replace(
-            "start the scheduler with --mesos_role",
-            "add `role: web` to the workload `apps`",
-        );
         format!("{}: {why}", self.origin)
     }
 

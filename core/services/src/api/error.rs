@@ -18,6 +18,10 @@ pub struct Problem {
 }
 
 impl Problem {
+    /// The message for an app with persistent volumes, if the scheduler has the role `*`.
+    pub const VOLUMES_NEED_ROLE: &str =
+        "Persistent volumes need a role: start the scheduler with --mesos_role.";
+
     /// A problem at `path`.
     pub fn new(path: impl Into<String>, message: impl Into<String>) -> Problem {
         Problem {
@@ -34,6 +38,14 @@ impl Problem {
         }
         self.path.insert_str(0, prefix);
         self
+    }
+
+    /// For a request with several apps: the index of the app, and the problem as seen from it.
+    #[must_use]
+    pub fn in_list(&self) -> Option<(usize, Problem)> {
+        let (index, path) = self.path.strip_prefix("/(")?.split_once(')')?;
+        let path = if path.is_empty() { "/" } else { path };
+        Some((index.parse().ok()?, Problem::new(path, &self.message)))
     }
 }
 
@@ -79,7 +91,7 @@ pub enum Error {
          complete or cancel one using force=true parameter."
     )]
     TooManyDeployments(usize),
-    /// A [`Guard`](super::Guard) has refused the change.
+    /// 403: the caller lacks the permission for something that is [`Affected`](super::Affected).
     #[error("{0}")]
     Forbidden(String),
     /// 404.

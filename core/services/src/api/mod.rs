@@ -20,7 +20,7 @@ pub use probe::{
     CheckId, Probe, ProbeId, ProbeOutcome, ProbeProtocol, ProbeResult, ReadinessResult, Response,
 };
 pub use request::{
-    Answer, AppChange, Change, Changed, GroupUpdate, Guard, Mode, Patch, Reply, Request, Selection,
+    Affected, Answer, AppChange, Change, Changed, GroupUpdate, Mode, Reply, Request, Selection,
 };
 pub use task::{Health, KillCause, Task, Tasks};
 pub use views::{AppHistory, AppView, Counts, Failure, QueueEntry, Statistics};

@@ -6,7 +6,6 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::fmt;
 use serde::{Deserialize, Serialize};
 use tepui_core::access::Rights;
 use tepui_core::ids::{AgentId, TaskId};
@@ -52,7 +51,8 @@ pub enum Request {
     Probed(ProbeResult),
     /// The masters' secrets. The driver sends them to each new leader, and after each change.
     Secrets(SecretVersions),
-    /// Like [`Request::Change`], for a caller with limited rights.
+    /// Like [`Request::Change`], for a caller with limited rights. The driver must check them
+    /// against [`crate::Services::affected`] immediately before this step.
     Guarded {
         /// The change.
         change: Change,
@@ -60,9 +60,6 @@ pub enum Request {
         force: bool,
         /// Whether only to plan.
         dry_run: bool,
-        /// Is asked in the step that makes the change, so that no other change comes in between.
-        #[serde(skip, default = "Guard::unrecorded")]
-        guard: Guard,
         /// The caller's permissions, for [`crate::Reclaim::ByPermission`].
         #[serde(default)]
         rights: Arc<Rights>,
@@ -155,40 +152,13 @@ pub enum Mode {
 pub enum AppChange {
     /// The whole definition.
     Replace(Arc<App>),
-    /// A function of the current definition.
-    Patch(#[serde(skip, default = "Patch::unrecorded")] Patch),
+    /// A partial update that the driver could not apply. The request is refused with these
+    /// problems, and with those of its other apps.
+    Invalid(Vec<Problem>),
     /// The current definition with this number of instances.
     Scale(u32),
     /// The definition of an earlier version.
     Revert(Version),
-}
-
-type PatchFunction = dyn Fn(Option<&App>) -> Result<App, Vec<Problem>> + Send + Sync;
-
-/// A partial update. The scheduler calls it within the request's step, so concurrent updates of
-/// different fields do not overwrite each other.
-#[derive(Clone)]
-pub struct Patch(pub(crate) Arc<PatchFunction>);
-
-impl Patch {
-    /// `function` receives the current definition, or `None` if the app does not exist. It must be
-    /// pure and fast. Its result is validated.
-    pub fn new(
-        function: impl Fn(Option<&App>) -> Result<App, Vec<Problem>> + Send + Sync + 'static,
-    ) -> Patch {
-        Patch(Arc::new(function))
-    }
-
-    /// A function cannot be serialised. A replay replaces this one by its recorded result.
-    fn unrecorded() -> Patch {
-        Patch::new(|_| Err(Vec::new()))
-    }
-}
-
-impl fmt::Debug for Patch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Patch")
-    }
 }
 
 /// The wanted state of a group. A field that is `None` is left as it is.
@@ -259,23 +229,18 @@ pub struct Changed {
     pub is_unchanged: bool,
 }
 
-type GuardFunction = dyn Fn(&PathId, Option<TaskSpec>) -> Result<(), String> + Send + Sync;
-
-/// Decides whether a caller may change an app. It receives each app that a change affects, and, if
-/// more than the number of instances changes, the outline of its new tasks: of each container,
-/// for a pod. It receives the root group for a change that chooses roles.
-#[derive(Clone)]
-pub struct Guard(pub Arc<GuardFunction>);
-
-impl Guard {
-    /// As [`Patch::unrecorded`].
-    fn unrecorded() -> Guard {
-        Guard(Arc::new(|_, _| Err(String::new())))
-    }
-}
-
-impl fmt::Debug for Guard {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Guard")
-    }
+/// Something that a [`Change`] would affect. Its caller needs the permission for it.
+#[derive(Clone, Debug)]
+pub enum Affected {
+    /// The change chooses roles. A role has quotas and reservations, which a team must not be able
+    /// to pick or leave.
+    Roles,
+    /// The change creates, changes or removes an app, or cancels its deployment.
+    App {
+        /// The app.
+        id: PathId,
+        /// The outline of its new tasks: of each container, for a pod. Empty if the app is only
+        /// scaled or removed, or its deployment is cancelled.
+        outlines: Vec<TaskSpec>,
+    },
 }

@@ -161,7 +161,7 @@ impl<'a> Draft<'a> {
         }
         let result = match change {
             AppChange::Replace(app) => Ok(App::clone(app)),
-            AppChange::Patch(patch) => patch.0(before),
+            AppChange::Invalid(problems) => Err(problems.clone()),
             AppChange::Scale(instances) => Ok(scaled(&self.existing(id)?.app, *instances)),
             AppChange::Revert(version) => {
                 self.existing(id)?;

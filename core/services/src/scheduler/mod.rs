@@ -3,11 +3,11 @@
 //! Every step has the same end: the apps that were touched are steered, deployments advance, offers
 //! are used or declined, and kills are sent.
 
+mod affected;
 mod approval;
 mod data;
 mod deploy;
 mod events;
-mod guard;
 mod invariants;
 mod lasting;
 mod load;

@@ -41,10 +41,8 @@ impl Services {
                 change,
                 force,
                 dry_run,
-                guard,
                 rights,
             } => {
-                self.ask_guard(&guard, &change, force, turn.now)?;
                 let changed = self.change(&change, force, dry_run, turn)?;
                 if !dry_run {
                     self.note_author(&changed.deployment, &rights, turn);

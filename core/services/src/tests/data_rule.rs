@@ -235,7 +235,6 @@ fn is_reclaimed(reclaim: Reclaim, apps: &str) -> bool {
         change: put(&greedy),
         force: false,
         dry_run: false,
-        guard: Guard(Arc::new(|_, _| Ok(()))),
         rights: Arc::new(rights),
     };
     host.bench.request(request).expect("valid");

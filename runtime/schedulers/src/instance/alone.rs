@@ -27,6 +27,13 @@ pub fn alone<L: Hosted>(address: &str, mut logic: L) -> Instance<L> {
                 Command::Ask { request, answer } => {
                     drop(answer.send(Ok(logic.on_request(now, request, &mut step))));
                 }
+                Command::Prepare { prepare, answer } => {
+                    let result = match prepare(&logic, now) {
+                        Ok(request) => logic.on_request(now, request, &mut step),
+                        Err(refusal) => refusal,
+                    };
+                    drop(answer.send(Ok(result)));
+                }
                 Command::Read(read) => read(Some((&logic, now)))(),
                 Command::Abdicate { answer } => {
                     owner.update(|status| status.leader = Leader::Unknown);

@@ -147,6 +147,22 @@ impl<L: Hosted> Instance<L> {
         self.send(Command::Ask { request, answer }, answered).await
     }
 
+    /// Like [`Instance::ask`], for a request that depends on the current state. `prepare` runs in
+    /// the loop immediately before the request's step, so no other change comes in between. If it
+    /// returns `Err`, that is the answer, and the scheduler receives no request.
+    ///
+    /// # Errors
+    /// See [`Unavailable`].
+    pub async fn ask_prepared<F>(&self, prepare: F) -> Result<L::Answer, Unavailable>
+    where
+        F: FnOnce(&L, Now) -> Result<L::Request, L::Answer> + Send + 'static,
+    {
+        let (answer, answered) = oneshot::channel();
+        let prepare = Box::new(prepare);
+        self.send(Command::Prepare { prepare, answer }, answered)
+            .await
+    }
+
     /// Reads the scheduler's state. Returns the result when all that `read` saw is stored.
     ///
     /// `read` runs in the loop, and the scheduler waits for it: copy what is needed, and format it

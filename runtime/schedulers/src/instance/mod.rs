@@ -19,7 +19,7 @@ pub use credentials::Credentials;
 pub use forward::{BODY_BYTES_MAX, Refuse};
 pub use handle::{Hosted, Instance, Leader, Status, Unavailable};
 pub use outputs::{Subscription, Update};
-pub use owner::{Command, Owner, Reading, Release};
+pub use owner::{Command, Owner, Preparation, Reading, Release};
 pub use proxy::proxy;
 pub use tepui_http::server::body::aside;
 pub use tepui_http::server::hangup::Hangup;

@@ -14,6 +14,11 @@ pub type Release = Box<dyn FnOnce() + Send>;
 /// writes so far are stored.
 pub type Reading<L> = Box<dyn FnOnce(Option<(&L, Now)>) -> Release + Send>;
 
+/// Builds a request from the current state. `Err` is the answer to a request that is refused.
+pub type Preparation<L> = Box<
+    dyn FnOnce(&L, Now) -> Result<<L as Replicated>::Request, <L as Replicated>::Answer> + Send,
+>;
+
 /// What a handle asks of the loop.
 pub enum Command<L: Replicated> {
     /// A request for the scheduler.
@@ -21,6 +26,13 @@ pub enum Command<L: Replicated> {
         /// The request.
         request: L::Request,
         /// Receives the answer when its writes are stored.
+        answer: oneshot::Sender<Result<L::Answer, Unavailable>>,
+    },
+    /// A request that is built immediately before its step.
+    Prepare {
+        /// Builds the request.
+        prepare: Preparation<L>,
+        /// Receives the answer when all that it depends on is stored.
         answer: oneshot::Sender<Result<L::Answer, Unavailable>>,
     },
     /// A read.

@@ -164,7 +164,7 @@ impl<M: Replayed> Replay<'_, M> {
         ending: Ending,
     ) -> Option<(String, Option<String>)> {
         self.decided.inputs += 1;
-        let handle = || self.machine.handle(now, M::attach(input), &mut self.outbox);
+        let handle = || self.machine.handle(now, input, &mut self.outbox);
         let handled = catch_unwind(AssertUnwindSafe(handle));
         let has_used_tape = tape::replayed();
         if let Err(panic) = handled {

@@ -42,11 +42,6 @@ pub trait Replayed:
     /// Connects an unpacked state to the tape.
     fn prepare(&mut self) {}
 
-    /// Connects an unpacked input to the tape.
-    fn attach(input: Self::Input) -> Self::Input {
-        input
-    }
-
     /// Whether the input is too frequent for the page.
     fn is_routine(input: &Self::Input) -> bool;
 

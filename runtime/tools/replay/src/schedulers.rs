@@ -1,15 +1,13 @@
 //! How the schedulers of apps and jobs are replayed, and how their states are described.
 
 use crate::nodes::{Query, Replayed};
-use std::sync::Arc;
 use tepui_core::message::replicated::ToInstance;
 use tepui_core::message::scheduler::ToScheduler;
 use tepui_core::scheduler::replicated::{Input, Replicated, ReplicatedNode};
 use tepui_core::time::Now;
 use tepui_core::words::counted;
 use tepui_jobs::Jobs;
-use tepui_recorder::tape::through;
-use tepui_services::{AppChange, Change, Guard, Patch, PathId, Request, Services};
+use tepui_services::{PathId, Request, Services};
 
 fn is_routine<R>(input: &Input<R>) -> bool {
     match input {
@@ -32,30 +30,7 @@ fn standing<L: Replicated>(node: &ReplicatedNode<L>) -> Vec<String> {
     }]
 }
 
-fn recorded<T>() -> T {
-    unreachable!("a replay takes each result from the tape")
-}
-
 impl Replayed for ReplicatedNode<Services> {
-    fn attach(mut input: Input<Request>) -> Input<Request> {
-        let Input::Request { request, .. } = &mut input else {
-            return input;
-        };
-        if let Request::Guarded { guard, .. } = request {
-            *guard = Guard(Arc::new(|_, _| through(recorded)));
-        }
-        if let Request::Change { change, .. } | Request::Guarded { change, .. } = request
-            && let Change::Apps { apps, .. } = change
-        {
-            for (_, change) in apps {
-                if let AppChange::Patch(patch) = change {
-                    *patch = Patch::new(|_| through(recorded));
-                }
-            }
-        }
-        input
-    }
-
     fn is_routine(input: &Input<Request>) -> bool {
         is_routine(input)
     }

@@ -23,6 +23,11 @@ fn invalid_workloads_are_refused() {
             "definitions: [{ id: /a, cmd: x }, { id: /b, cmd: x, cpus: 0 }]",
             "\"/b\": /cpus: must be at least",
         ),
+        (
+            "definitions: [{ id: /a, cmd: x }, { id: /b, cmd: x, container: { volumes: \
+             [{ containerPath: d, persistent: { size: 1 } }] } }], role: '*'",
+            "\"/b\": /container/volumes: Persistent volumes need a role: add `role: web`",
+        ),
         ("definitions: [{ name: a }]", "this is a job"),
         (
             "files: [shop.json], behave: { /shp: {} }",

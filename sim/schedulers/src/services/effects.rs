@@ -259,7 +259,7 @@ impl Effects {
                             instances: *instances,
                             ..App::clone(apps.get(id)?)
                         },
-                        AppChange::Patch(_) => return None,
+                        AppChange::Invalid(_) => return None,
                     };
                     apps.insert(id.clone(), Arc::new(app));
                 }

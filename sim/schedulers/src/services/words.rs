@@ -26,7 +26,7 @@ pub(super) fn request(request: &Request) -> String {
         Request::ResetDelay(id) => format!("reset the delay of {id}"),
         Request::Subscribe(url) => format!("subscribe {url}"),
         Request::Unsubscribe(url) => format!("unsubscribe {url}"),
-        Request::Guarded { change: what, .. } => format!("{}, with a guard", change(what)),
+        Request::Guarded { change: what, .. } => format!("{}, with limited rights", change(what)),
         other => format!("{other:?}"),
     }
 }
@@ -54,7 +54,7 @@ fn app_change(id: &PathId, change: &AppChange) -> String {
         AppChange::Replace(new) => format!("put {}", app(new)),
         AppChange::Revert(version) => format!("revert {id} to {version}"),
         AppChange::Scale(instances) => format!("scale {id} to {instances}"),
-        AppChange::Patch(_) => format!("change {id}"),
+        AppChange::Invalid(_) => format!("change {id} invalidly"),
     }
 }
 

@@ -136,7 +136,7 @@ impl Rules<'_> {
         self.require(
             !self.config.role.is_any() || app.has_group_role,
             "/container/volumes",
-            "Persistent volumes need a role: start the scheduler with --mesos_role.",
+            Problem::VOLUMES_NEED_ROLE,
         );
         self.require(
             app.unreachable == UnreachableStrategy::Disabled,

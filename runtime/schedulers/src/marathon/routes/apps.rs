@@ -1,6 +1,7 @@
 //! `/v2/apps`.
 
 use super::call::{Answer, Call, aside, existing, json, set_header, valid};
+use super::pending::PendingChange;
 use super::rights::sees;
 use crate::marathon::error::Error;
 use crate::marathon::request::{Embed, Query, Selector};
@@ -12,8 +13,8 @@ use crate::marathon::write::status::Context;
 use crate::marathon::write::{self, Timestamp};
 use std::collections::BTreeMap;
 use tepui_core::access::Action;
-use tepui_formats::marathon::read::{self, AppUpdate, Problems};
-use tepui_services::{App, AppChange, AppView, Change, Mode, Patch, PathId, Request, Version};
+use tepui_formats::marathon::read::{self, Problems};
+use tepui_services::{App, AppView, Change, Mode, Request, Version};
 
 /// The parameters that choose apps from a list.
 struct Filter {
@@ -184,8 +185,8 @@ pub async fn update(call: &Call, id: &str, mode: Mode) -> Answer {
         problems.or((read::app_update(&json, Some(id), is_partial), only_scales))
     });
     let (app, only_scales) = app.await?;
-    let apps = changes(call, vec![app]);
-    let changed = call.change(Change::Apps { apps, mode }).await?;
+    let apps = vec![app];
+    let changed = call.change(PendingChange::Updates { apps, mode }).await?;
     // The definition may have this number already, while autoscaling has chosen another one.
     let scaled = changed.apps.iter().find(|one| one.app.autoscale.is_some());
     if let Some(one) = scaled.filter(|_| only_scales && call.is_dry_run() == Ok(false)) {
@@ -204,23 +205,9 @@ pub async fn update_all(call: &Call, mode: Mode) -> Answer {
             .map(|app| read::app_update(&app, None, is_partial))
             .collect())
     });
-    let apps = changes(call, apps.await?);
-    call.deploy(Change::Apps { apps, mode }).await
-}
-
-fn changes(call: &Call, updates: Vec<(PathId, AppUpdate)>) -> Vec<(PathId, AppChange)> {
-    let change = |update| match update {
-        AppUpdate::Revert(version) => AppChange::Revert(version),
-        AppUpdate::Patch(patch) => {
-            let hints = call.hints.clone();
-            // A replay has no body, so the result is recorded.
-            AppChange::Patch(Patch::new(move |current| {
-                tepui_recorder::tape::through(|| hints.collect(|hints| patch.apply(current, hints)))
-            }))
-        }
-    };
-    let updates = updates.into_iter();
-    updates.map(|(id, update)| (id, change(update))).collect()
+    let apps = apps.await?;
+    let changed = call.change(PendingChange::Updates { apps, mode }).await?;
+    call.deployed(&changed, None, None)
 }
 
 fn is_partial(call: &Call, mode: Mode) -> Result<bool, Error> {

@@ -1,6 +1,7 @@
 //! One request, and the steps that its handlers share.
 
 use super::Api;
+use super::pending::{PendingChange, PendingRequest};
 use super::rights::without_others;
 use crate::hints::Hints;
 use crate::marathon::error::Error;
@@ -104,33 +105,23 @@ impl Call {
     }
 
     /// Makes a change with the request's parameters `force` and `dryRun`.
-    pub async fn change(&self, change: Change) -> Result<Changed, Error> {
+    pub async fn change(&self, change: impl Into<PendingChange>) -> Result<Changed, Error> {
+        let change = change.into();
         // Marathon's default differs for this one request.
-        let force = self
-            .query
-            .flag("force", matches!(change, Change::DeleteApp(_)))?;
+        let deletes_app = matches!(change, PendingChange::Complete(Change::DeleteApp(_)));
+        let force = self.query.flag("force", deletes_app)?;
         let dry_run = self.is_dry_run()?;
         self.check(&change).await?;
         if self.api.instance.status().has_older_nodes {
             self.refuse_newest_settings(change.clone(), force).await?;
         }
-        let request = match self.guard().await? {
-            None => Request::Change {
-                change,
-                force,
-                dry_run,
-            },
-            Some(guard) => Request::Guarded {
-                change,
-                force,
-                dry_run,
-                guard,
-                rights: Arc::clone(&self.caller.known().rights),
-            },
+        let request = PendingRequest {
+            change,
+            force,
+            dry_run,
+            guard: self.guard().await?,
         };
-        let Reply::Changed(changed) = self.ask(request).await? else {
-            unreachable!("the answer to a change is Reply::Changed");
-        };
+        let changed = self.submit(request).await?;
         for hint in &changed.hints {
             self.hints.add(&without_others(&self.caller, hint));
         }
@@ -165,6 +156,16 @@ impl Call {
         Ok(changed)
     }
 
+    async fn submit(&self, request: PendingRequest) -> Result<Changed, Error> {
+        let hints = self.hints.clone();
+        let prepare =
+            move |services: &Services, now| request.prepare(services, now, &hints).map_err(Err);
+        let Reply::Changed(changed) = self.api.instance.ask_prepared(prepare).await?? else {
+            unreachable!("the answer to a change is Reply::Changed");
+        };
+        Ok(changed)
+    }
+
     fn announce_pods(&self, changed: &Changed) {
         for pod in changed.deployment.apps.iter().filter(|one| one.is_pod()) {
             let kind = match (&pod.before, &pod.after) {
@@ -181,16 +182,18 @@ impl Call {
     }
 
     /// Refuses a change that adds a setting which an instance of the former release would drop.
-    async fn refuse_newest_settings(&self, change: Change, force: bool) -> Result<(), Error> {
-        let dry_run = true;
-        let request = Request::Change {
+    async fn refuse_newest_settings(
+        &self,
+        change: PendingChange,
+        force: bool,
+    ) -> Result<(), Error> {
+        let preview = PendingRequest {
             change,
             force,
-            dry_run,
+            dry_run: true,
+            guard: None,
         };
-        let Reply::Changed(changed) = self.ask(request).await? else {
-            unreachable!("the answer to a change is Reply::Changed");
-        };
+        let changed = self.submit(preview).await?;
         let is_before_0_2 = self.api.instance.status().has_nodes_before_0_2();
         let apps = changed.deployment.apps.iter();
         let mut added = apps.filter_map(|app| {

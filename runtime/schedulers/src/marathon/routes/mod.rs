@@ -10,6 +10,7 @@ mod groups;
 mod hosts;
 mod instance;
 mod metrics;
+mod pending;
 mod pods;
 mod rights;
 mod subscriptions;

@@ -1,16 +1,19 @@
 //! Who may call which route, and see and change which apps.
 
+use super::Api;
 use super::call::Call;
 use super::hosts::Hosts;
+use super::pending::PendingChange;
 use crate::marathon::error::Error;
 use crate::marathon::request::Route;
 use crate::rights::may_launch;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use std::sync::Arc;
-use tepui_core::access::{Action, Object};
+use tepui_core::access::{Action, Object, Rights};
 use tepui_node::access::{Caller, Need};
-use tepui_services::{Change, Group, Guard, PathId, Selection};
+use tepui_services::{Affected, Change, Group, PathId, Selection};
+use tepui_workload::TaskSpec;
 
 /// A path for each [`Route`], for the list of a server's routes.
 pub const PATHS: [&str; 39] = [
@@ -189,8 +192,14 @@ impl Call {
 
     /// Checks the ids that a change names. This comes first, so that no error of the scheduler
     /// tells anything about the apps of others.
-    pub async fn check(&self, change: &Change) -> Result<(), Error> {
+    pub async fn check(&self, change: &PendingChange) -> Result<(), Error> {
         let action = Action::UpdateApps;
+        let change = match change {
+            PendingChange::Complete(change) => change,
+            PendingChange::Updates { apps, .. } => {
+                return apps.iter().try_for_each(|(id, _)| self.require(action, id));
+            }
+        };
         match change {
             Change::Apps { apps, .. } => {
                 apps.iter().try_for_each(|(id, _)| self.require(action, id))
@@ -226,19 +235,50 @@ impl Call {
             return Ok(None);
         }
         let hosts = self.read(|services, _| Hosts::of(services)).await?;
-        let (caller, api) = (self.caller.clone(), Arc::clone(&self.api));
-        Ok(Some(Guard(Arc::new(move |id, new| {
-            tepui_recorder::tape::through(|| {
-                let (object, config) = (Object::app(id.as_str()), &api.settings.config);
-                // `check` has audited the change, so only a refusal gets a line here.
-                if !caller.may(Action::UpdateApps, &object) {
-                    return caller.decide(Action::UpdateApps, &object);
-                }
-                new.map_or(Ok(()), |outline| {
-                    may_launch(&caller, &object, &outline, &config.user)?;
-                    hosts.check(&caller, id, &outline)
-                })
-            })
-        }))))
+        Ok(Some(Guard {
+            caller: self.caller.clone(),
+            hosts,
+            api: Arc::clone(&self.api),
+        }))
+    }
+}
+
+/// Decides whether a caller with limited rights may do all that a change would do.
+pub struct Guard {
+    caller: Caller,
+    hosts: Hosts,
+    api: Arc<Api>,
+}
+
+impl Guard {
+    pub fn rights(&self) -> Arc<Rights> {
+        Arc::clone(&self.caller.known().rights)
+    }
+
+    pub fn check(&self, affected: &Affected) -> Result<(), String> {
+        match affected {
+            Affected::App { id, outlines } => self.check_app(id, outlines),
+            Affected::Roles => self
+                .check_app(&PathId::root(), &[])
+                .map_err(|why| format!("Choosing roles needs the right to change all apps: {why}")),
+        }
+    }
+
+    fn check_app(&self, id: &PathId, outlines: &[TaskSpec]) -> Result<(), String> {
+        let object = Object::app(id.as_str());
+        // `Call::check` has audited the change, so only a refusal gets a line here.
+        if !self.caller.may(Action::UpdateApps, &object) {
+            return self.caller.decide(Action::UpdateApps, &object);
+        }
+        for outline in outlines {
+            may_launch(
+                &self.caller,
+                &object,
+                outline,
+                &self.api.settings.config.user,
+            )?;
+            self.hosts.check(&self.caller, id, outline)?;
+        }
+        Ok(())
     }
 }

@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tepui_core::resources::{Role, Scalar};
 use tepui_services::{
-    App, AppChange, Change, GroupUpdate, HealthCheck, HealthProtocol, Mode, Patch, PathId, Ratio,
-    Reply, Request, UnreachableStrategy, Version,
+    App, AppChange, Change, GroupUpdate, HealthCheck, HealthProtocol, Mode, PathId, Ratio, Reply,
+    Request, UnreachableStrategy, Version,
 };
 use tepui_workload::{Constraint, Container, ContainerKind, Fetch, Limit, Network};
 
@@ -121,12 +121,11 @@ fn only_what_tasks_see_replaces_them(bench: &mut Bench) -> Checked {
     let replaces = bench.rng.chance(2, 3);
     let edit = bench.pick(if replaces { &REPLACING[..] } else { &KEEPING });
     edit(&mut app);
-    let patch = Patch::new(move |before| {
-        let mut app = before.cloned().ok_or_else(Vec::new)?;
-        edit(&mut app);
-        Ok(app)
-    });
-    let change = bench.pick(&[put(&[&app]), update(&app, AppChange::Patch(patch))]);
+    // A partial update starts from the stored definition, which has its service ports.
+    let mut patched = App::clone(&bench.view(&app).definition.app);
+    edit(&mut patched);
+    let patch = AppChange::Replace(Arc::new(patched));
+    let change = bench.pick(&[put(&[&app]), update(&app, patch)]);
     require(!bench.change(change)?.is_unchanged, "a change is stored")?;
     bench.finish(&app)?;
     require(

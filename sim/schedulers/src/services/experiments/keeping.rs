@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::access::{Rights, Verb};
 use tepui_core::resources::Scalar;
-use tepui_services::{App, Change, DeletionCause, Guard, Reclaim, Request, Version};
+use tepui_services::{App, Change, DeletionCause, Reclaim, Request, Version};
 
 pub(super) const ALL: &[Experiment] = &[
     kept_volumes_expire,
@@ -208,7 +208,6 @@ fn put_as(bench: &mut Bench, app: &App, pattern: &str) -> Checked {
         change: put(&[app]),
         force: true,
         dry_run: false,
-        guard: Guard(Arc::new(|_, _| Ok(()))),
         rights: Arc::new(rights),
     })?;
     bench.maybe_fail_over().map(drop)

@@ -4,13 +4,13 @@ use super::super::bench::{Bench, Checked, SECOND, put, require};
 use super::super::pods;
 use super::Experiment;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::access::{Rights, SECRET_VERSION_LABEL};
+use tepui_core::access::SECRET_VERSION_LABEL;
 use tepui_core::ids::TaskId;
 use tepui_core::model::{TaskInfo, TaskState, TaskStatus};
 use tepui_core::resources::{Role, Scalar};
-use tepui_services::{App, Guard, HealthCheck, HealthProtocol, Request, Task};
+use tepui_services::{Affected, App, HealthCheck, HealthProtocol, Task};
 use tepui_workload::{CheckPort, DefaultUser, Fetch, Limit, Probe, TaskSpec};
 
 pub(super) const ALL: &[Experiment] = &[
@@ -107,23 +107,16 @@ fn tasks_get_their_definition(bench: &mut Bench) -> Checked {
     )
 }
 
-/// What a guard is shown of the app's tasks.
-fn outlines(bench: &mut Bench, app: &App) -> Checked<Vec<TaskSpec>> {
-    let seen = Arc::new(Mutex::new(Vec::new()));
-    let record = Arc::clone(&seen);
-    let guard = Guard(Arc::new(move |_, outline| {
-        record.lock().expect("no guard panics").extend(outline);
-        Ok(())
-    }));
-    bench.order(Request::Guarded {
-        change: put(&[app]),
-        force: false,
-        dry_run: true,
-        guard,
-        rights: Arc::new(Rights::all()),
-    })?;
-    let outlines = seen.lock().expect("no guard panics").clone();
-    Ok(outlines)
+/// What the check of permissions is shown of the app's tasks.
+fn outlines(bench: &Bench, app: &App) -> Checked<Vec<TaskSpec>> {
+    let affected = bench.services.affected(&put(&[app]), false, bench.clock());
+    let mut all = Vec::new();
+    for one in affected.map_err(|why| format!("the app is refused: {why:?}"))? {
+        if let Affected::App { outlines, .. } = one {
+            all.extend(outlines);
+        }
+    }
+    Ok(all)
 }
 
 fn agents_get_the_checks_and_limits(bench: &mut Bench) -> Checked {

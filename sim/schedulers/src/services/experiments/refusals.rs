@@ -12,7 +12,7 @@ use std::time::Duration;
 use tepui_core::access::Rights;
 use tepui_core::resources::{Role, Scalar};
 use tepui_services::{
-    App, AppChange, Autoscale, Change, Control, DeploymentId, Error, GroupUpdate, Guard,
+    Affected, App, AppChange, Autoscale, Change, Control, DeploymentId, Error, GroupUpdate,
     HealthProtocol, Mode, PathId, Ratio, ReadinessCheck, Request, SINGLE_INSTANCE_LABEL, Selection,
     UnreachableStrategy, Version,
 };
@@ -313,25 +313,13 @@ fn guards_see_all_that_a_change_affects(bench: &mut Bench) -> Checked {
     let (mut own, foreign) = (bench.app("/shop/web", 1), bench.app("/bank/web", 1));
     *bench.program(&foreign) = Program::STUCK;
     let shared = bench.change(put(&[&own, &foreign]))?.deployment.id.clone();
-    // The caller may change the apps in `/shop`, but not run tasks as root.
-    let guard = Guard(Arc::new(|id, outline| {
-        let is_root = outline.is_some_and(|one| one.command.user.as_deref() == Some("root"));
-        require(id.as_str().starts_with("/shop/") && !is_root, "forbidden")
-    }));
-    let guarded = |change, force| Request::Guarded {
-        change,
-        force,
-        dry_run: false,
-        guard: guard.clone(),
-        rights: Arc::new(Rights::default()),
-    };
     own.instances = 2;
-    bench.refuse(
-        guarded(put(&[&own]), true),
+    require(
+        !is_permitted(bench, &put(&[&own]), true)?,
         "force does not cancel the work of others",
     )?;
-    bench.refuse(
-        guarded(Change::Rollback(shared), false),
+    require(
+        !is_permitted(bench, &Change::Rollback(shared), false)?,
         "nor does a rollback",
     )?;
     bench.cancel(&own)?;
@@ -357,20 +345,38 @@ fn guards_see_all_that_a_change_affects(bench: &mut Bench) -> Checked {
         },
     ];
     for change in forbidden {
-        let refusal = bench.refuse(guarded(change, false), "the guard is asked")?;
         require(
-            matches!(refusal, Error::Forbidden(_)),
-            "the guard's refusal is the answer",
+            !is_permitted(bench, &change, false)?,
+            "the guard sees what is forbidden",
         )?;
     }
     bench.deploy(&as_root)?;
-    bench
-        .order(guarded(
-            put(&[&App {
-                instances: 3,
-                ..as_root
-            }]),
-            false,
-        ))
-        .map(drop)
+    let change = put(&[&App {
+        instances: 3,
+        ..as_root
+    }]);
+    require(
+        is_permitted(bench, &change, false)?,
+        "scaling needs no right to launch",
+    )?;
+    let request = Request::Guarded {
+        change,
+        force: false,
+        dry_run: false,
+        rights: Arc::new(Rights::default()),
+    };
+    bench.order(request).map(drop)
+}
+
+/// The guard of a caller who may change the apps in `/shop`, but not run tasks as root.
+fn is_permitted(bench: &Bench, change: &Change, force: bool) -> Checked<bool> {
+    let affected = bench.services.affected(change, force, bench.clock());
+    let affected = affected.map_err(|why| format!("the change is refused: {why:?}"))?;
+    Ok(affected.iter().all(|one| match one {
+        Affected::Roles => false,
+        Affected::App { id, outlines } => {
+            let mut users = outlines.iter().map(|one| one.command.user.as_deref());
+            id.as_str().starts_with("/shop/") && !users.any(|user| user == Some("root"))
+        }
+    }))
 }

@@ -1,0 +1,65 @@
+//! What a driver reads to prepare a change: the current definitions, and all that the change would
+//! affect.
+
+use super::Services;
+use crate::api::{Affected, Change, Error};
+use crate::definition::{App, PathId};
+use crate::service::outlines;
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use tepui_core::time::Now;
+
+impl Services {
+    /// The definition to which a partial update of this app applies.
+    #[must_use]
+    pub fn stored_app(&self, id: &PathId) -> Option<&App> {
+        Some(&self.catalog.app(id)?.app)
+    }
+
+    /// All that `change` would affect if it were the next request.
+    ///
+    /// # Errors
+    /// If the change is invalid.
+    pub fn affected(&self, change: &Change, force: bool, now: Now) -> Result<Vec<Affected>, Error> {
+        let cancels = force || matches!(change, Change::Rollback(_));
+        let proposal = self.propose(change, now)?;
+        let mut affected = Vec::new();
+        if proposal.chooses_roles {
+            affected.push(Affected::Roles);
+        }
+        let mut cancelled = BTreeSet::new();
+        for app in &proposal.apps {
+            let before = app.before.as_ref().map(|definition| &*definition.app);
+            let outlines = match &app.after {
+                Some(after) if !only_scales(before, &after.app) => {
+                    outlines(&after.app, &self.shared.config)
+                }
+                _ => Vec::new(),
+            };
+            let id = app.id.clone();
+            affected.push(Affected::App { id, outlines });
+            // The deployment that is cancelled may have apps of other teams too.
+            if cancels
+                && let Some(running) = self.deployments.locking(&app.id)
+                && cancelled.insert(&running.plan.id)
+            {
+                affected.extend(running.plan.apps.iter().map(|other| Affected::App {
+                    id: other.id.clone(),
+                    outlines: Vec::new(),
+                }));
+            }
+        }
+        Ok(affected)
+    }
+}
+
+fn only_scales(before: Option<&App>, after: &App) -> bool {
+    let Some(before) = before else {
+        return false;
+    };
+    let scaled = App {
+        instances: after.instances,
+        ..before.clone()
+    };
+    scaled == *after
+}

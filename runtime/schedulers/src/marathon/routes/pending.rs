@@ -1,0 +1,91 @@
+//! A change between its HTTP request and the scheduler's step.
+//!
+//! Partial updates and the check of permissions depend on the current definitions. Both happen in
+//! the scheduler's loop immediately before the step, so concurrent updates of different fields do
+//! not overwrite each other. The scheduler and its recording receive only the result.
+
+use super::rights::Guard;
+use crate::hints::Hints;
+use std::sync::Arc;
+use tepui_core::time::Now;
+use tepui_formats::marathon::read::AppUpdate;
+use tepui_services::{AppChange, Change, Error, Mode, PathId, Request, Services};
+
+/// A change as the client has described it.
+#[derive(Clone)]
+pub enum PendingChange {
+    Complete(Change),
+    /// The apps of a `PUT` or `PATCH`.
+    Updates {
+        apps: Vec<(PathId, AppUpdate)>,
+        mode: Mode,
+    },
+}
+
+impl From<Change> for PendingChange {
+    fn from(change: Change) -> PendingChange {
+        PendingChange::Complete(change)
+    }
+}
+
+impl PendingChange {
+    fn resolve(self, services: &Services, hints: &Hints) -> Change {
+        let (updates, mode) = match self {
+            PendingChange::Complete(change) => return change,
+            PendingChange::Updates { apps, mode } => (apps, mode),
+        };
+        let mut apps = Vec::new();
+        for (id, update) in updates {
+            let change = match update {
+                AppUpdate::Revert(version) => AppChange::Revert(version),
+                AppUpdate::Patch(patch) => {
+                    let current = services.stored_app(&id);
+                    match hints.collect(|hints| patch.apply(current, hints)) {
+                        Ok(app) => AppChange::Replace(Arc::new(app)),
+                        Err(problems) => AppChange::Invalid(problems),
+                    }
+                }
+            };
+            apps.push((id, change));
+        }
+        Change::Apps { apps, mode }
+    }
+}
+
+/// A change with the parameters of its request.
+pub struct PendingRequest {
+    pub change: PendingChange,
+    pub force: bool,
+    pub dry_run: bool,
+    /// `None` if permissions are not checked.
+    pub guard: Option<Guard>,
+}
+
+impl PendingRequest {
+    /// The request for the next step of `services`.
+    pub fn prepare(self, services: &Services, now: Now, hints: &Hints) -> Result<Request, Error> {
+        let PendingRequest {
+            change,
+            force,
+            dry_run,
+            guard,
+        } = self;
+        let change = change.resolve(services, hints);
+        let Some(guard) = guard else {
+            return Ok(Request::Change {
+                change,
+                force,
+                dry_run,
+            });
+        };
+        for affected in services.affected(&change, force, now)? {
+            guard.check(&affected).map_err(Error::Forbidden)?;
+        }
+        Ok(Request::Guarded {
+            change,
+            force,
+            dry_run,
+            rights: guard.rights(),
+        })
+    }
+}
