@@ -17,6 +17,8 @@ pub struct TaskIdParts<'a> {
     pub flat_app_id: &'a str,
     /// The id of the instance, as in `shop_web.UUID`. All containers of a pod's instance share it.
     pub instance_id: &'a str,
+    /// What follows the id of the app in `instance_id`, without a prefix `instance-`.
+    pub uuid: &'a str,
     /// The name of the container, if the task belongs to a pod.
     pub container: Option<&'a str>,
 }
@@ -40,6 +42,7 @@ impl<'a> TaskIdParts<'a> {
         Some(TaskIdParts {
             flat_app_id: &task_id[..dot],
             instance_id: &task_id[..dot + 1 + instance.len()],
+            uuid: instance.strip_prefix("instance-").unwrap_or(instance),
             container,
         })
     }

@@ -79,6 +79,22 @@ fn only_what_agents_refuse_is_an_obstacle() {
 }
 
 #[test]
+fn lenient_reading_takes_what_the_api_refuses() {
+    let definition = json!({
+        "id": "Web", "cpus": "0.5", "mem": "much", "constraints": [["rack", "GROUP_BY", 2]],
+        "ports": [80], "portDefinitions": [{ "port": 81 }, { "port": 82 }],
+        "container": { "volumes": [{ "containerPath": "a", "external": { "name": "a" } }] },
+    });
+    assert!(apps(&definition).is_err());
+    let read = marathon::read::lenient(&definition);
+    assert_eq!(read.app.cpus.milli(), 500);
+    assert_eq!(read.app.constraints[0].value.as_deref(), Some("2"));
+    assert!(read.app.service_ports().eq([81, 82]));
+    assert!(read.has_external_volumes);
+    assert_eq!(read.problems[0].path, "/mem");
+}
+
+#[test]
 fn task_ids_of_tepui_and_marathon_are_split() {
     let with_uuid = |text: &str| text.replace("UUID", "0a1b2c3d-0000-4000-8000-00000000ffff");
     for (id, app, instance, container) in [

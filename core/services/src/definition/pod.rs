@@ -133,6 +133,25 @@ impl Pod {
         }
     }
 
+    /// What the containers and the executor of one instance need together.
+    #[must_use]
+    pub fn total_amounts(&self) -> TaskAmounts {
+        let all = || {
+            let containers = self.containers.iter().map(|own| &own.amounts);
+            containers.chain([&self.executor])
+        };
+        let sum = |amount: fn(&TaskAmounts) -> Scalar| {
+            let milli = all().map(|own| amount(own).milli());
+            Scalar::from_milli(milli.fold(0, i64::saturating_add)).unwrap_or(Scalar::MAX)
+        };
+        TaskAmounts {
+            cpus: sum(|own| own.cpus),
+            mem: sum(|own| own.mem),
+            disk: sum(|own| own.disk),
+            gpus: all().map(|own| own.gpus).fold(0, u32::saturating_add),
+        }
+    }
+
     /// The indices of a container's ports among those of the app.
     #[must_use]
     pub fn ports_of(&self, index: usize) -> core::ops::Range<usize> {
@@ -202,20 +221,11 @@ impl App {
                 check.normalise(self.ports.len());
             }
         }
-        let all = || {
-            pod.containers
-                .iter()
-                .map(|own| &own.amounts)
-                .chain([&pod.executor])
-        };
-        let sum = |amount: fn(&TaskAmounts) -> Scalar| {
-            let milli = all().map(|own| amount(own).milli());
-            Scalar::from_milli(milli.fold(0, i64::saturating_add)).unwrap_or(Scalar::MAX)
-        };
-        self.cpus = sum(|own| own.cpus);
-        self.mem = sum(|own| own.mem);
-        self.disk = sum(|own| own.disk);
-        self.gpus = all().map(|own| own.gpus).fold(0, u32::saturating_add);
+        let total = pod.total_amounts();
+        self.cpus = total.cpus;
+        self.mem = total.mem;
+        self.disk = total.disk;
+        self.gpus = total.gpus;
     }
 
     /// One container of this app's `pod` as an app of its own, so that the same rules and the same

@@ -1,22 +1,14 @@
 //! Turns the definitions of a scenario's apps into those of stand-ins.
 
 use crate::program;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
+use std::collections::BTreeMap;
 use std::path::Path;
 use tepui_core::frameworks::Script;
-use tepui_services::App;
+use tepui_services::{App, HealthCheck, HealthProtocol, ReadinessCheck, Rollout};
 use tepui_sim::run::Plan;
 use tepui_sim::scenario::{Apps, Deploy, Workload};
-
-/// The keys that decide where and when tasks run. No other key is sent, so that no command, image,
-/// file, volume, user or variable of the user's is ever used.
-const KEPT: &str = "instances cpus mem disk gpus constraints acceptedResourceRoles role \
-                    dependencies requirePorts upgradeStrategy unreachableStrategy killSelection \
-                    backoffSeconds backoffFactor maxLaunchDelaySeconds taskKillGracePeriodSeconds";
-
-/// The same for health and readiness checks.
-const KEPT_OF_CHECKS: &str = "name portIndex portName gracePeriodSeconds intervalSeconds \
-                              timeoutSeconds maxConsecutiveFailures delaySeconds";
+use tepui_workload::{LinuxInfo, Network, Port, ResourceLimits, Secrets};
 
 pub(crate) struct Definition {
     /// As the user has defined it.
@@ -57,7 +49,7 @@ pub(crate) fn read(plan: &Plan, step: Option<&Deploy>) -> Result<Vec<Definition>
             let how = lists.find_map(|list| tepui_definitions::behaviour(list, app.id.as_str()));
             let script = app.cmd.as_deref().and_then(|line| Script::parse(line).ok());
             all.push(Definition {
-                json: stand_in(given, &app).map_err(named)?,
+                json: stand_in(&app).map_err(named)?,
                 program: program::describe(&how.unwrap_or_default(), script),
                 app,
             });
@@ -66,15 +58,10 @@ pub(crate) fn read(plan: &Plan, step: Option<&Deploy>) -> Result<Vec<Definition>
     Ok(all)
 }
 
-fn kept(given: &Value, keys: &str) -> Value {
-    let fields = given.as_object().into_iter().flatten();
-    let fields = fields.filter(|(key, _)| keys.split(' ').any(|kept| kept == *key));
-    let fields = fields.map(|(key, value)| (key.clone(), value.clone()));
-    Map::from_iter(fields).into()
-}
-
-fn stand_in(given: &Value, app: &App) -> Result<Value, &'static str> {
-    let is_mapped = app.network != App::new(app.id.clone()).network;
+/// Keeps only what decides where and when tasks run, so that no command, image, file, volume, user
+/// or variable of the user's is ever used.
+fn stand_in(app: &App) -> Result<Value, &'static str> {
+    let is_mapped = app.network != Network::Host;
     if app.is_resident() {
         return Err("persistent volumes");
     } else if app.every_agent {
@@ -84,35 +71,109 @@ fn stand_in(given: &Value, app: &App) -> Result<Value, &'static str> {
     } else if app.health_checks.iter().any(|check| check.port.is_some()) {
         return Err("a health check with \"port\": use \"portIndex\"");
     }
-    let mut json = kept(given, KEPT);
-    json["id"] = app.id.as_str().into();
-    let ports = app.ports.iter();
-    let ports = ports.map(|port| json!({ "port": port.service_port, "name": port.name }));
-    json["portDefinitions"] = ports.collect();
-    for key in ["healthChecks", "readinessChecks"] {
-        let checks = given[key].as_array().into_iter().flatten().map(|check| {
-            let mut own = kept(check, KEPT_OF_CHECKS);
-            let protocol = check["protocol"].as_str().unwrap_or("HTTP");
-            // A stand-in has no certificate.
-            own["protocol"] = protocol.replace("HTTPS", "HTTP").into();
-            if protocol == "COMMAND" {
-                own["command"] = json!({ "value": program::CHECK });
-            } else if protocol.contains("HTTP") {
-                own["path"] = "/".into();
-            }
-            own
-        });
-        json[key] = checks.collect();
+    let mut plain = without_program(app);
+    if let Some(pod) = &app.pod {
+        // One task stands in for all containers.
+        let total = pod.total_amounts();
+        plain.cpus = total.cpus;
+        plain.mem = total.mem;
+        plain.disk = total.disk;
+        plain.gpus = total.gpus;
     }
-    Ok(json)
+    Ok(tepui_formats::write_app(&plain))
+}
+
+fn without_program(app: &App) -> App {
+    let port = |port: &Port| Port {
+        service_port: port.service_port,
+        name: port.name.clone(),
+        ..Port::default()
+    };
+    // Without `..`, so that a new field does not compile until it is kept or dropped.
+    App {
+        id: app.id.clone(),
+        instances: app.instances,
+        cpus: app.cpus,
+        mem: app.mem,
+        disk: app.disk,
+        gpus: app.gpus,
+        ports: app.ports.iter().map(port).collect(),
+        require_ports: app.require_ports,
+        constraints: app.constraints.clone(),
+        accepted_roles: app.accepted_roles.clone(),
+        role: app.role.clone(),
+        has_group_role: app.has_group_role,
+        dependencies: app.dependencies.clone(),
+        health_checks: app.health_checks.iter().map(health_check).collect(),
+        readiness_checks: app.readiness_checks.iter().map(readiness_check).collect(),
+        backoff: app.backoff,
+        upgrade: app.upgrade,
+        kill_selection: app.kill_selection,
+        unreachable: app.unreachable,
+        kill_grace: app.kill_grace,
+        cmd: None,
+        args: Vec::new(),
+        user: None,
+        env: BTreeMap::new(),
+        executor: String::new(),
+        container: None,
+        network: Network::Host,
+        fetch: Vec::new(),
+        every_agent: false,
+        labels: BTreeMap::new(),
+        linux: LinuxInfo::default(),
+        tty: false,
+        secrets: Secrets::default(),
+        rollout: Rollout::default(),
+        autoscale: None,
+        check: None,
+        limits: ResourceLimits::default(),
+        disk_constraints: Vec::new(),
+        pod: None,
+    }
+}
+
+fn health_check(check: &HealthCheck) -> HealthCheck {
+    // A stand-in has no certificate.
+    let (protocol, path) = match check.protocol {
+        HealthProtocol::Http | HealthProtocol::Https => (HealthProtocol::Http, Some("/")),
+        HealthProtocol::MesosHttp | HealthProtocol::MesosHttps => {
+            (HealthProtocol::MesosHttp, Some("/"))
+        }
+        other => (other, None),
+    };
+    HealthCheck {
+        protocol,
+        path: path.map(String::from),
+        command: (protocol == HealthProtocol::Command).then(|| program::CHECK.to_owned()),
+        port_index: check.port_index,
+        grace_period: check.grace_period,
+        interval: check.interval,
+        timeout: check.timeout,
+        max_consecutive_failures: check.max_consecutive_failures,
+        delay: check.delay,
+        ..HealthCheck::default()
+    }
+}
+
+fn readiness_check(check: &ReadinessCheck) -> ReadinessCheck {
+    ReadinessCheck {
+        name: check.name.clone(),
+        path: "/".into(),
+        port_name: check.port_name.clone(),
+        interval: check.interval,
+        timeout: check.timeout,
+        ..ReadinessCheck::default()
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     fn of(given: &Value) -> Result<Value, &'static str> {
-        stand_in(given, &tepui_definitions::apps(given).unwrap()[0])
+        stand_in(&tepui_definitions::apps(given).unwrap()[0])
     }
 
     #[test]

@@ -5,13 +5,18 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tepui_core::placement::{Dimension, Shape};
+use tepui_core::resources::Role;
+use tepui_formats::TaskIdParts;
+use tepui_formats::marathon::read;
 use tepui_plan::PlanError;
 use tepui_plan::cluster::{Constraint, Task};
 use tepui_plan::input::files::check_count;
-use tepui_plan::input::{Given, Wanted, texts};
+use tepui_plan::input::{Given, Wanted};
+use tepui_services::App as Definition;
+use tepui_workload::{DiskKind, Network, Port, TaskAmounts};
 
 /// The most instances of one app.
-const INSTANCES_MAX: f64 = 1e6;
+const INSTANCES_MAX: u32 = 1_000_000;
 
 /// An app or a pod.
 #[derive(Default)]
@@ -63,13 +68,13 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
     let prefixes: BTreeMap<String, Arc<str>> = apps.keys().map(prefix).collect();
     let mut known: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     for running in &mut inventory.given.snapshot.running {
-        let name = &running.task.name;
-        let mut ends = name.rmatch_indices('.');
-        if let Some((id, end)) = ends.find_map(|(end, _)| Some((prefixes.get(&name[..end])?, end)))
-        {
-            // Each container of a pod is a task, with the id of the instance before its name.
-            let instance = name[end + 1..].split('.').next().unwrap_or_default();
-            known.entry(id).or_default().insert(instance.to_owned());
+        let Some(parts) = TaskIdParts::parse(&running.task.name) else {
+            continue;
+        };
+        if let Some(id) = prefixes.get(parts.flat_app_id) {
+            // Each container of a pod is a task, so count the instances.
+            let instance = parts.instance_id.to_owned();
+            known.entry(id).or_default().insert(instance);
             running.task.application = Arc::clone(id);
             running.pinned |= apps[id].has_volume;
         }
@@ -169,62 +174,33 @@ fn text(value: &Value) -> String {
     text.map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// A number, which Marathon also accepts in quotes.
-fn number(json: &Value, key: &str, default: f64) -> Result<f64, String> {
-    if json[key].is_null() {
-        return Ok(default);
-    }
-    let number = text(&json[key]).parse().ok();
-    let number = number.filter(|number| (0.0..=1e9).contains(number));
-    number.ok_or_else(|| format!("{key} is {}: it must be a number from 0 to 1e9", json[key]))
+/// Whether the planner needs the value at this path, such as `/containers(0)/resources/mem`.
+fn is_needed(path: &str) -> bool {
+    let keys = path.split('/').skip(1);
+    let keys: Vec<&str> = keys.filter_map(|key| key.split('(').next()).collect();
+    let keys = keys
+        .strip_prefix(&["scheduling", "placement"])
+        .unwrap_or(&keys);
+    matches!(
+        keys,
+        ["cpus" | "mem" | "disk" | "gpus" | "instances" | "role"]
+            | ["constraints", ..]
+            | ["scaling", "instances"]
+            | ["executorResources", _]
+            | ["containers", "resources", _]
+            | [.., "volumes", "persistent", "size"]
+    )
 }
 
 impl App {
     fn of(json: &Value, id: &str) -> Result<App, String> {
-        let mut app = App::default();
-        let containers = items(&json["containers"]);
-        let is_pod = !containers.is_empty();
-        // Each part has its defaults for cpus, mem and disk.
-        let mut parts = vec![(json, [1.0, 128.0, 0.0])];
-        if is_pod {
-            parts = vec![(&json["executorResources"], [0.1, 32.0, 10.0])];
-            parts.extend(containers.iter().map(|one| (&one["resources"], [0.0; 3])));
+        let read = read::lenient(json);
+        if let Some(problem) = read.problems.iter().find(|one| is_needed(&one.path)) {
+            return Err(format!("{}: {}", problem.path, problem.message));
         }
-        let mut sums = [0.0; 4];
-        for (part, defaults) in parts {
-            for (at, key) in ["cpus", "mem", "disk", "gpus"].into_iter().enumerate() {
-                sums[at] += number(part, key, defaults.get(at).copied().unwrap_or(0.0))?;
-            }
-        }
-        let volumes = items(&json["container"]["volumes"]).iter();
-        for volume in volumes.chain(items(&json["volumes"])) {
-            sums[2] += number(&volume["persistent"], "size", 0.0)?;
-            app.has_volume |= volume["persistent"].is_object();
-            let kind = volume["persistent"]["type"].as_str();
-            app.name_if(matches!(kind, Some("mount" | "path")), "separate disks");
-            app.name_if(volume["external"].is_object(), "external volumes");
-        }
-        let ports = host_ports(json);
-        let [cpus, mem, disk, gpus] = sums;
-        let (cpus, count) = (cpus.max(Dimension::Cpu.shown(1)), ports.len());
-        let shape = format!("cpus={cpus},mem={mem}MB,disk={disk},gpus={gpus},ports={count}");
-        app.wanted = shape.parse()?;
-        let count = number(
-            if is_pod { &json["scaling"] } else { json },
-            "instances",
-            1.0,
-        )?;
-        if count > INSTANCES_MAX {
-            return Err(format!("instances must be at most {INSTANCES_MAX}"));
-        }
-        app.wanted.count = Some(count as i64);
+        let mut app = App::of_definition(&read.app)?;
         app.wanted.application = Arc::from(id);
-        let rules = if is_pod {
-            &json["scheduling"]["placement"]
-        } else {
-            json
-        };
-        app.add_rules(rules, &json["role"], ports.contains(&true))?;
+        app.name_if(read.has_external_volumes, "external volumes");
         let tasks = items(&json["tasks"]).iter();
         app.tasks = tasks
             .map(|one| (text(&one["id"]), text(&one["host"])))
@@ -232,62 +208,192 @@ impl App {
         Ok(app)
     }
 
+    fn of_definition(definition: &Definition) -> Result<App, String> {
+        // Without `..`, so that a new field does not compile until it is modelled or dismissed.
+        let Definition {
+            instances,
+            constraints,
+            role,
+            accepted_roles,
+            every_agent,
+            disk_constraints,
+            // In `set_shape`.
+            cpus: _,
+            mem: _,
+            disk: _,
+            gpus: _,
+            pod: _,
+            container: _,
+            // In `host_ports`.
+            network: _,
+            ports: _,
+            require_ports: _,
+            // These do not decide where a task fits.
+            id: _,
+            cmd: _,
+            args: _,
+            user: _,
+            env: _,
+            executor: _,
+            fetch: _,
+            health_checks: _,
+            readiness_checks: _,
+            dependencies: _,
+            labels: _,
+            backoff: _,
+            upgrade: _,
+            kill_selection: _,
+            unreachable: _,
+            kill_grace: _,
+            linux: _,
+            tty: _,
+            secrets: _,
+            rollout: _,
+            autoscale: _,
+            check: _,
+            limits: _,
+            has_group_role: _,
+        } = definition;
+        if *instances > INSTANCES_MAX {
+            return Err(format!("instances must be at most {INSTANCES_MAX}"));
+        }
+        let mut app = App::default();
+        let ports = host_ports(definition);
+        app.set_shape(definition, ports.len())?;
+        app.wanted.count = Some(i64::from(*instances));
+        for constraint in constraints {
+            app.add_constraint(&constraint.to_string())?;
+        }
+        if ports.iter().any(|port| *port != 0) {
+            // Two instances cannot bind one port.
+            app.add_constraint("hostname:UNIQUE")?;
+            app.unmodelled
+                .insert("whether a fixed host port is offered and free");
+        }
+        app.set_role(role.as_ref(), accepted_roles);
+        app.name_if(*every_agent, "an instance on every agent");
+        app.name_if(!disk_constraints.is_empty(), "constraints of volumes");
+        Ok(app)
+    }
+
     fn name_if(&mut self, applies: bool, rule: &'static str) {
         self.unmodelled.extend(applies.then_some(rule));
     }
 
-    fn add_rules(&mut self, json: &Value, role: &Value, is_bound: bool) -> Result<(), String> {
-        let written = items(&json["constraints"]).iter().map(|one| {
-            let of_pod = ["fieldName", "operator", "value"].map(|key| &one[key]);
-            let parts = items(one).iter().chain(of_pod);
-            let parts: Vec<String> = parts.filter(|part| !part.is_null()).map(text).collect();
-            parts.join(":")
-        });
-        // Two instances cannot bind one port.
-        for written in written.chain(is_bound.then(|| "hostname:UNIQUE".to_owned())) {
-            let constraint = written.parse::<Constraint>();
-            let constraint = constraint.map_err(|why| why.to_string())?;
-            if !self.wanted.constraints.contains(&constraint) {
-                self.wanted.constraints.push(constraint);
-            }
+    fn set_shape(&mut self, definition: &Definition, ports: usize) -> Result<(), String> {
+        let amounts = match &definition.pod {
+            Some(pod) => pod.total_amounts(),
+            None => TaskAmounts {
+                cpus: definition.cpus,
+                mem: definition.mem,
+                disk: definition.disk,
+                gpus: definition.gpus,
+            },
+        };
+        let mut disk = amounts.disk.to_f64();
+        for (_, volume) in definition.persistent_volumes() {
+            disk += volume.size_mib as f64;
+            self.has_volume = true;
+            self.name_if(volume.disk != DiskKind::Root, "separate disks");
         }
-        self.name_if(is_bound, "whether a fixed host port is offered and free");
-        let accepted = items(&json["acceptedResourceRoles"]);
-        let reserved = accepted.iter().find(|role| *role != "*");
-        if let Some(role) = role.as_str().or(reserved.and_then(Value::as_str)) {
-            self.wanted.role = texts::role(role)?;
+        let cpus = amounts.cpus.to_f64().max(Dimension::Cpu.shown(1));
+        let mem = amounts.mem.to_f64();
+        let gpus = amounts.gpus;
+        let shape = format!("cpus={cpus},mem={mem}MB,disk={disk},gpus={gpus},ports={ports}");
+        self.wanted = shape.parse()?;
+        Ok(())
+    }
+
+    fn add_constraint(&mut self, written: &str) -> Result<(), String> {
+        let constraint = written.parse::<Constraint>();
+        let constraint = constraint.map_err(|why| why.to_string())?;
+        if !self.wanted.constraints.contains(&constraint) {
+            self.wanted.constraints.push(constraint);
         }
-        let takes_both = reserved.is_some() && accepted.iter().any(|role| role == "*");
+        Ok(())
+    }
+
+    fn set_role(&mut self, role: Option<&Role>, accepted: &[Role]) {
+        let reserved = accepted.iter().find(|role| !role.is_any());
+        if let Some(role) = role.or(reserved) {
+            self.wanted.role = Arc::from(role.as_str());
+        }
+        let takes_both = reserved.is_some() && accepted.iter().any(Role::is_any);
         let is_narrow = !accepted.is_empty() && !takes_both && !self.wanted.role.is_empty();
         self.name_if(is_narrow, "acceptedResourceRoles");
-        Ok(())
     }
 }
 
-/// For each port that an instance takes on its host, whether its number is fixed.
-fn host_ports(json: &Value) -> Vec<bool> {
-    let is_fixed = |port: &Value| port.as_u64().is_some_and(|port| port > 0);
-    let (container, docker) = (&json["container"], &json["container"]["docker"]);
-    let mode = json["networks"][0]["mode"].as_str();
-    let mode = mode.or(docker["network"].as_str());
-    let mode = mode.or(json["ipAddress"].is_object().then_some("container"));
-    let is_host = matches!(mode, None | Some("host" | "HOST"));
-    if is_host && json["containers"].is_null() {
-        let is_required = json["requirePorts"] == true;
-        let lists = [&json["portDefinitions"], &json["ports"]];
-        let Some(ports) = lists.into_iter().find_map(Value::as_array) else {
-            return vec![false];
-        };
-        let is_fixed = |one: &Value| is_required && (is_fixed(one) || is_fixed(&one["port"]));
-        return ports.iter().map(is_fixed).collect();
+/// The ports that an instance takes on its host. 0 stands for any free one.
+fn host_ports(app: &Definition) -> Vec<u16> {
+    let host_port = |port: &Port| match app.network {
+        Network::Host if app.pod.is_none() && app.require_ports => Some(port.service_port),
+        Network::Host | Network::Bridge => port.host_port.or(Some(0)),
+        // On a network of containers, a port is mapped only if it names a host port.
+        Network::Named(_) | Network::None => port.host_port,
+    };
+    app.ports.iter().filter_map(host_port).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+    use tepui_plan::cluster::Running;
+
+    fn document(json: &Value) -> Document {
+        Document::new("in", json.to_string().into_bytes()).unwrap()
     }
-    let of_pod = items(&json["containers"])
-        .iter()
-        .map(|one| &one["endpoints"]);
-    let lists = [&container["portMappings"], &docker["portMappings"]];
-    let ports = lists.into_iter().chain(of_pod).flat_map(items);
-    // On a network of containers, a port is mapped only if it names a host port.
-    let maps_all = is_host || matches!(mode, Some("container/bridge" | "BRIDGE"));
-    let mapped = ports.filter(|port| maps_all || !port["hostPort"].is_null());
-    mapped.map(|port| is_fixed(&port["hostPort"])).collect()
+
+    #[test]
+    fn the_containers_of_a_pod_count_as_one_instance() {
+        let resources = json!([{ "name": "cpus", "scalar": { "value": 9 }, "role": "*" }]);
+        let task = |instance: u32, container: &str| {
+            let id = format!("shop_web.0000000{instance}-0000-4000-8000-000000000000_{container}");
+            json!({
+                "task_id": { "value": id }, "state": "TASK_RUNNING", "agent_id": { "value": "s" },
+                "resources": [{ "name": "cpus", "scalar": { "value": 1 } }],
+            })
+        };
+        let agent = json!({
+            "active": true, "total_resources": resources, "agent_info": { "id": { "value": "s" } },
+        });
+        let tasks = [task(1, "a"), task(1, "b"), task(2, "a"), task(2, "b")];
+        let state = json!({
+            "get_state": { "get_agents": { "agents": [agent] }, "get_tasks": { "tasks": tasks } },
+        });
+        let pod = json!({
+            "id": "/shop/web", "scaling": { "instances": 4 },
+            "containers": [{ "name": "a" }, { "name": "b" }],
+        });
+        let mut inventory = Inventory::default();
+        inventory.given = crate::saved(&[document(&state)]).unwrap();
+        read(&[document(&pod)], &mut inventory).unwrap();
+        let is_own = |one: &Running| &*one.task.application == "/shop/web";
+        assert!(inventory.given.snapshot.running.iter().all(is_own));
+        assert_eq!(inventory.given.arrivals.len(), 2);
+    }
+
+    #[test]
+    fn only_a_value_that_the_planner_needs_must_be_valid() {
+        let mappings = json!([{ "containerPort": 80, "hostPort": 80 }]);
+        let mut json = json!({
+            "cpus": "0.5", "instances": "2", "healthChecks": 7,
+            "networks": [{ "mode": "container/bridge" }],
+            "container": {
+                "portMappings": mappings, "docker": { "image": "i", "portMappings": mappings },
+                "volumes": [{ "external": { "name": "a" } }, { "persistent": { "size": "10" } }],
+            },
+        });
+        let app = App::of(&json, "/Web").unwrap();
+        let Shape {
+            ports, disk_mib, ..
+        } = app.wanted.shape;
+        assert_eq!((ports, disk_mib, app.wanted.count), (1, 10, Some(2)));
+        assert!(app.has_volume && app.unmodelled.contains("external volumes"));
+        assert_eq!(app.wanted.constraints.len(), 1);
+        json["mem"] = "much".into();
+        let error = App::of(&json, "/Web").err();
+        assert_eq!(error.as_deref(), Some("/mem: expected a JSON number"));
+    }
 }

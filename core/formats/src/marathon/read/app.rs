@@ -143,11 +143,8 @@ fn resources(json: &Field<'_>, app: &mut App) {
     app.mem = scalar("mem", app.mem);
     app.disk = scalar("disk", app.disk);
     // Less would be rounded up to the minimum.
-    if json
-        .at("cpus")
-        .number()
-        .is_some_and(|cpus| (0.0..0.001).contains(&cpus))
-    {
+    let cpus = json.at("cpus").number();
+    if cpus.is_some_and(|cpus| (0.0..0.001).contains(&cpus)) && !json.is_lenient() {
         json.at("cpus").invalid("must be at least 0.001");
     }
     app.gpus = json.at("gpus").count().unwrap_or(app.gpus);
@@ -197,7 +194,7 @@ fn files(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     match either(given, current.map(|current| &current.fetch), agree) {
         Ok(Some(files)) => app.fetch = files,
         Ok(None) => {}
-        Err(()) => uris.invalid("You cannot specify both uris and fetch fields"),
+        Err(_) => uris.invalid("You cannot specify both uris and fetch fields"),
     }
     // Marathon 1.4 copies these files to a store of its own, from which tasks fetch them.
     let stored: Vec<Fetch> = old(&json.at("storeUrls").if_set());

@@ -102,7 +102,7 @@ fn volume(json: &Field<'_>) -> Option<Volume> {
     };
     Some(Volume {
         source: source.map_err(|error| json.invalid(error)).ok()?,
-        container_path: container_path?,
+        container_path: container_path.unwrap_or_default(),
         read_only: read_only.unwrap_or(false),
     })
 }

@@ -8,7 +8,7 @@ use crate::marathon::{Error, Mismatch, PROBLEMS_MAX, WrongType};
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::cell::RefCell;
 use core::time::Duration;
@@ -26,9 +26,19 @@ pub struct Problems {
     wrong_types: RefCell<Vec<WrongType>>,
     invalid: RefCell<Vec<Problem>>,
     hints: RefCell<Hints>,
+    is_lenient: bool,
 }
 
 impl Problems {
+    /// For reading that converts between strings and numbers, rounds fractions up, and takes
+    /// empty or missing values as defaults.
+    pub(super) fn lenient() -> Problems {
+        Problems {
+            is_lenient: true,
+            ..Problems::default()
+        }
+    }
+
     /// The whole document.
     pub fn root<'a>(&'a self, value: &'a Value) -> Field<'a> {
         Field {
@@ -42,6 +52,13 @@ impl Problems {
     pub(super) fn into_list(self) -> Vec<Problem> {
         let wrong_types = self.wrong_types.into_inner().into_iter();
         let wrong_types = wrong_types.map(WrongType::into_problem);
+        wrong_types.chain(self.invalid.into_inner()).collect()
+    }
+
+    /// All problems, with messages for people.
+    pub(super) fn into_described(self) -> Vec<Problem> {
+        let describe = |one: WrongType| Problem::new(one.path, one.mismatch.to_string());
+        let wrong_types = self.wrong_types.into_inner().into_iter().map(describe);
         wrong_types.chain(self.invalid.into_inner()).collect()
     }
 
@@ -139,7 +156,7 @@ impl<'a> Field<'a> {
 
     /// Records a problem if the value is missing.
     pub fn required(self) -> Field<'a> {
-        if self.is_missing() {
+        if self.is_missing() && !self.is_lenient() {
             self.wrong_type(Mismatch::Missing);
         }
         self
@@ -158,6 +175,9 @@ impl<'a> Field<'a> {
 
     /// A copy of a string.
     pub fn string(&self) -> Option<String> {
+        if self.is_lenient() && (self.value.is_number() || self.value.is_boolean()) {
+            return Some(self.value.to_string());
+        }
         self.text().map(str::to_owned)
     }
 
@@ -171,6 +191,11 @@ impl<'a> Field<'a> {
     }
 
     pub(super) fn number(&self) -> Option<f64> {
+        if self.is_lenient()
+            && let Some(Ok(number)) = self.value.as_str().map(str::parse)
+        {
+            return Some(number);
+        }
         self.expect(Mismatch::NotNumber, Value::as_f64)
     }
 
@@ -187,11 +212,11 @@ impl<'a> Field<'a> {
     /// A whole number from 0 to `max`. `2.0` counts as whole.
     pub fn whole<T: TryFrom<u64>>(&self, max: u32) -> Option<T> {
         let number = self.within(0.0, f64::from(max))?;
-        if number % 1.0 != 0.0 {
+        if number % 1.0 != 0.0 && !self.is_lenient() {
             self.wrong_type(Mismatch::NotWhole);
             return None;
         }
-        T::try_from(number as u64).ok()
+        T::try_from(libm::ceil(number) as u64).ok()
     }
 
     /// The amount of a resource.
@@ -282,6 +307,16 @@ impl<'a> Field<'a> {
         record(&self.problems.invalid, Problem::new(self.path(), error));
     }
 
+    /// Records that two spellings of a field disagree. Lenient reading continues with the `newer`.
+    pub(super) fn conflict<T>(&self, error: &str, newer: T) -> Option<T> {
+        self.invalid(error);
+        self.is_lenient().then_some(newer)
+    }
+
+    pub(super) fn is_lenient(&self) -> bool {
+        self.problems.is_lenient
+    }
+
     pub(super) fn wrong_type(&self, mismatch: Mismatch) {
         let path = self.path().to_owned();
         record(&self.problems.wrong_types, WrongType { path, mismatch });
@@ -293,7 +328,8 @@ impl<'a> Field<'a> {
         convert: impl FnOnce(&'a Value) -> Option<T>,
     ) -> Option<T> {
         let converted = convert(self.value);
-        if converted.is_none() && !self.is_missing() {
+        let is_absent = self.is_missing() || (self.is_lenient() && self.is_empty());
+        if converted.is_none() && !is_absent {
             self.wrong_type(otherwise);
         }
         converted

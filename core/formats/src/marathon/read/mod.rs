@@ -8,6 +8,7 @@ mod change;
 mod checks;
 mod container;
 mod field;
+mod foreign;
 mod ignored;
 mod network;
 mod pod;
@@ -19,6 +20,7 @@ pub use change::{definition, group_change, new_app, new_pod};
 pub(crate) use checks::HEALTH_PROTOCOLS;
 pub(crate) use container::DISK_KINDS;
 pub use field::{Field, Problems};
+pub use foreign::{Lenient, Shown, lenient, shown};
 pub use update::{AppPatch, AppUpdate, app_update};
 
 use alloc::format;
@@ -27,18 +29,19 @@ use alloc::vec::Vec;
 /// The value of a field that has an old and a new spelling, such as `uris` and `fetch`.
 ///
 /// Answers contain both. A client that reads an app, changes one spelling and sends everything back
-/// means the changed one. `Err` if both differ from each other and from `current`.
+/// means the changed one. `Err` has the new spelling, if both differ from each other and from
+/// `current`.
 fn either<T>(
     (old, new): (Option<T>, Option<T>),
     current: Option<&T>,
     agree: impl Fn(&T, &T) -> bool,
-) -> Result<Option<T>, ()> {
+) -> Result<Option<T>, T> {
     match (old, new) {
         (Some(old), Some(new)) if agree(&old, &new) => Ok(Some(new)),
         (Some(old), Some(new)) => match current {
             Some(current) if agree(&old, current) => Ok(Some(new)),
             Some(current) if agree(&new, current) => Ok(Some(old)),
-            _ => Err(()),
+            _ => Err(new),
         },
         (old, new) => Ok(new.or(old)),
     }

@@ -51,9 +51,11 @@ fn read(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     match either(given, current.map(|current| &current.network), same_network) {
         Ok(Some(network)) => app.network = network,
         Ok(None) => {}
-        Err(()) => {
+        Err(network) => {
             let error = "must agree with container.docker.network and ipAddress: give only one";
-            json.at("networks").invalid(error);
+            if let Some(network) = json.at("networks").conflict(error, network) {
+                app.network = network;
+            }
         }
     }
     hint_at_settings_of_named_networks(json, app);
@@ -207,27 +209,55 @@ pub fn network_names(port: &Field<'_>, network: &Network) -> Vec<String> {
     }
 }
 
+fn mapping(json: &Field<'_>) -> Port {
+    Port {
+        container_port: json.at("containerPort").port().unwrap_or(0),
+        host_port: json.at("hostPort").port(),
+        service_port: json.at("servicePort").port().unwrap_or(0),
+        ..port(json)
+    }
+}
+
+/// The ports in an answer. The scheduler has applied its own defaults, so none are added.
+pub fn shown_ports(json: &Field<'_>) -> Vec<Port> {
+    let container = json.at("container");
+    for list in [
+        container.at("portMappings"),
+        container.at("docker").at("portMappings"),
+    ] {
+        if !list.is_empty() {
+            return list.objects().map(|item| mapping(&item)).collect();
+        }
+    }
+    let mut ports = port_definitions(&json.at("portDefinitions"));
+    for port in &mut ports {
+        port.host_port = Some(0);
+    }
+    ports
+}
+
 fn mappings(json: &Field<'_>, app: &App, current: Option<&App>) -> Option<Vec<Port>> {
-    let mapping = |item: Field<'_>| {
+    let with_defaults = |item: Field<'_>| {
         let default = (app.network == Network::Bridge).then_some(0);
+        let given = mapping(&item);
         Port {
-            container_port: item.at("containerPort").port().unwrap_or(0),
-            host_port: item.at("hostPort").port().or(default),
-            service_port: item.at("servicePort").port().unwrap_or(0),
+            host_port: given.host_port.or(default),
             networks: network_names(&item, &app.network),
-            ..port(&item)
+            ..given
         }
     };
-    let read = |list: &Field<'_>| list.objects().map(mapping).collect();
+    let read = |list: &Field<'_>| list.objects().map(with_defaults).collect();
     let container = json.at("container");
     let (old, new) = (
         container.at("docker").at("portMappings"),
         container.at("portMappings"),
     );
     let given = lists((&old, read), (&new, read));
-    either(given, current.map(|own| &own.ports), Vec::eq).unwrap_or_else(|()| {
-        new.invalid("must agree with container.docker.portMappings: give only one");
-        None
+    either(given, current.map(|own| &own.ports), Vec::eq).unwrap_or_else(|ports| {
+        new.conflict(
+            "must agree with container.docker.portMappings: give only one",
+            ports,
+        )
     })
 }
 
@@ -268,9 +298,8 @@ fn definitions(json: &Field<'_>, current: Option<&App>) -> Option<Vec<Port>> {
         }
     }
     let agree = |one: &Vec<Port>, other: &Vec<Port>| same_numbers(one, other);
-    either(given, current.map(|own| &own.ports), agree).unwrap_or_else(|()| {
-        old.invalid("You cannot specify both ports and port definitions");
-        None
+    either(given, current.map(|own| &own.ports), agree).unwrap_or_else(|ports| {
+        old.conflict("You cannot specify both ports and port definitions", ports)
     })
 }
 

@@ -2,18 +2,21 @@
 
 use crate::catalog::{App, Catalog, Endpoint, Port, ServicePort, Task};
 use serde::{Deserialize, Deserializer};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tepui_formats::marathon::read::{self, Shown};
+use tepui_services::{HealthCheck, HealthProtocol};
+use tepui_workload::Port as DeclaredPort;
 
 #[derive(Deserialize)]
 pub struct AppList {
-    apps: Vec<Definition>,
+    apps: Vec<Application>,
 }
 
 #[derive(Deserialize)]
 pub struct OneApp {
-    app: Definition,
+    app: Application,
 }
 
 /// Marathon writes `null` for many fields that are absent.
@@ -23,49 +26,37 @@ fn nullable<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
     Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
+/// An application as the API lists it. Its tasks can be many, so they do not become a tree of
+/// values.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-struct Definition {
+struct ListedApp {
     id: String,
-    instances: u64,
-    #[serde(deserialize_with = "nullable")]
-    labels: BTreeMap<String, String>,
-    #[serde(deserialize_with = "nullable")]
-    port_definitions: Vec<DeclaredPort>,
-    #[serde(deserialize_with = "nullable")]
-    container: Container,
-    #[serde(deserialize_with = "nullable")]
-    health_checks: Vec<HealthCheck>,
     #[serde(deserialize_with = "nullable")]
     version_info: VersionInfo,
     tasks: Vec<ListedTask>,
+    #[serde(flatten)]
+    definition: Map<String, Value>,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct Container {
-    port_mappings: Option<Vec<DeclaredPort>>,
-    /// Before Marathon 1.5 the mappings were in here.
-    docker: Option<Box<Container>>,
+/// An application with its definition read.
+struct Application {
+    id: String,
+    shown: Shown,
+    last_config_change_at: String,
+    tasks: Vec<ListedTask>,
 }
 
-/// A port definition or a port mapping.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct DeclaredPort {
-    port: Option<u16>,
-    service_port: Option<u16>,
-    host_port: Option<u16>,
-    container_port: Option<u16>,
-    protocol: Option<String>,
-    name: Option<String>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct HealthCheck {
-    protocol: String,
-    port_index: Option<usize>,
+impl<'de> Deserialize<'de> for Application {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Application, D::Error> {
+        let listed = ListedApp::deserialize(from)?;
+        Ok(Application {
+            id: listed.id,
+            shown: read::shown(&Value::Object(listed.definition)),
+            last_config_change_at: listed.version_info.last_config_change_at,
+            tasks: listed.tasks,
+        })
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -144,7 +135,7 @@ impl Apps {
         }
     }
 
-    fn convert(&self, app: Definition) -> Arc<App> {
+    fn convert(&self, app: Application) -> Arc<App> {
         let before = self
             .apps
             .get(&app.id)
@@ -161,7 +152,7 @@ impl Apps {
             addresses: (task.ip_addresses.iter())
                 .filter_map(|address| address.ip_address.parse().ok())
                 .collect(),
-            ports: task.ports(app.declared_ports()),
+            ports: task.ports(&app.shown.app.ports),
             is_healthy: task.is_healthy(&app, was_healthy.contains(&*task.id)),
         };
         let mut tasks: Vec<Task> = running.map(task).collect();
@@ -176,37 +167,34 @@ impl Apps {
             ports: app.service_ports(),
             instances_min: app.instances_min(),
             id: app.id,
-            labels: app.labels,
+            labels: app.shown.app.labels,
             tasks,
         })
     }
 }
 
-impl Definition {
+impl Application {
     fn instances_min(&self) -> Option<u64> {
-        let autoscale: Value = serde_json::from_str(self.labels.get("TEPUI_AUTOSCALE")?).ok()?;
-        // Nothing wakes a suspended application. One that sleeps has this key.
-        let is_suspended = self.instances == 0 && autoscale["currentInstances"].is_null();
-        (!is_suspended).then(|| autoscale["minInstances"].as_u64().unwrap_or(1))
-    }
-
-    fn declared_ports(&self) -> &[DeclaredPort] {
-        let docker = self.container.docker.as_deref();
-        let containers = [Some(&self.container), docker].into_iter().flatten();
-        let mut mappings = containers.flat_map(|container| &container.port_mappings);
-        let mappings = mappings.find(|mappings| !mappings.is_empty());
-        mappings.unwrap_or(&self.port_definitions)
+        // Nothing wakes a suspended application.
+        if self.shown.is_suspended {
+            return None;
+        }
+        Some(self.shown.app.autoscale?.min.into())
     }
 
     fn service_ports(&self) -> Vec<ServicePort> {
+        let app = &self.shown.app;
         let is_http = |check: &HealthCheck, index| {
-            check.protocol.ends_with("HTTP") && check.port_index.unwrap_or(0) == index
+            matches!(
+                check.protocol,
+                HealthProtocol::Http | HealthProtocol::MesosHttp
+            ) && check.port_index.unwrap_or(0) as usize == index
         };
-        let port = |(index, port): (usize, &DeclaredPort)| ServicePort {
-            number: port.service_port.or(port.port).unwrap_or(0),
-            is_http: self.health_checks.iter().any(|check| is_http(check, index)),
+        let port = |(index, number)| ServicePort {
+            number,
+            is_http: app.health_checks.iter().any(|check| is_http(check, index)),
         };
-        self.declared_ports().iter().enumerate().map(port).collect()
+        app.service_ports().enumerate().map(port).collect()
     }
 }
 
@@ -219,29 +207,29 @@ impl ListedTask {
 
     /// A task has no results before its first check, but also after a failover, and if an upgrade
     /// has added the first check. The last two must not take it out of service.
-    fn is_healthy(&self, app: &Definition, was_healthy: bool) -> bool {
+    fn is_healthy(&self, app: &Application, was_healthy: bool) -> bool {
         let results = || self.health_check_results.iter().flatten();
         if results().any(|result| !result.alive && result.last_failure.is_some()) {
             return false;
         }
         let passed = results().filter(|result| result.alive).count();
         // Versions are times in one format, so they compare as texts.
-        let is_older = self.version < app.version_info.last_config_change_at;
-        passed >= app.health_checks.len() || was_healthy || is_older
+        let is_older = self.version < app.last_config_change_at;
+        passed >= app.shown.app.health_checks.len() || was_healthy || is_older
     }
 
     /// A task of an older version may have fewer ports than are declared.
     fn ports(&self, declared: &[DeclaredPort]) -> Vec<Port> {
         let mut host_ports = self.ports.iter().copied();
         let port = |declared: &DeclaredPort| {
-            let inner = declared
-                .container_port
-                .filter(|_| declared.host_port.is_none());
-            let number = inner.or_else(|| host_ports.next())?;
-            let protocol = declared.protocol.as_deref().unwrap_or("tcp");
+            let is_in_container = declared.host_port.is_none();
+            let number = match is_in_container {
+                true => declared.container_port,
+                false => host_ports.next()?,
+            };
             Some(Port {
-                is_in_container: inner.is_some(),
-                ..Port::new(number, declared.name.as_deref(), protocol)
+                is_in_container,
+                ..Port::new(number, declared.name.as_deref(), declared.protocol.name())
             })
         };
         declared.iter().map_while(port).collect()
@@ -251,23 +239,16 @@ impl ListedTask {
 #[test]
 fn every_field_is_read_from_a_key_that_the_scheduler_writes() {
     let text = include_str!("../../../../schedulers/src/marathon/tests/readers.json");
-    let app: Definition = serde_json::from_str(text).unwrap();
-    assert_eq!((&*app.id, &*app.labels["a"]), ("/web", "b"));
-    let (port, mapping) = (&app.port_definitions[0], &app.declared_ports()[0]);
+    let app: Application = serde_json::from_str(text).unwrap();
+    let definition = &app.shown.app;
+    assert_eq!((&*app.id, &*definition.labels["a"]), ("/web", "b"));
+    let port = &definition.ports[0];
     assert_eq!(
-        (port.port, port.name.as_deref()),
-        (Some(10000), Some("www"))
+        (port.container_port, port.host_port, port.service_port),
+        (80, Some(0), 10000)
     );
-    assert_eq!(port.protocol.as_deref(), Some("tcp"));
-    let numbers = [
-        mapping.container_port,
-        mapping.host_port,
-        mapping.service_port,
-    ];
-    assert_eq!(numbers, [80, 0, 10000].map(Some));
-    assert!(app.container.docker.unwrap().port_mappings.is_some());
-    let (check, task) = (&app.health_checks[0], &app.tasks[0]);
-    assert_eq!((&*check.protocol, check.port_index), ("HTTP", Some(0)));
+    assert!(app.service_ports()[0].is_http);
+    let task = &app.tasks[0];
     assert_eq!(
         [&task.id, &task.slave_id, &task.host],
         ["web.1", "a-1", "one"]
@@ -275,7 +256,7 @@ fn every_field_is_read_from_a_key_that_the_scheduler_writes() {
     assert_eq!(task.ip_addresses[0].ip_address, "10.0.0.1");
     assert_eq!(task.ports, [31000]);
     assert!(task.state.is_some() && task.started_at.is_some());
-    assert!(!task.version.is_empty() && task.version < app.version_info.last_config_change_at);
+    assert!(!task.version.is_empty() && task.version < app.last_config_change_at);
     let result = task.health_check_results[0].as_ref().unwrap();
     assert!(result.alive && result.last_failure.is_some());
 }

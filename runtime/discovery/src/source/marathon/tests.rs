@@ -75,6 +75,25 @@ fn mappings_without_a_host_port_use_the_container() {
 }
 
 #[test]
+fn what_only_marathon_accepts_is_served() {
+    let volume = json!({ "containerPath": "a", "external": { "name": "a" } });
+    let command = json!({ "protocol": "COMMAND", "command": { "value": "true" } });
+    let app = json!({
+        "id": "/web", "networks": [{ "mode": "container/bridge" }],
+        "container": { "volumes": [volume], "appc": { "image": "i" } },
+        "portDefinitions": [{ "port": 10001 }], "healthChecks": [command, command],
+        "tasks": [{
+            "id": "t", "startedAt": "1", "ports": [31000],
+            "healthCheckResults": [{ "alive": true }],
+        }],
+    });
+    let app = read(&mut Apps::default(), &app);
+    assert_eq!(app.ports[0].number, 10001);
+    assert_eq!(app.tasks[0].ports[0].number, 31000);
+    assert!(!app.tasks[0].is_healthy, "its second check has no result");
+}
+
+#[test]
 fn events_name_their_applications_however_the_stream_is_cut() {
     let stream = "event: x\r\n\
         data: {\"eventType\":\"status_update_event\",\"appId\":\"/a\"}\r\n\r\n\
@@ -106,9 +125,12 @@ fn an_application_that_sleeps_is_told_from_a_suspended_one() {
         read(&mut Apps::default(), &app).instances_min
     };
     assert_eq!(
-        least(0, r#"{"minInstances":0,"currentInstances":0}"#),
+        least(
+            0,
+            r#"{"minInstances":0,"maxInstances":3,"currentInstances":0}"#
+        ),
         Some(0)
     );
-    assert_eq!(least(0, r#"{"minInstances":0}"#), None);
+    assert_eq!(least(0, r#"{"minInstances":0,"maxInstances":3}"#), None);
     assert_eq!(least(2, r#"{"maxInstances":3}"#), Some(1));
 }

@@ -113,6 +113,11 @@ async fn one_bad_app_refuses_the_whole_request() {
     let apps = json!([{ "id": "a", "cmd": "x" }, { "id": "b", "cmd": "x", "mem": -1 }]);
     let error = api.expect(422, "PUT /v2/apps", &apps).await;
     assert_eq!(error["details"][0]["path"], "/(1)/mem");
+    // The reader finds the second problem, and the scheduler the first.
+    let both = json!([{ "id": "a" }, apps[1]]);
+    let error = api.expect(422, "PUT /v2/apps", both).await;
+    assert_eq!(error["details"][0]["path"], "/(0)");
+    assert_eq!(error["details"][1]["path"], "/(1)/mem");
     let group = json!({ "id": "g", "groups": [{ "id": "h", "apps": apps }] });
     let error = api.expect(422, "POST /v2/groups", group).await;
     assert_eq!(error["details"][0]["path"], "/groups(0)/apps(1)/mem");

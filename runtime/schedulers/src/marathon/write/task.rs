@@ -4,6 +4,7 @@ use super::{Object, Timestamp, pod_status};
 use std::fmt::Write;
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
+use tepui_formats::TaskIdParts;
 use tepui_services::{App, AppView, Health, KillCause, ReadinessResult, Task};
 use tepui_workload::{CheckResult, Container};
 
@@ -81,8 +82,8 @@ pub fn ip_addresses(json: &mut Object<'_>, task: &Task) {
 
 /// `web.marathon-UUID` for the task `web.UUID`, as in Marathon 1.4.
 pub fn instance_id(task_id: &TaskId) -> String {
-    match task_id.as_str().rsplit_once('.') {
-        Some((app, uuid)) => format!("{app}.marathon-{uuid}"),
+    match TaskIdParts::parse(task_id.as_str()) {
+        Some(parts) => format!("{}.marathon-{}", parts.flat_app_id, parts.uuid),
         None => task_id.as_str().to_owned(),
     }
 }

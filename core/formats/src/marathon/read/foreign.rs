@@ -1,0 +1,74 @@
+//! Reads what another scheduler may have accepted, for tools that must not refuse it.
+
+use super::app::{self, Surroundings};
+use super::{AUTOSCALE_LABEL, Problems, checks, network, pod};
+use alloc::vec::Vec;
+use serde_json::Value;
+use tepui_services::{App, PathId, Problem};
+
+/// All that could be read of an app or a pod.
+#[derive(Clone, Debug)]
+pub struct Lenient {
+    /// It has defaults in place of invalid values. Its id is not read, and is that of the root.
+    pub app: App,
+    /// What could not be read. The caller decides which of these matter.
+    pub problems: Vec<Problem>,
+    /// Whether it has volumes of a storage plugin, which [`App`] cannot describe.
+    pub has_external_volumes: bool,
+}
+
+/// Reads an app or a pod with the API's rules and defaults, but refuses nothing. Numbers may be
+/// quoted, as in Marathon.
+#[must_use]
+pub fn lenient(definition: &Value) -> Lenient {
+    let problems = Problems::lenient();
+    let json = problems.root(definition);
+    let mut app = App::new(PathId::root());
+    if json.at("containers").is_empty() {
+        app::apply(&json, &mut app, Surroundings::default());
+    } else {
+        app = pod::read(&json, app.id);
+    }
+    let lists = [&definition["container"]["volumes"], &definition["volumes"]];
+    let mut volumes = lists.into_iter().filter_map(Value::as_array).flatten();
+    Lenient {
+        app,
+        problems: problems.into_described(),
+        has_external_volumes: volumes.any(|volume| volume["external"].is_object()),
+    }
+}
+
+/// An app in an answer of `GET /v2/apps`.
+#[derive(Clone, Debug)]
+pub struct Shown {
+    /// As [`Lenient::app`]. Its labels, ports and health checks are those that the answer lists.
+    pub app: App,
+    /// Whether its definition has no instances. An app that autoscaling has put to sleep shows no
+    /// instances either, but a request wakes it.
+    pub is_suspended: bool,
+}
+
+/// Reads an app as its scheduler runs it. That scheduler may be a Marathon of any version, so what
+/// this one would add to a definition or drop from it is not applied.
+#[must_use]
+pub fn shown(answer: &Value) -> Shown {
+    let problems = Problems::lenient();
+    let json = problems.root(answer);
+    let mut app = App::new(PathId::root());
+    app::apply(&json, &mut app, Surroundings::default());
+    app.labels = json.at("labels").texts_by_name();
+    app.ports = network::shown_ports(&json);
+    let listed = json.at("healthChecks");
+    app.health_checks = listed
+        .items()
+        .filter_map(|one| checks::health(&one))
+        .collect();
+    // The label has this key while autoscaling overrides the instances of the definition.
+    let label = app.labels.get(AUTOSCALE_LABEL);
+    let settings = label.and_then(|text| serde_json::from_str::<Value>(text).ok());
+    let is_scaled = settings.is_some_and(|settings| !settings["currentInstances"].is_null());
+    Shown {
+        is_suspended: app.instances == 0 && !is_scaled,
+        app,
+    }
+}
