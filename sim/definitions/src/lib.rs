@@ -6,6 +6,7 @@
 mod apps;
 mod copy;
 mod jobs;
+mod refusals;
 mod sources;
 
 pub use apps::{apps, each_app};

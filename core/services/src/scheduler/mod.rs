@@ -3,12 +3,12 @@
 //! Every step has the same end: the apps that were touched are steered, deployments advance, offers
 //! are used or declined, and kills are sent.
 
+mod affected;
 mod approval;
 mod data;
 mod deploy;
 mod events;
 mod export;
-mod guard;
 mod invariants;
 mod lasting;
 mod load;
