@@ -6,10 +6,12 @@
 
 mod causes;
 mod chart;
+pub mod overview;
 mod page;
 mod record;
 pub mod shrink;
 mod text;
+pub mod unknown;
 mod words;
 
 pub use causes::Explanation;
@@ -17,7 +19,9 @@ pub use record::Recorder;
 pub use tepui_scenario::Role;
 pub use words::{Filter, without_numbers};
 
+use overview::Overview;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// What happened in one run. Nodes and events refer to each other by their indices.
 #[derive(Clone, Debug, Default)]
@@ -28,6 +32,8 @@ pub struct Story {
     pub answer: String,
     /// Paragraphs below the answer.
     pub notes: Vec<String>,
+    /// For a recording of a real cluster: what its page begins with.
+    pub overview: Option<Overview>,
     /// The command that repeats the run. May be empty.
     pub repeat: String,
     /// When the run ended.
@@ -172,4 +178,6 @@ pub struct Series {
     pub is_latency: bool,
     /// Times and values, in the order of time.
     pub points: Vec<(u64, u64)>,
+    /// The times in which a count is unknown, whatever `points` has. In order, and disjoint.
+    pub unknown: Vec<Range<u64>>,
 }

@@ -1,6 +1,7 @@
 //! One self-contained page about a run: the answer, its causes, the chart, and the messages.
 
 use crate::chart::View;
+use crate::overview::Overview;
 use crate::text::{Link, OTHER_FAULTS};
 use crate::words::moment;
 use crate::{Event, Explanation, Filter, Story, Weight};
@@ -31,7 +32,7 @@ impl Story {
         let links = &self.links(explanation);
         let mut page = Page::new(&self.title);
         page.markup(concat!("<style>", include_str!("page.css"), "</style>"));
-        self.add_answer(&mut page, explanation);
+        self.add_beginning(&mut page, explanation);
         let chart = |page: &mut Page, name, filter: &Filter, caption| {
             let story = self;
             let view = View {
@@ -56,11 +57,7 @@ impl Story {
             page.markup(&list("ol class=\"events\"", faults.into_iter().map(row)));
         }
         page.heading("The run");
-        let caption = match self.failure {
-            Some(_) => "Each leader has a colour. The red line is the failure; numbers are links.",
-            None => "Each leader has a colour.",
-        };
-        chart(&mut page, "run", filter, caption);
+        chart(&mut page, "run", filter, self.caption());
         if let Some(close) = self.close_up(links) {
             chart(
                 &mut page,
@@ -74,11 +71,41 @@ impl Story {
             let events = explanation.history.iter().map(|index| &self.events[*index]);
             page.markup(&list("ol class=\"events\"", events.map(row)));
         }
+        if self.overview.is_some() && self.failure.is_none() {
+            page.heading("The recording");
+            page.text(&self.answer);
+            self.notes.iter().for_each(|note| page.text(note));
+        }
         self.add_messages(&mut page, filter);
         if !self.repeat.is_empty() {
             page.step("Repeat this run", &self.repeat);
         }
         page.html(concat!("<script>", include_str!("page.js"), "</script>"))
+    }
+
+    fn add_beginning(&self, page: &mut Page, explanation: &Explanation) {
+        let Some(overview) = &self.overview else {
+            return self.add_answer(page, explanation);
+        };
+        if self.failure.is_some() {
+            // A replay that differs or panics matters more than the apps.
+            self.add_answer(page, explanation);
+            page.heading(&overview.headline);
+        } else {
+            page.verdict(&overview.headline, "");
+        }
+        add_overview(page, overview);
+    }
+
+    fn caption(&self) -> &'static str {
+        if self.failure.is_some() {
+            "Each leader has a colour. The red line is the failure; numbers are links."
+        } else if self.series.iter().any(|series| !series.unknown.is_empty()) {
+            "Each leader has a colour. In a grey area, the count is unknown: no leader was \
+             recorded, or agents were still registering with a new one."
+        } else {
+            "Each leader has a colour."
+        }
     }
 
     fn add_answer(&self, page: &mut Page, explanation: &Explanation) {
@@ -149,6 +176,22 @@ impl Story {
             moment(*first),
             moment(*last),
             list("ol class=\"events\"", rows.iter().map(|row| row.1.clone()))
+        ));
+    }
+}
+
+fn add_overview(page: &mut Page, overview: &Overview) {
+    overview.missing.iter().for_each(|text| page.text(text));
+    let rows = overview.rows.iter().map(|row| {
+        let class = if row.is_trouble { " class=action" } else { "" };
+        let (utc, at, text) = (safe(&row.utc), moment(row.at), safe(&row.text));
+        format!("<li{class}><b>{utc}</b> <time>{at}</time> <span>{text}</span>\n")
+    });
+    page.markup(&list("ol class=\"events overview\"", rows));
+    if overview.dropped > 0 {
+        let dropped = overview.dropped;
+        page.text(&format!(
+            "Rows left out: {dropped}. Choose a time with --from and --until."
         ));
     }
 }

@@ -204,7 +204,7 @@ impl Recorder {
             all.push(Series {
                 name: name.to_owned(),
                 is_latency: true,
-                points: Vec::new(),
+                ..Series::default()
             });
             self.widths.push(1_000_000);
             all.len() - 1

@@ -41,7 +41,7 @@ pub struct Arguments {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run scenarios and report the results.
-    Run(RunArguments),
+    Run(Box<RunArguments>),
     /// Print the smallest scenario that fails for the same cause as a seed.
     Shrink(ShrinkArguments),
     /// Add up the results of runs with --shard.

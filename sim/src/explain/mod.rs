@@ -71,6 +71,7 @@ pub(crate) fn tell(outcome: &Outcome, tracer: &Tracer) -> Story {
         name: name.clone(),
         is_latency: false,
         points: Vec::from_iter(gauge.points.iter().map(|(at, value)| (at.0, *value))),
+        unknown: Vec::new(),
     });
     story.series.extend(gauges);
     Story {

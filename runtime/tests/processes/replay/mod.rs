@@ -151,6 +151,7 @@ fn a_cluster_replays_after_a_failover_and_from_later_segments_and_shows_no_value
     let old = cluster.leader();
     cluster.masters[old].kill();
     cluster.until_agents();
+    a_folder_stands_for_a_dead_master(&cluster, old);
     cluster.masters[old].start();
     cluster.until_replicated();
 
@@ -176,7 +177,17 @@ fn a_cluster_replays_after_a_failover_and_from_later_segments_and_shows_no_value
     let html = format!("--html={}", page.display());
     let nodes = ["Identical", "master-3: ", "agent-", "service-", "cron-"];
     replay(&[&html], &file, 0, &nodes);
-    assert!(fs::read_to_string(&page).unwrap().contains("started again"));
+    let text = fs::read_to_string(&page).unwrap();
+    for part in [
+        "The deployment of /web is done.",
+        " of /fetches fail",
+        "becomes the leader of the masters",
+        "serving /web",
+        "unknown from",
+        "started again",
+    ] {
+        assert!(text.contains(part), "{part} is not in the page");
+    }
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
 
     let mut folders = vec![cluster.path("service"), cluster.path("cron")];
@@ -188,6 +199,20 @@ fn a_cluster_replays_after_a_failover_and_from_later_segments_and_shows_no_value
     // The name beside the value is found, so the search can read these files.
     assert!(String::from_utf8_lossy(&fs::read(&file).unwrap()).contains("PASSWORD"));
     refusals(&fs::read(&file).unwrap(), &cluster.path("changed"));
+}
+
+fn a_folder_stands_for_a_dead_master(cluster: &Cluster, dead: usize) {
+    let folder = cluster.work_dir("master", dead).join("recording");
+    let folder = format!("--folder={}", folder.display());
+    let (master, file) = (cluster.master_flag(), cluster.path("with-folder"));
+    let text = until("nothing is missing", || {
+        let _ = fs::remove_file(&file);
+        let (status, text) = sim(tepui(), &["gather", &master, &folder], &file);
+        (status == 0).then_some(text)
+    });
+    assert!(text.contains("from its folder"), "{text}");
+    let (status, text) = sim(tepui(), &["gather", &master], &cluster.path("without"));
+    assert!(status == 1 && text.contains("Missing: "), "{text}");
 }
 
 /// Cuts, damages and falsifies a recording.
@@ -314,6 +339,7 @@ fn the_recording_of_another_release_has_a_page_and_names_that_release() {
         page.contains("master-7") && page.contains("elected &lt;b"),
         "{page}"
     );
+    assert!(page.contains("No leader of `tepui service`"), "{page}");
     replay(&[&html, "--from=5s", "--until=end"], &file, 3, &["Wrote"]);
     assert!(
         !fs::read_to_string(folder.path().join("page"))

@@ -2,6 +2,7 @@
 
 use crate::incident::Segment;
 use crate::nodes::{Query, Replayed};
+use crate::observe::Observed;
 use std::collections::VecDeque;
 use std::fmt::{self, Debug, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -44,6 +45,7 @@ pub struct Decided {
     /// The node panicked, and the replay did so too.
     pub panic: Option<Finding>,
     pub messages: VecDeque<(i64, String)>,
+    pub observed: Observed,
     pub state: Vec<String>,
 }
 
@@ -144,9 +146,12 @@ impl<M: Replayed> Replay<'_, M> {
         Ok(true)
     }
 
+    fn is_shown(&self, now: Now) -> bool {
+        (self.order.shown).is_some_and(|(from, until)| (from..=until).contains(&now.wall.0))
+    }
+
     fn keep(&mut self, now: Now, input: &M::Input) {
-        let is_shown = |(from, until)| (from..=until).contains(&now.wall.0);
-        if self.order.shown.is_some_and(is_shown) && !M::is_routine(input) {
+        if self.is_shown(now) && !M::is_routine(input) {
             let messages = &mut self.decided.messages;
             if messages.len() == MESSAGES_MAX {
                 messages.pop_front();
@@ -177,6 +182,9 @@ impl<M: Replayed> Replay<'_, M> {
         }
         let (recorded, mut packer) = (checksums.as_chunks::<4>().0, Packer::new(None));
         let effects: Vec<M::Effect> = self.outbox.drain().collect();
+        if self.is_shown(now) {
+            (self.machine).observe(now.wall.0, &effects, &mut self.decided.observed);
+        }
         let checksum = |effect| {
             packer
                 .checksum(|to| M::pack_effect(effect, to))

@@ -3,7 +3,7 @@
 use crate::incident::Incident;
 use crate::say;
 use clap::Args;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -12,7 +12,7 @@ use tepui_commands::{Access, Reach};
 use tepui_node::cli::{Failure, process};
 use tepui_node::http::client::Expect;
 use tepui_node::net::find::Masters;
-use tepui_recorder::format::{self, Next, PAYLOAD_BYTES_MAX, read_frame};
+use tepui_recorder::format::{self, Header, Next, PAYLOAD_BYTES_MAX, read_frame};
 use tepui_recorder::http::{ROUTE, piece};
 use tepui_recorder::{Listed, list};
 use tepui_scenario::units::parse_duration;
@@ -88,7 +88,9 @@ async fn get(expect: &Expect, address: &str, path: &str) -> Result<Vec<u8>, Stri
 }
 
 impl Flags {
-    async fn sources(&self, masters: Option<Masters>) -> Vec<Source> {
+    /// Also returns the names that the masters have in their recordings, by their addresses.
+    async fn sources(&self, masters: Option<Masters>) -> (Vec<Source>, BTreeMap<String, String>) {
+        let mut names = BTreeMap::new();
         let mut addresses = BTreeSet::new();
         if let Some(masters) = masters {
             for given in masters.addresses() {
@@ -101,10 +103,12 @@ impl Flags {
             let listed = get(&Expect::Master, &address, "/masters").await;
             let listed = serde_json::from_slice::<serde_json::Value>(&listed.unwrap_or_default());
             if let Some(all) = listed.unwrap_or_default()["masters"].as_array() {
-                addresses.extend(
-                    all.iter()
-                        .filter_map(|one| Some(one["address"].as_str()?.into())),
-                );
+                for one in all {
+                    if let Some(address) = one["address"].as_str() {
+                        addresses.insert(address.to_owned());
+                        names.insert(address.to_owned(), format!("master-{}", one["id"]));
+                    }
+                }
                 break;
             }
         }
@@ -120,7 +124,7 @@ impl Flags {
                     .map(|one| Source::Server(expect.clone(), one.clone())),
             );
         }
-        all
+        (all, names)
     }
 }
 
@@ -133,6 +137,14 @@ struct Gathered {
 }
 
 impl Gathered {
+    fn has_node(&self, name: &str) -> bool {
+        let mut headers = self
+            .headers
+            .iter()
+            .map(|bytes| serde_json::from_slice::<Header>(bytes));
+        headers.any(|header| header.is_ok_and(|header| header.node == name))
+    }
+
     async fn add(&mut self, source: &Source, since: Duration) -> Result<(), String> {
         let mut segments = source.list().await?;
         if segments.is_empty() {
@@ -216,10 +228,22 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         headers: BTreeSet::new(),
         problems: Vec::new(),
     };
+    let mut notes = Vec::new();
     process::block_on(1, async {
-        for source in flags.sources(masters).await {
-            if let Err(why) = gathered.add(&source, flags.since).await {
-                gathered.problems.push(format!("{}: {why}", source.name()));
+        let (sources, master_names) = flags.sources(masters).await;
+        for source in sources {
+            let Err(why) = gathered.add(&source, flags.since).await else {
+                continue;
+            };
+            let problem = format!("{}: {why}", source.name());
+            // The folders were read first.
+            match master_names.get(&source.name()) {
+                Some(name) if gathered.has_node(name) => {
+                    notes.push(format!(
+                        "{name} was read from its folder, not from {problem}"
+                    ));
+                }
+                _ => gathered.problems.push(problem),
             }
         }
         Ok(ExitCode::SUCCESS)
@@ -242,6 +266,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     say("It has the names of hosts, users, frameworks, tasks and variables, resources, the");
     say("messages of statuses, and the arguments of jobs' runs. Commands, the values of variables");
     say("and labels, secrets, tokens, keys and all payloads are placeholders of the same length.");
+    notes.iter().for_each(|note| say(note));
     problems
         .iter()
         .for_each(|why| say(&format!("Missing: {why}")));

@@ -5,6 +5,8 @@ mod decide;
 mod gather;
 mod incident;
 mod nodes;
+mod observe;
+mod overview;
 mod page;
 mod replay;
 mod schedulers;

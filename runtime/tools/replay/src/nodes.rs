@@ -2,6 +2,7 @@
 
 use crate::decide::{Decided, Order, decide};
 use crate::incident::Segment;
+use crate::observe::{self, Observed};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -50,6 +51,9 @@ pub trait Replayed:
     /// Whether the input is too frequent for the page.
     fn is_routine(input: &Self::Input) -> bool;
 
+    /// Collects what the page shows of a step. `self` is the state after that step.
+    fn observe(&self, _at: i64, _effects: &[Self::Effect], _into: &mut Observed) {}
+
     /// The state, and why something waits.
     fn describe(&self, now: Now, query: &Query) -> Vec<String>;
 }
@@ -92,6 +96,12 @@ impl Replayed for MasterNode {
                 matches!(&message.call, Replicated(call) if matches!(**call, Ping { .. }))
             }
             input => matches!(input, Tick | Persisted { .. } | FromMaster { .. }),
+        }
+    }
+
+    fn observe(&self, at: i64, effects: &[master::Effect], into: &mut Observed) {
+        for effect in effects {
+            into.add(at, observe::of_master(self, effect));
         }
     }
 

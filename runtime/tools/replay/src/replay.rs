@@ -3,14 +3,15 @@
 use crate::decide::{Finding, Order};
 use crate::incident::{Incident, Segment};
 use crate::nodes::{Query, decide_any};
-use crate::{page, say, utc};
+use crate::observe::Observed;
+use crate::{overview, page, say, utc};
 use clap::Args;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use tepui_core::allocator::Wanted;
 use tepui_core::resources::Resources;
 use tepui_core::words::counted;
-use tepui_explain::Filter;
+use tepui_explain::{Filter, Story};
 use tepui_node::cli::Failure;
 use tepui_scenario::units::parse_duration;
 
@@ -37,6 +38,9 @@ pub struct Flags {
     /// With --html: where the page ends.
     #[arg(long, value_name = "TIME", requires = "html")]
     until: Option<String>,
+    /// With --html: draw this app first, and list only its messages. May be repeated.
+    #[arg(long, value_name = "ID", requires = "html")]
+    app: Vec<String>,
     /// Show the state and why frameworks wait: at a time such as 2026-03-01T02:30:00Z, at a time of
     /// the page such as 90s, or at the `end`.
     #[arg(long, value_name = "TIME")]
@@ -114,6 +118,7 @@ struct Total {
     /// Builds whose segments this one cannot replay.
     builds: Vec<String>,
     messages: Vec<(String, i64, String)>,
+    observed: Observed,
 }
 
 impl Total {
@@ -138,6 +143,7 @@ impl Total {
             self.findings
                 .extend(found.map(|found| (differs, node.clone(), found)));
         }
+        self.observed.append(decided.observed);
         let messages = decided.messages.into_iter();
         self.messages
             .extend(messages.map(|(at, text)| (node.clone(), at, text)));
@@ -202,41 +208,55 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     let (total, mut lines) = decide_all(&incident, order);
     let (answer, code) = total.answer();
     say(&answer);
-    let details = total
-        .findings
-        .first()
-        .map(|(.., found)| found.details.clone());
-    let details = details.unwrap_or_default();
-    details.iter().for_each(|line| say(&format!("  {line}")));
+    if let Some((.., found)) = total.findings.first() {
+        found
+            .details
+            .iter()
+            .for_each(|line| say(&format!("  {line}")));
+    }
     match query {
         Some(query) => say(&format!("At {}:", utc(query.at))),
         None => lines = incident.contents(),
     }
     lines.iter().for_each(|line| say(line));
     if let Some(path) = &flags.html {
-        let mut story = page::story(&incident, total.messages);
-        story.failure = total
-            .findings
-            .first()
-            .map(|(_, node, found)| tepui_explain::Failure {
-                at: page::since(span.0, found.at),
-                node: story.names.get(node).copied(),
-                found: found.what.clone(),
-                ..tepui_explain::Failure::default()
-            });
-        story.answer = answer;
-        story.notes.splice(..0, details);
+        let story = story(flags, &incident, total, (from, until));
         let filter = Filter {
             nodes: flags.node.clone(),
             from: flags.from.as_ref().map(|_| page::since(span.0, from)),
             until: flags.until.as_ref().map(|_| page::since(span.0, until)),
-            ..Filter::default()
+            apps: flags.app.clone(),
         };
         let failed = |error| Failure::usage(format!("cannot write {}: {error}", path.display()));
         std::fs::write(path, story.html(&filter)).map_err(failed)?;
         say(&format!("Wrote {}.", path.display()));
     }
     Ok(code.into())
+}
+
+/// The content of the page, which shows the time from `shown.0` to `shown.1`.
+fn story(flags: &Flags, incident: &Incident, total: Total, shown: (i64, i64)) -> Story {
+    let (answer, code) = total.answer();
+    let mut story = page::story(incident, total.messages);
+    story.answer = answer;
+    if let Some((_, node, found)) = total.findings.first() {
+        story.failure = Some(tepui_explain::Failure {
+            at: page::since(incident.span().0, found.at),
+            node: story.names.get(node).copied(),
+            found: found.what.clone(),
+            ..tepui_explain::Failure::default()
+        });
+        story.notes.splice(..0, found.details.clone());
+    }
+    let why_partial = match code {
+        EXIT_DIFFERENT => Some("the replay differs"),
+        EXIT_OTHER_BUILD => Some("another release has written it"),
+        _ if flags.at.is_some() => Some("of --at"),
+        _ if !flags.node.is_empty() => Some("of --node"),
+        _ => None,
+    };
+    overview::add(&mut story, incident, total.observed, shown, why_partial);
+    story
 }
 
 /// The results, and the description of the state if one is asked for.

@@ -1,15 +1,16 @@
 //! How the schedulers of apps and jobs are replayed, and how their states are described.
 
 use crate::nodes::{Query, Replayed};
+use crate::observe::{self, Observed};
 use std::sync::Arc;
 use tepui_core::message::replicated::ToInstance;
 use tepui_core::message::scheduler::ToScheduler;
-use tepui_core::scheduler::replicated::{Input, Replicated, ReplicatedNode};
+use tepui_core::scheduler::replicated::{Effect, Input, Replicated, ReplicatedNode};
 use tepui_core::time::Now;
 use tepui_core::words::counted;
 use tepui_jobs::Jobs;
 use tepui_recorder::tape::through;
-use tepui_services::{AppChange, Change, Guard, Patch, PathId, Request, Services};
+use tepui_services::{AppChange, Change, Guard, Output, Patch, PathId, Request, Services};
 
 fn is_routine<R>(input: &Input<R>) -> bool {
     match input {
@@ -60,6 +61,17 @@ impl Replayed for ReplicatedNode<Services> {
         is_routine(input)
     }
 
+    fn observe(&self, at: i64, effects: &[Self::Effect], into: &mut Observed) {
+        for effect in effects {
+            if let Effect::Output(Output::Event(_, event)) = effect {
+                into.add(at, observe::of_services(self.logic(), event));
+            }
+        }
+        if let Some(services) = self.logic() {
+            into.count_serving(at, services);
+        }
+    }
+
     fn describe(&self, now: Now, query: &Query) -> Vec<String> {
         let mut lines = standing(self);
         let Some(services) = self.logic() else {
@@ -92,6 +104,14 @@ impl Replayed for ReplicatedNode<Services> {
 impl Replayed for ReplicatedNode<Jobs> {
     fn is_routine(input: &Self::Input) -> bool {
         is_routine(input)
+    }
+
+    fn observe(&self, at: i64, effects: &[Self::Effect], into: &mut Observed) {
+        for effect in effects {
+            if let Effect::Output(output) = effect {
+                into.add(at, observe::of_jobs(output));
+            }
+        }
     }
 
     fn describe(&self, _: Now, _: &Query) -> Vec<String> {

@@ -1,9 +1,11 @@
 //! Draws a run as SVG: a lane for each node, and gauges and latencies below.
 
+mod curves;
+
 use crate::causes::smaller_side;
 use crate::text::Link;
-use crate::words::{belongs, moment, span, words};
-use crate::{Band, Explanation, Filter, Role, Series, State, Story};
+use crate::words::moment;
+use crate::{Band, Explanation, Filter, Role, State, Story};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use tepui_render::{escape, plain};
@@ -30,8 +32,6 @@ const STATES: [(State, &str); 6] = [
 const LANE: f64 = 20.0;
 const NAMED_MAX: usize = 32;
 const THIN_HEIGHT: f64 = 400.0;
-/// The most gauges that are drawn.
-const GAUGES_MAX: usize = 6;
 /// The average width of a character.
 const LETTER: f64 = 6.6;
 
@@ -306,76 +306,6 @@ impl Chart<'_> {
                 self.state(band.state, leader, area, &format!("{who}: {when}. {cause}"));
             }
         }
-    }
-
-    /// Draws the gauges of the apps concerned first, then those that changed most often.
-    fn all_series(&mut self) {
-        let View { story, filter, .. } = *self.view;
-        let (latencies, mut gauges): (Vec<&Series>, Vec<&Series>) =
-            story.series.iter().partition(|series| series.is_latency);
-        let apps = || filter.apps.iter().chain(&self.view.explanation.ids);
-        gauges.retain(|series| series.points.len() > 1 || series.name.starts_with("serving"));
-        gauges.sort_by_key(|series| {
-            let is_named = words(&series.name).any(|word| apps().any(|app| belongs(word, app)));
-            let is_serving = series.name.starts_with("serving");
-            (!is_named, !is_serving, usize::MAX - series.points.len())
-        });
-        for series in gauges.iter().take(GAUGES_MAX).chain(&latencies) {
-            self.series(series);
-        }
-        if let Some(more @ 1..) = gauges.len().checked_sub(GAUGES_MAX) {
-            self.y += LANE;
-            let text = format!("{more} more gauges: choose with --app");
-            self.text((self.left, self.y - 4.0), "start", MUTED, &text);
-        }
-    }
-
-    fn series(&mut self, series: &Series) {
-        let first = series.points.partition_point(|(at, _)| *at < self.from);
-        let end = series.points.partition_point(|(at, _)| *at <= self.until);
-        // A count that was set before the chart begins still holds.
-        let points = &series.points[first.saturating_sub(usize::from(!series.is_latency))..end];
-        let Some(most) = points.iter().map(|(_, value)| *value).max() else {
-            return;
-        };
-        let height = if series.is_latency { 24.0 } else { 48.0 };
-        self.text((self.left, self.y + 22.0), "start", INK, &series.name);
-        let bottom = self.y + 30.0 + height;
-        let y = |value: u64| bottom - height * value as f64 / most.max(1) as f64;
-        self.path(&format!("M{} {bottom}H{}", self.left, self.right), GRID, "");
-        let mut path = String::new();
-        for (at, value) in points {
-            let (x, y) = (self.x(*at), y(*value));
-            path += &match series.is_latency {
-                true => format!("M{x:.1} {bottom}V{:.1}", y.min(bottom - 1.0)),
-                false if path.is_empty() => format!("M{x:.1} {y:.1}"),
-                false => format!("H{x:.1}V{y:.1}"),
-            };
-        }
-        if series.is_latency {
-            self.path(&path, "#888", "stroke-width=\"1.5\"");
-            self.label(y(most), MUTED, &span(most));
-        } else {
-            self.path(
-                &format!("{path}H{}", self.right),
-                INK,
-                "stroke-width=\"1.8\"",
-            );
-            self.label(y(most), MUTED, &most.to_string());
-            self.label(bottom, MUTED, "0");
-            // The lowest point after the first peak is what a reader looks for.
-            let falls = points.windows(2).filter(|pair| pair[1].1 < pair[0].1);
-            if let Some((at, low)) = falls.map(|pair| pair[1]).min_by_key(|point| point.1) {
-                let y = if y(low) + 14.0 < bottom {
-                    y(low) + 13.0
-                } else {
-                    y(low) - 4.0
-                };
-                let x = self.x(at).max(self.left + 84.0);
-                self.text((x - 4.0, y), "end", RED, &format!("lowest: {low}"));
-            }
-        }
-        self.y = bottom + 2.0;
     }
 
     fn axis(&mut self, top: f64) {
