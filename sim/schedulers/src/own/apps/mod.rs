@@ -253,6 +253,10 @@ impl Users for AppUsers {
 
     fn on_leader(&mut self, cx: &mut Context<'_>, term: u64) {
         cx.request_in(term, Request::Secrets(self.script.secrets.clone()));
+        // Only then are the settings those of a real scheduler, which an export may need.
+        if self.script.existing.is_some() {
+            cx.request_in(term, Request::StoreSettings);
+        }
         self.requests.on_leader(cx);
         // The earlier leader may have stored the end of a deployment, and not reported it.
         self.proceed(cx);
