@@ -30,6 +30,9 @@ const RACK_AGENTS: usize = 5;
 /// The first answer on a large cluster is from this many runs.
 const FIRST_RUNS: u32 = 2;
 
+/// The exit code when there are fewer runs than hosts that can be lost.
+const CANNOT_TELL: i32 = 7;
+
 const CHANGES: [(&str, [&str; 2]); 4] = [
     ("upgrade of one app", ["--restart", "/app-0"]),
     ("drain of a host", ["--drain", "host-0"]),
@@ -95,13 +98,14 @@ fn measure(program: &Path, copy: &Path, change: [&str; 2], runs: u32) -> Result<
     let lines = output.lines().map_while(Result::ok);
     let (times, lines): (Vec<_>, Vec<_>) = lines.map(|line| (began.elapsed(), line)).unzip();
     let status = child.wait().map_err(|error| error.to_string())?;
-    match times.first().filter(|_| status.success()) {
+    let went_well = status.success() || status.code() == Some(CANNOT_TELL);
+    match times.first().filter(|_| went_well) {
         Some(first) => Ok([first.as_secs_f64(), began.elapsed().as_secs_f64()]),
         None => Err(format!("{status}: {}", lines.join("\n"))),
     }
 }
 
-/// A cluster whose agents have 16 CPUs, as `tepui rehearse --save` writes it.
+/// A cluster whose agents have 16 CPUs, as `tepui rehearse --save` of 0.2.0 wrote it.
 fn copy(agents: usize) -> Value {
     let amounts = |cpus: usize| json!({ "cpus": cpus, "mem": cpus * 1024 });
     let agent = |number: usize| {

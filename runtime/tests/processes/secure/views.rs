@@ -95,6 +95,7 @@ fn principals_see_and_change_only_what_is_theirs() {
     };
     reserve(&teams);
     views_are_filtered(&teams);
+    the_export_is_filtered(&teams);
     acls_filter_by_user(&teams);
     views_of_the_master_are_refused(&teams);
     sandboxes_belong_to_their_apps(&teams);
@@ -156,6 +157,27 @@ fn views_are_filtered(teams: &Teams) {
     let why = |app: &str| view(&teams.shop, master, &format!("/tepui/v1/why?app={app}")).0;
     let [own, other] = ["shop_web", "bank_db"].map(|start| running(&teams.cluster, start));
     assert_eq!([why(&own[1]), why(&other[1])], [200, 400]);
+}
+
+fn the_export_is_filtered(teams: &Teams) {
+    let exported = |who: &Identity| {
+        let document = who.get(teams.cluster.master(), tepui_export::PATH).json();
+        let export = tepui_export::file::read(&document).unwrap();
+        let tasks = export.frameworks.iter().flat_map(|one| &one.tasks);
+        let used = tasks.map(|task| &task.resources);
+        let used = used.chain(export.agents.values().map(|agent| &agent.load));
+        let cpus: i64 = used.map(|all| all.scalar("cpus").milli() as i64).sum();
+        let bytes = tepui_core::wire::encode(&export);
+        (String::from_utf8_lossy(&bytes).into_owned(), cpus)
+    };
+    let (all, used) = exported(&teams.cluster.operator());
+    assert!(all.contains("/bank/db") && all.contains(POSER) && !all.contains("sleep 1000"));
+    let (own, used_by_all) = exported(&teams.shop);
+    assert!(own.contains("/shop/web"));
+    for hidden in ["bank", "crawl", "spider", "poser"] {
+        assert!(!own.contains(hidden), "{hidden} is shown: {own:?}");
+    }
+    assert_eq!(used_by_all, used, "hidden work remains as load");
 }
 
 fn acls_filter_by_user(teams: &Teams) {

@@ -72,11 +72,13 @@ fn fewer(change: &Change, run: &Played) -> Option<(String, Change)> {
 /// Other settings, if one definition is deployed and it is no group.
 fn of_definition(change: &Change, run: &Played, is_stuck: bool) -> Vec<(String, Change)> {
     let mut trials = Vec::new();
-    let Some(app) = change.orders.only_definition() else {
+    let orders = change.orders.editable();
+    let Some(app) = orders.only_definition() else {
         return trials;
     };
     let mut with = |text: String, edit: &dyn Fn(&mut App)| {
         let mut other = change.clone();
+        other.orders = orders.clone();
         other.orders.edit(edit);
         trials.push((text, other));
     };

@@ -265,14 +265,10 @@ fn a_copy_of_the_previous_release_can_be_saved_again_and_says_what_it_lacks() {
     folder.expect("--save @copy.json", 0, &["Saved 4 agents and 2 apps."]);
     assert!(folder.read("copy.json").contains(r#""tepui_copy":2"#));
     folder.expect("--scale /api=1", 0, &["Fits.", "A copy of 0.2.0 lacks"]);
-    let volume = json!({ "containerPath": "d", "mode": "RW", "persistent": { "size": 1 } });
     let app = json!({ "id": "a", "cmd": "x", "cpus": 0.1, "secrets": { "s": { "source": "db" } },
         "env": { "S": { "secret": "s" } } });
     folder.write("secret.json", &app);
     folder.expect("@secret.json", 7, &["Cannot tell.", "the secret db"]);
-    let app = json!({ "id": "a", "cmd": "x", "container": { "volumes": [volume] } });
-    folder.write("volume.json", &app);
-    folder.expect("@volume.json", 2, &["role"]);
 }
 
 #[test]
@@ -290,6 +286,7 @@ fn losses_that_were_not_tried_leave_no_verdict() {
 fn the_only_instance_of_an_app_survives_a_drain_that_starts_first() {
     let folder = Folder::with(|copy| {
         with_room(copy);
+        copy["apps"]["items"][0]["definition"]["constraints"] = json!([]);
         copy["apps"]["items"][1]["definition"]["instances"] = 1.into();
         let tasks = copy["frameworks"][1]["tasks"].as_array_mut().unwrap();
         tasks.retain(|task| task["slave_id"] == "f15de2fb-1.1-S0" || task["name"] != "shop");

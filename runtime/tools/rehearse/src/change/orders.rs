@@ -57,6 +57,15 @@ fn of_one_app(id: &PathId, change: AppChange) -> Change {
     Change::Apps { apps, mode }
 }
 
+/// A definition that has the effect of a restart, which has no canaries.
+fn with_new_program(app: &App) -> Change {
+    let mut new = app.clone();
+    new.set_program(NEW_PROGRAM);
+    new.rollout.canaries = 0;
+    new.rollout.auto_promote = None;
+    of_one_app(&app.id, AppChange::Replace(Arc::new(new)))
+}
+
 impl Orders {
     /// `programs` is `None` for a saved copy.
     pub fn of(
@@ -90,6 +99,18 @@ impl Orders {
             planner.orders.locked.clear();
         }
         Ok(planner.orders)
+    }
+
+    /// The same orders, with the restart of one app as a definition that can be edited.
+    pub fn editable(&self) -> Orders {
+        let mut orders = self.clone();
+        if let [id] = &self.restart[..]
+            && self.definitions.is_empty()
+        {
+            orders.restart.clear();
+            orders.definitions.push(with_new_program(&self.after[id]));
+        }
+        orders
     }
 
     /// The app that is defined, if that is all.
@@ -217,12 +238,8 @@ impl Planner<'_> {
             self.orders.restart.push(app.id.to_string());
             return self.plan(Change::Restart(app.id.clone()), named);
         }
-        // The simulator tells how a program behaves by its command. A restart has no canaries.
-        let mut new = app.clone();
-        new.set_program(NEW_PROGRAM);
-        new.rollout.canaries = 0;
-        new.rollout.auto_promote = None;
-        let change = of_one_app(&app.id, AppChange::Replace(Arc::new(new)));
+        // The simulator tells how a program behaves by its command.
+        let change = with_new_program(app);
         self.orders.definitions.push(change.clone());
         self.plan(change, named)
     }
