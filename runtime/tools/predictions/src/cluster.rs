@@ -1,0 +1,233 @@
+//! Draws a small, tight cluster, and what happens to it before the change.
+
+use crate::apps::{Drawn, Kind, ROLE, SECRET, TEAM, pick};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_core::ids::{AgentId, FrameworkId};
+use tepui_core::model::{AgentInfo, Capabilities, Domain, FrameworkInfo};
+use tepui_core::resources::{
+    self, Disk, DiskSource, DiskSourceKind, Resource, ResourceKind, Resources, Role, Scalar,
+};
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::replicated::Entries;
+use tepui_core::time::Wall;
+use tepui_export::{Agent, AgentState, Apps, Export, Framework, Scheduler};
+use tepui_services::{Config, Reclaim};
+use tepui_workload::SecretVersions;
+
+/// When the first apps have started, and the history begins.
+const HISTORY_BEGINS_S: u64 = 20;
+
+/// A cluster and its history.
+#[derive(Clone, Debug)]
+pub struct Cluster {
+    /// The agents and the settings, without any app.
+    pub empty: Export,
+    pub hosts: Vec<String>,
+    /// The apps that exist at the end of the history.
+    pub apps: Vec<Drawn>,
+    /// The first definitions.
+    pub first: Vec<Value>,
+    /// Further entries of the scenario's workload.
+    pub others: Vec<Value>,
+    /// The steps of the history.
+    pub steps: Vec<Value>,
+    /// The app whose checks fail from now on.
+    pub failing: Option<String>,
+    /// What the history has, for the counts of causes.
+    pub features: Vec<&'static str>,
+}
+
+fn agent(rng: &mut Rng, number: usize, has_reservation: bool, is_remote: bool) -> Agent {
+    let (cpus, disk) = (pick(rng, &[2, 3, 4, 4]), pick(rng, &[200, 300, 600]));
+    let mut text = format!("cpus:{cpus};mem:3000;disk:{disk};ports:[31000-31060]");
+    if has_reservation {
+        text += &format!(";cpus({ROLE}):0.75;mem({ROLE}):256");
+    }
+    let mut resources = Resources::parse(&text, &Role::any()).expect("it is valid");
+    if rng.chance(1, 8) {
+        let mut kind = ResourceKind::plain("disk");
+        let source = DiskSource {
+            kind: DiskSourceKind::Mount,
+            root: Some("/mnt/a".into()),
+            id: None,
+        };
+        kind.disk = Some(Disk {
+            volume: None,
+            source: Some(source),
+        });
+        let disk = Resource::new(kind, resources::Value::Scalar(Scalar::from_units(500)));
+        resources.include(&disk).expect("it is the only one");
+    }
+    let info = AgentInfo {
+        id: AgentId::new(&format!("S{number}")).ok(),
+        hostname: format!("host-{number}"),
+        ip: String::new(),
+        port: 5051,
+        resources,
+        attributes: format!("rack:r{}", number % 2)
+            .parse()
+            .expect("it is valid"),
+        domain: is_remote.then(|| Domain {
+            region: "remote".into(),
+            zone: "a".into(),
+        }),
+        host: None,
+    };
+    Agent {
+        info: Arc::new(info),
+        kept: Resources::default(),
+        state: AgentState::Connected,
+        load: Resources::default(),
+    }
+}
+
+/// The framework of `tepui service`, without apps.
+fn scheduler(rng: &mut Rng) -> Framework {
+    let role = Role::new(ROLE).expect("it is valid");
+    let mut info = FrameworkInfo {
+        id: None,
+        user: "root".into(),
+        name: "marathon".into(),
+        roles: vec![role.clone()],
+        failover_timeout: Duration::from_secs(604_800),
+        checkpoint: true,
+        capabilities: Capabilities {
+            partition_aware: true,
+            multi_role: true,
+            gpu_resources: true,
+            task_killing_state: true,
+            reservation_refinement: true,
+            ..Capabilities::default()
+        },
+        principal: None,
+        hostname: String::new(),
+        webui_url: None,
+        wants: Default::default(),
+        verbatim: Arc::default(),
+    };
+    let config = Config {
+        role,
+        framework: Some(info.clone()),
+        keep_volumes: Duration::from_secs(pick(rng, &[0, 86_400, 86_400])),
+        reclaim: pick(rng, &[Reclaim::Always, Reclaim::Never]),
+        ..Config::default()
+    };
+    info.id = FrameworkId::new("marathon").ok();
+    Framework {
+        info: Arc::new(info),
+        is_connected: true,
+        tasks: Vec::new(),
+        executors: Vec::new(),
+        scheduler: Some(Scheduler::Apps(Arc::new(Apps::new(config, Entries::new())))),
+    }
+}
+
+impl Cluster {
+    pub fn draw(rng: &mut Rng) -> Cluster {
+        let count = 2 + rng.below(4) as usize;
+        let kinds = Vec::from_iter((0..count).map(|_| pick(rng, &Kind::USUAL)));
+        let mut cluster = Cluster {
+            empty: Export {
+                taken_at: Wall(1_800_000_000_000),
+                frameworks: vec![scheduler(rng)],
+                secrets: SecretVersions::new([(SECRET.into(), 1)].into()),
+                ..Export::default()
+            },
+            hosts: Vec::new(),
+            apps: Vec::new(),
+            first: vec![json!({ "id": format!("/{TEAM}"), "enforceRole": true, "apps": [] })],
+            others: Vec::new(),
+            steps: Vec::new(),
+            failing: None,
+            features: Vec::new(),
+        };
+        let settings = &mut cluster.empty.settings;
+        settings.agent_ping_timeout = Duration::from_secs(3);
+        settings.region = Some("home".into());
+        let hosts = 3 + rng.below(3) as usize;
+        for number in 0..hosts {
+            let has_reservation = kinds.contains(&Kind::ReservedOnly) && number < 2;
+            let is_remote = number == 3 && rng.chance(1, 5);
+            cluster
+                .features
+                .extend(is_remote.then_some("another region"));
+            let agent = agent(rng, number, has_reservation, is_remote);
+            cluster.hosts.push(agent.info.hostname.clone());
+            let id = agent.info.id.clone().expect("it is valid");
+            cluster.empty.agents.insert(id, agent);
+        }
+        for (number, kind) in kinds.into_iter().enumerate() {
+            let app = Drawn::new(rng, kind, number);
+            cluster.first.push(app.definition.clone());
+            cluster.apps.push(app);
+        }
+        if rng.chance(1, 4) {
+            let (instances, role) = (1 + rng.below(3), json!({ "role": "batch" }));
+            cluster.others.push(json!({ "service": {
+                "name": "other", "instances": instances, "resources": "cpus:0.5;mem:64",
+                "framework": role,
+            }}));
+        }
+        for at in 0..rng.below(4) {
+            cluster.add_history(rng, HISTORY_BEGINS_S + 3 * at);
+        }
+        cluster
+    }
+
+    fn add_history(&mut self, rng: &mut Rng, at_s: u64) {
+        let host = pick(rng, &self.hosts);
+        let index = rng.below(self.apps.len() as u64) as usize;
+        let (id, kind) = (self.apps[index].id.clone(), self.apps[index].kind);
+        let limit = |role: &str, cpus: f64| json!({ "role": role, "limit": { "cpus": cpus } });
+        let operator = |order: Value| json!({ "operator": order });
+        let (feature, mut step) = match rng.below(10) {
+            0 | 1 if kind == Kind::Volume && rng.chance(1, 2) && self.apps.len() > 1 => {
+                self.apps.remove(index);
+                let group = json!({ "id": id.trim_end_matches("/app"), "apps": [] });
+                (
+                    "a removed volume",
+                    json!({ "deploy": { "definitions": [group] } }),
+                )
+            }
+            0..=2 => (
+                "a suspended app",
+                json!({ "scale": { "app": id, "instances": 0 } }),
+            ),
+            3 => (
+                "a deactivated agent",
+                operator(json!({ "deactivate": host })),
+            ),
+            4 => {
+                let quota = limit(TEAM, pick(rng, &[1.0, 2.0, 3.5]));
+                ("a limit of a team", operator(json!({ "quota": quota })))
+            }
+            5 => {
+                let quota = limit(ROLE, pick(rng, &[3.0, 5.0, 8.0]));
+                (
+                    "a limit of the scheduler",
+                    operator(json!({ "quota": quota })),
+                )
+            }
+            6 => {
+                let quota = json!({ "role": "idle", "guarantee": { "cpus": 2 } });
+                ("a guarantee", operator(json!({ "quota": quota })))
+            }
+            7 => {
+                let order = json!({ "maintenance": host, "starts_in": "290s", "lasts": "1h" });
+                ("a maintenance", operator(order))
+            }
+            8 if self.failing.is_none()
+                && self.apps[index].definition["healthChecks"][0].is_object() =>
+            {
+                self.failing = Some(id.clone());
+                ("failing checks", json!({ "fail_checks": id }))
+            }
+            _ => ("a lost host", json!({ "power_cut": host })),
+        };
+        step["at"] = format!("{at_s}s").into();
+        self.steps.push(step);
+        self.features.push(feature);
+    }
+}
