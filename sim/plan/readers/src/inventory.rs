@@ -1,12 +1,13 @@
 //! Collects the machines and tasks that readers find, and puts the tasks on their machines.
 
+use crate::gpus;
 use std::collections::{BTreeMap, BTreeSet};
-use tepui_core::placement::{Amounts, Dimension, GPUS_MAX, Models, WHOLE_GPU_MILLI};
+use tepui_core::placement::{Amounts, Capacity, Dimension, GPUS_MAX, Models, WHOLE_GPU_MILLI};
 use tepui_core::words::counted;
 use tepui_plan::PlanError;
 use tepui_plan::cluster::{Machine, ModelNames, Snapshot, Task, some_of};
-use tepui_plan::input::Given;
 use tepui_plan::input::files::{check_count, on_machines};
+use tepui_plan::input::{Given, texts};
 
 /// A cluster while it is read.
 #[derive(Debug, Default)]
@@ -19,6 +20,10 @@ pub(crate) struct Inventory {
     bound: Vec<(Task, String, bool)>,
     /// The machines with GPUs of several models.
     mixed: Vec<String>,
+    /// The machines with more GPUs than count.
+    over_limit: Vec<String>,
+    /// Whether the tasks of an input without machines arrive, and are not refused.
+    pub(crate) may_lack_machines: bool,
 }
 
 impl Inventory {
@@ -42,16 +47,61 @@ impl Inventory {
         Ok(Models::default())
     }
 
+    /// The capacity of a machine with these amounts. Surplus GPUs are left out, with a note.
+    pub(crate) fn capacity(&mut self, host: &str, mut has: Amounts) -> Result<Capacity, String> {
+        let most = GPUS_MAX as i64 * i64::from(WHOLE_GPU_MILLI);
+        if has[Dimension::Gpu] > most {
+            has[Dimension::Gpu] = most;
+            self.note_surplus_gpus(host);
+        }
+        texts::capacity(&has)
+    }
+
+    pub(crate) fn note_surplus_gpus(&mut self, host: &str) {
+        self.over_limit.push(host.to_owned());
+    }
+
     /// Adds a task that runs on `host`, or that waits if `host` is empty.
-    pub(crate) fn add(&mut self, task: Task, host: &str, pinned: bool) {
-        match host {
-            "" => self.given.arrivals.push(task),
-            host => self.bound.push((task, host.to_owned(), pinned)),
+    pub(crate) fn add(&mut self, mut task: Task, host: &str, pinned: bool) {
+        if host.is_empty() {
+            gpus::limit(&mut task, GPUS_MAX as u32, &mut self.given.unmodelled);
+            self.given.arrivals.push(task);
+        } else {
+            self.bound.push((task, host.to_owned(), pinned));
+        }
+    }
+
+    /// Lets all tasks arrive, for a new cluster.
+    fn unbind(&mut self) {
+        for (task, _, pinned) in std::mem::take(&mut self.bound) {
+            self.add(task, "", pinned);
+        }
+        let text = "the input has no machines, so all tasks arrive on a new cluster. Rules that \
+                    select machines by their labels do not count.";
+        self.given.doubts.push(text.to_owned());
+    }
+
+    /// Makes the tasks of each machine fit into the GPUs that count.
+    fn limit_gpus(&mut self) {
+        let mut left = BTreeMap::new();
+        for (task, host, _) in self.bound.iter_mut().filter(|one| one.0.shape.gpus > 0) {
+            let left = left.entry(host.as_str()).or_insert(GPUS_MAX as u32);
+            gpus::limit(task, *left, &mut self.given.unmodelled);
+            *left -= task.shape.gpus;
+        }
+        if !self.over_limit.is_empty() {
+            let hosts = some_of(&Vec::from_iter(self.over_limit.iter().map(String::as_str)));
+            let text = format!("of the GPUs of {hosts}, only {GPUS_MAX} on each machine count.");
+            self.given.doubts.push(text);
         }
     }
 
     /// The cluster, with each task on its machine.
-    pub(crate) fn finish(self) -> Result<Given, PlanError> {
+    pub(crate) fn finish(mut self) -> Result<Given, PlanError> {
+        if self.may_lack_machines && self.given.snapshot.machines.is_empty() {
+            self.unbind();
+        }
+        self.limit_gpus();
         let (mut given, bound) = (self.given, self.bound);
         let count = given.snapshot.machines.len() + given.arrivals.len() + bound.len();
         check_count(count, "machines and tasks").map_err(PlanError::Mismatch)?;

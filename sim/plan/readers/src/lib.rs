@@ -4,7 +4,10 @@
 //! its tool's output by the contents, and adds machines and tasks to one inventory. What no reader
 //! recognises is what its flag says: a list, a cluster in YAML, or a page of a master.
 
+mod architecture;
 mod document;
+mod folder;
+mod gpus;
 mod inventory;
 mod kubernetes;
 mod marathon;
@@ -16,6 +19,7 @@ mod slurm;
 mod tests;
 mod xlsx;
 
+pub use architecture::ARCHITECTURE;
 pub use document::Document;
 pub use marathon::read_release;
 pub use prices::read_prices;
@@ -60,6 +64,8 @@ pub struct Inputs<'a> {
     pub has_mapping: bool,
     /// Whether the answer depends on which tasks run, and not only on what is free.
     pub needs_tasks: bool,
+    /// Whether an input without machines is refused. If not, all its tasks arrive.
+    pub needs_machines: bool,
     /// Parses a cluster in the planner's own YAML.
     pub yaml: &'a dyn Fn(&Document) -> Result<Given, PlanError>,
 }
@@ -82,8 +88,7 @@ impl Inputs<'_> {
             return Err(PlanError::Mismatch(text.to_owned()));
         }
         for (flag, paths) in flags.into_iter().enumerate() {
-            for path in paths {
-                let mut document = Document::read(path)?;
+            for mut document in documents(paths)? {
                 document.is_of_tasks = flag == 1;
                 let is_list = self.has_mapping && !document.is_json();
                 match READERS
@@ -103,27 +108,28 @@ impl Inputs<'_> {
         let (has_pages, has_master) = (!pages.is_empty(), self.master.is_some());
         let clusters =
             nodes.len() + cluster.len() + usize::from(has_pages) + usize::from(has_master);
-        if clusters > 1 || tasks.len() > 1 {
+        if clusters > 1 {
             return Err(no_cluster());
         }
-        let mut tasks = tasks.first();
+        let mut tasks = tasks.iter();
         let start = match (self.master, nodes.first(), cluster.first()) {
             (Some((masters, ask)), ..) => input::read_master(masters, ask)?,
             (_, Some(nodes), _) => {
-                lists(Given::default(), Some(nodes), tasks.take(), self.mapping)?
+                lists(Given::default(), Some(nodes), tasks.next(), self.mapping)?
             }
             (.., Some(cluster)) => (self.yaml)(cluster)?,
             _ if has_pages => saved(&pages)?,
             _ => Given::default(),
         };
-        let mut given = with_foreign(start, foreign)?;
+        let mut given = with_foreign(start, foreign, self.needs_machines)?;
         // A master may have no agents yet.
-        if clusters == 0 && given.snapshot.machines.is_empty() {
+        let lacks_machines = clusters == 0 && given.snapshot.machines.is_empty();
+        if lacks_machines && (self.needs_machines || flags.iter().all(|all| all.is_empty())) {
             return Err(no_cluster());
         }
         let pods = given.snapshot.constraints.keys().cloned().collect();
-        if tasks.is_some() {
-            given = lists(given, None, tasks, self.mapping)?;
+        for list in tasks {
+            given = lists(given, None, Some(list), self.mapping)?;
         }
         if given.platform == Platform::Kubernetes {
             kubernetes::complete(&mut given, &pods);
@@ -136,6 +142,31 @@ impl Inputs<'_> {
         }
         Ok(given)
     }
+}
+
+/// Reads these files. Of a directory, it reads the JSON files that a reader recognises.
+fn documents(paths: &[PathBuf]) -> Result<Vec<Document>, PlanError> {
+    let mut documents = Vec::new();
+    for path in paths {
+        if !path.is_dir() {
+            documents.push(Document::read(path)?);
+            continue;
+        }
+        let before = documents.len();
+        for file in folder::json_files(path)? {
+            let document = Document::read(&file)?;
+            if is_page(&document) || READERS.iter().any(|reader| reader.0(&document)) {
+                documents.push(document);
+            }
+        }
+        if documents.len() == before {
+            return Err(PlanError::Mismatch(format!(
+                "{}: this directory has no file *.json with machines or tasks: name the files",
+                path.display()
+            )));
+        }
+    }
+    Ok(documents)
 }
 
 /// Refuses JSON that no reader has recognised, because a list's error would only name columns.
@@ -155,11 +186,16 @@ fn no_cluster() -> PlanError {
 }
 
 /// Adds what each reader finds in its documents.
-fn with_foreign(given: Given, foreign: Vec<Vec<Document>>) -> Result<Given, PlanError> {
+fn with_foreign(
+    given: Given,
+    foreign: Vec<Vec<Document>>,
+    needs_machines: bool,
+) -> Result<Given, PlanError> {
     if foreign.iter().all(Vec::is_empty) {
         return Ok(given);
     }
     let mut inventory = Inventory::new(given);
+    inventory.may_lack_machines = !needs_machines;
     for ((_, read), documents) in READERS.iter().zip(foreign) {
         if !documents.is_empty() {
             read(&documents, &mut inventory)?;

@@ -2,6 +2,7 @@
 //! of Vantage and SkyPilot, which cover AWS, Azure and Google Cloud.
 
 use crate::Document;
+use crate::architecture::{ARCHITECTURE, of_type};
 use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::placement::{Capacity, GPUS_MAX};
 use tepui_core::words::counted;
@@ -43,7 +44,7 @@ fn score(names: &[&str]) -> usize {
 }
 
 /// The types in a cloud's price list, and a note on how it was read. `None` for other documents.
-/// The types have neither disk nor ports.
+/// The types have neither disk nor ports. Their only attribute is [`ARCHITECTURE`].
 ///
 /// # Errors
 /// If the list lacks sizes or prices, or has several prices for one type.
@@ -104,7 +105,7 @@ pub fn read_prices(
     }
     let mut note = format!(
         "{}: {} by {}. Prices are rounded to 0.001, and all cpus count as equal, also those \
-         that are shared or of another architecture.",
+         that are shared.",
         document.name,
         counted(&types.len(), "type"),
         chosen.join(", ")
@@ -193,7 +194,7 @@ fn machine_type(
     Ok(Some(MachineType {
         name: name.to_owned(),
         capacity,
-        attributes: BTreeMap::new(),
+        attributes: BTreeMap::from([(ARCHITECTURE.to_owned(), of_type(name).to_owned())]),
         price_milli: ((price * 1000.0).round() as i64).max(1),
         most: None,
     }))

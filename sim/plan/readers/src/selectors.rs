@@ -1,6 +1,6 @@
 //! What the readers of Nomad and Slurm share: constraints that select machines, and shapes.
 
-use tepui_core::placement::{Amounts, Dimension, GPUS_MAX, Shape, WHOLE_GPU_MILLI};
+use tepui_core::placement::{Amounts, Dimension, Shape, WHOLE_GPU_MILLI};
 use tepui_plan::cluster::{Constraint, Machine, Spread};
 use tepui_plan::input::texts::AMOUNT_MAX;
 
@@ -28,12 +28,9 @@ pub(crate) fn matters(constraint: &Constraint, machines: &[Machine]) -> bool {
     !constraint.is_fixed() || allowed(std::slice::from_ref(constraint), &machines) < machines.len()
 }
 
-/// The shape of a task with whole GPUs.
+/// The shape of a task with whole GPUs. The inventory limits their number.
 pub(crate) fn shape(amounts: &Amounts) -> Result<Shape, String> {
     let gpus = amounts[Dimension::Gpu] / GPU;
-    if gpus > GPUS_MAX as i64 {
-        return Err(format!("{gpus} GPUs are over the limit of {GPUS_MAX}"));
-    }
     if let Some((resource, _)) = amounts.iter().find(|(_, amount)| *amount > AMOUNT_MAX) {
         let most = resource.shown(AMOUNT_MAX);
         return Err(format!("{resource} must be at most {most}"));

@@ -14,7 +14,7 @@ fn read_into(start: Given, texts: &[&str]) -> Result<Given, String> {
         let reader = READERS.iter().position(|reader| reader.0(&document));
         foreign[reader.expect("it is recognised")].push(document);
     }
-    with_foreign(start, foreign).map_err(|error| error.to_string())
+    with_foreign(start, foreign, true).map_err(|error| error.to_string())
 }
 
 fn read(texts: &[&str]) -> Result<Given, String> {

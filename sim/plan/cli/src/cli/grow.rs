@@ -22,6 +22,7 @@ use tepui_plan::grow::{
 };
 use tepui_plan::input::{Given, Platform, Wanted};
 use tepui_plan::place::usual_policies;
+use tepui_plan_readers::ARCHITECTURE;
 use tepui_render::{say, say_part};
 
 #[derive(Debug, Args)]
@@ -65,13 +66,18 @@ const STEPS: (u64, u64, u64) = (160_000, 900, 5_000);
 pub(super) fn run(arguments: &Grow, session: &Session<'_>) -> Done {
     let (input, filling, budget) = (&arguments.input, &arguments.filling, &session.budget);
     let grows = arguments.growth != "0%" || arguments.headroom > 0;
-    let needs = if grows { Needs::Tasks } else { Needs::Room };
+    let needs = Needs::Purchase { grows };
     let mut given = input.given_for(needs, session.ask, filling.policy)?;
     // Place all arrivals together, on the present machines and on those that are bought. To place
     // some of them before anything is bought would waste room.
     let pending = input.coming(&given, filling)?;
     let (mut snapshot, workload) = (given.snapshot.clone(), given.workload());
-    let mut types = read_types(&arguments.types, &mut snapshot, &mut given.doubts)?;
+    let mut types = read_types(
+        &arguments.types,
+        &mut snapshot,
+        given.platform,
+        &mut given.doubts,
+    )?;
     if given.platform == Platform::Kubernetes {
         given.doubts.extend(as_nodes(&mut types, &snapshot));
     }
@@ -108,7 +114,7 @@ pub(super) fn run(arguments: &Grow, session: &Session<'_>) -> Done {
             verdict: grown.verdict(),
             baseline: grown.baseline(),
             notes: doubts(&given, &all),
-            next: next.chain([arguments.next(&grown, &workload)]).collect(),
+            next: next.chain(arguments.next(&grown, &workload)).collect(),
         },
         fits: grown.failed.is_none() && grown.best.plan.left_out.is_empty(),
         inputs: &|| input.described(&workload, &given.notes),
@@ -124,7 +130,6 @@ pub(super) fn run(arguments: &Grow, session: &Session<'_>) -> Done {
 /// Makes types like the nodes that they become: with the label of their type, and with what a
 /// present node of that type leaves to pods. Returns a note about the types that no node has.
 fn as_nodes(types: &mut [MachineType], snapshot: &Snapshot) -> Option<String> {
-    const ARCH: &str = "kubernetes.io/arch";
     let mut unknown = Vec::new();
     for kind in types {
         let name = kind.name.clone();
@@ -137,8 +142,8 @@ fn as_nodes(types: &mut [MachineType], snapshot: &Snapshot) -> Option<String> {
             own.cpu_milli = own.cpu_milli.min(has.cpu_milli);
             own.memory_mib = own.memory_mib.min(has.memory_mib);
             own.ports = has.ports;
-            if let Some(arch) = node.attributes.get(ARCH) {
-                (kind.attributes.entry(ARCH.to_owned())).or_insert_with(|| arch.clone());
+            if let Some(arch) = node.attributes.get(ARCHITECTURE) {
+                (kind.attributes.entry(ARCHITECTURE.to_owned())).or_insert_with(|| arch.clone());
             }
         } else {
             unknown.push(kind.name.as_str());
@@ -148,8 +153,9 @@ fn as_nodes(types: &mut [MachineType], snapshot: &Snapshot) -> Option<String> {
     }
     (!unknown.is_empty()).then(|| {
         format!(
-            "no node is of the type {}. Such a type counts as wholly allocatable, and as of the \
-             architecture that pods select: list what the kubelet leaves, and its `attributes`.",
+            "no node is of the type {}. Such a type counts as wholly allocatable, and as meeting \
+             the selectors that all nodes meet: list what the kubelet leaves, and its \
+             `attributes`.",
             some_of(&unknown)
         )
     })
@@ -236,7 +242,20 @@ impl Grow {
     }
 
     /// Suggests what to do after the purchase, or about the tasks without a place.
-    fn next(&self, grown: &Grown<'_>, workload: &Workload) -> Step {
+    fn next(&self, grown: &Grown<'_>, workload: &Workload) -> Option<Step> {
+        let is_complete = grown.failed.is_none() && grown.best.plan.left_out.is_empty();
+        if is_complete && self.headroom == 0 {
+            return Some(Step::new(
+                "Leave a tenth of everything free, for tasks that come in a worse order",
+                self.command(&self.filling, 10),
+            ));
+        }
+        // The other commands need machines.
+        (grown.machines > 0).then(|| self.examine(grown, workload))
+    }
+
+    /// Suggests a command that examines the present machines.
+    fn examine(&self, grown: &Grown<'_>, workload: &Workload) -> Step {
         let filling = Filling {
             policy: Some(grown.best.policy),
             ..self.filling
@@ -259,12 +278,6 @@ impl Grow {
         }
         if grown.failed.is_some() {
             return Step::new("See what is in the way on the machines that are there", fit);
-        }
-        if self.headroom == 0 {
-            return Step::new(
-                "Leave a tenth of everything free, for tasks that come in a worse order",
-                self.command(&self.filling, 10),
-            );
         }
         steps::lose_any("the cluster as it is", &self.input, &filling)
     }

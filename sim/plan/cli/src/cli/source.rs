@@ -43,14 +43,14 @@ pub(super) struct Source {
     /// model, `disk_mib`, ports, attributes (`rack=r1;zone=z1`), reservations
     /// (`cpus(web):2;mem(web):1024`, which are part of the machine's resources), hostname, price.
     /// Or what kubectl, Nomad or Slurm print, such as `kubectl get nodes -o json`. `-` is standard
-    /// input.
-    #[arg(long, value_name = "FILE")]
+    /// input. A directory stands for the JSON files in it, as of `kubectl cluster-info dump`.
+    #[arg(long, value_name = "FILE", num_args = 1..)]
     nodes: Vec<PathBuf>,
     /// With --nodes: a CSV file of tasks that arrive, with the columns name, `cpu_milli`,
     /// `memory_mib`, `num_gpu`, and optionally `gpu_milli`, `gpu_spec`, `disk_mib`, ports, role,
     /// application, constraints (`hostname:UNIQUE;rack:GROUP_BY:3`). Or what other tools
-    /// print, such as `kubectl get pods -A -o json`.
-    #[arg(long, value_name = "FILE")]
+    /// print, such as `kubectl get pods -A -o json`. Takes several files, or a directory.
+    #[arg(long, value_name = "FILE", num_args = 1..)]
     tasks: Vec<PathBuf>,
     /// With --tasks: a JSON file with the order in which tasks arrive (`arrivals`), and in which
     /// machines win ties (`nodes`), as positions in the lists sorted by name. By default, both
@@ -91,6 +91,8 @@ pub(super) enum Needs {
     Tasks,
     /// Also the tasks that have ended.
     History,
+    /// Machines are bought, so there need not be any. The tasks count only if the workload grows.
+    Purchase { grows: bool },
 }
 
 /// The input with empty machines: all tasks are arrivals.
@@ -231,7 +233,8 @@ impl Source {
             master: self.from.as_deref().map(|masters| (masters, ask)),
             mapping: &mapping,
             has_mapping: self.columns.len() + self.attributes.len() + self.out_of_use.len() > 0,
-            needs_tasks: needs != Needs::Room,
+            needs_tasks: !matches!(needs, Needs::Room | Needs::Purchase { grows: false }),
+            needs_machines: !matches!(needs, Needs::Purchase { .. }),
             yaml: &yaml,
         };
         let given = inputs.read()?;

@@ -1,6 +1,7 @@
 //! Reads YAML files that users write: clusters, releases, machine types, growth and changes.
 
 mod changes;
+mod cloud;
 mod cluster;
 mod types;
 

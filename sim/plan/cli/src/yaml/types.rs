@@ -8,6 +8,7 @@ use tepui_core::placement::{Capacity, GPUS_MAX, Models};
 use tepui_plan::PlanError;
 use tepui_plan::cluster::{ModelNames, Snapshot};
 use tepui_plan::grow::{MachineType, Moment};
+use tepui_plan::input::Platform;
 use tepui_plan::input::files::{parse_growth, parse_types};
 use tepui_plan::input::size::{is_doubtful, parse_cpus, parse_mib};
 use tepui_plan::input::texts;
@@ -90,6 +91,7 @@ impl Size {
 pub fn read_types(
     path: &Path,
     snapshot: &mut Snapshot,
+    platform: Platform,
     doubts: &mut Vec<String>,
 ) -> Result<Vec<MachineType>, PlanError> {
     let document = Document::read(path).map_err(|error| match error {
@@ -112,6 +114,11 @@ pub fn read_types(
     let types = match read_prices(&document, &mut models)? {
         Some((mut types, note)) => {
             doubts.push(note);
+            doubts.extend(super::cloud::keep_usable(
+                &mut types,
+                &snapshot.machines,
+                platform,
+            ));
             doubts.extend(equip(&mut types, snapshot));
             types
         }
@@ -281,7 +288,7 @@ mod tests {
             models: vec!["T4".to_owned()],
             ..Snapshot::default()
         };
-        let read = read_types(&path, &mut snapshot, &mut Vec::new());
+        let read = read_types(&path, &mut snapshot, Platform::Tepui, &mut Vec::new());
         let read = read.map_err(|error| error.to_string());
         std::fs::remove_file(&path).unwrap();
         read

@@ -8,6 +8,7 @@ mod compact_moves;
 mod constraints;
 mod daemons;
 mod doubts;
+mod dumps;
 mod grow;
 mod input;
 mod known;

@@ -15,7 +15,6 @@ use nodes::Nodes;
 use objects::Object;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tepui_core::placement::GPUS_MAX;
 use tepui_plan::PlanError;
 use tepui_plan::cluster::some_of;
 use tepui_plan::input::{Given, Platform};
@@ -32,10 +31,16 @@ fn is_extended(resource: &str) -> bool {
 }
 
 pub(crate) fn recognises(document: &Document) -> bool {
-    match document.is_json() {
-        true => document.has_key("apiVersion") && document.has_key("kind"),
-        false => tables::recognises(document),
+    if !document.is_json() {
+        return tables::recognises(document);
     }
+    let has = |key| document.has_key(key);
+    // Clients of the API and OpenShift's archives leave out `kind`, and often `apiVersion`.
+    let is_node = || has("allocatable") || has("nodeInfo");
+    let is_pod = || has("spec") && has("containers") && has("namespace");
+    has("apiVersion") && has("kind")
+        || has("items") && (has("apiVersion") || has("metadata"))
+        || has("metadata") && (is_node() || is_pod())
 }
 
 /// The objects in a document, each with its kind.
@@ -53,13 +58,19 @@ fn objects(document: &Document) -> Result<Vec<Object>, PlanError> {
     };
     let mut objects = Vec::new();
     for mut object in all {
+        if object.kind.is_empty() {
+            object.kind = object.kind_by_fields().to_owned();
+        }
         let Some(kind) = object.kind.strip_suffix("List") else {
             objects.push(object);
             continue;
         };
         // The API's own lists name the kind only once.
         for item in object.items.iter_mut().filter(|one| one.kind.is_empty()) {
-            item.kind = kind.to_owned();
+            item.kind = match kind {
+                "" => item.kind_by_fields().to_owned(),
+                kind => kind.to_owned(),
+            };
         }
         match objects.is_empty() {
             true => objects = object.items,
@@ -97,9 +108,13 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
             }
         }
     }
-    if nodes.machines.is_empty() {
+    if nodes.machines.is_empty() && !inventory.may_lack_machines {
         let problem = format!("there is no node in the input: {}", tables::COMMANDS);
         return Err(documents[0].wrong(problem));
+    }
+    if nodes.machines.is_empty() {
+        // Static pods belong to their nodes. Otherwise each new node would run a control plane.
+        pods.retain(|pod| !pods::is_static(pod));
     }
     pods::add((&pods, &volumes), &mut nodes, inventory).map_err(PlanError::Mismatch)?;
     let given = &mut inventory.given;
@@ -122,14 +137,14 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
 }
 
 fn add_node(node: &Object, nodes: &mut Nodes, inventory: &mut Inventory) -> Result<(), String> {
-    let has_too_many = nodes.add(node, &mut inventory.models)?;
+    let has_surplus_gpus = nodes.add(node, &mut inventory.models)?;
+    if has_surplus_gpus {
+        inventory.note_surplus_gpus(&node.metadata.name);
+    }
     let taints = "a table does not show the taints of nodes: their room counts for all pods.";
-    let gpus = format!("of a node's GPUs, at most {GPUS_MAX} count.");
     let doubts = &mut inventory.given.doubts;
-    for (applies, doubt) in [(node.is_row, taints.to_owned()), (has_too_many, gpus)] {
-        if applies && !doubts.contains(&doubt) {
-            doubts.push(doubt);
-        }
+    if node.is_row && !doubts.iter().any(|doubt| doubt == taints) {
+        doubts.push(taints.to_owned());
     }
     Ok(())
 }

@@ -9,14 +9,27 @@ use std::fmt;
 pub(super) type Labels = BTreeMap<String, String>;
 pub(super) type Quantities = BTreeMap<String, Quantity>;
 
+/// Go prints an empty list or map as `null`, and so does jq for a missing field.
+fn or_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
+where
+    D: Deserializer<'de>,
+    T: Default + Deserialize<'de>,
+{
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
+}
+
 /// A node, a pod, a persistent volume, or a list of them. Only the fields of its kind are set.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Object {
     pub(super) kind: String,
+    #[serde(deserialize_with = "or_default")]
     pub(super) items: Vec<Object>,
+    #[serde(deserialize_with = "or_default")]
     pub(super) metadata: Metadata,
+    #[serde(deserialize_with = "or_default")]
     pub(super) spec: Spec,
+    #[serde(deserialize_with = "or_default")]
     pub(super) status: Status,
     /// The object is a line of a table, which shows none of its rules.
     #[serde(skip)]
@@ -28,8 +41,11 @@ pub(super) struct Object {
 pub(super) struct Metadata {
     pub(super) name: String,
     pub(super) namespace: String,
+    #[serde(deserialize_with = "or_default")]
     pub(super) labels: Labels,
+    #[serde(deserialize_with = "or_default")]
     pub(super) annotations: Annotations,
+    #[serde(deserialize_with = "or_default")]
     pub(super) owner_references: Vec<Reference>,
     pub(super) creation_timestamp: Option<String>,
     pub(super) deletion_timestamp: Option<IgnoredAny>,
@@ -59,35 +75,69 @@ pub(super) struct Reference {
 pub(super) struct Spec {
     // Of a node.
     pub(super) unschedulable: bool,
+    #[serde(deserialize_with = "or_default")]
     pub(super) taints: Vec<Taint>,
     // Of a persistent volume.
     pub(super) claim_ref: Option<Box<Reference>>,
     pub(super) node_affinity: Required<NodeSelector>,
     pub(super) host_path: Option<IgnoredAny>,
     // Of a pod.
+    #[serde(deserialize_with = "or_default")]
     pub(super) node_name: String,
+    #[serde(deserialize_with = "or_default")]
     pub(super) containers: Vec<Container>,
+    #[serde(deserialize_with = "or_default")]
     pub(super) init_containers: Vec<Container>,
+    #[serde(deserialize_with = "or_default")]
     pub(super) resources: Requirements,
+    #[serde(deserialize_with = "or_default")]
     pub(super) overhead: Quantities,
+    #[serde(deserialize_with = "or_default")]
     pub(super) node_selector: Labels,
+    #[serde(deserialize_with = "or_default")]
     pub(super) affinity: Affinity,
+    #[serde(deserialize_with = "or_default")]
     pub(super) tolerations: Vec<Taint>,
+    #[serde(deserialize_with = "or_default")]
     pub(super) topology_spread_constraints: Vec<TopologySpread>,
+    #[serde(deserialize_with = "or_default")]
     pub(super) volumes: Vec<Volume>,
     pub(super) scheduler_name: String,
     pub(super) priority: i64,
+    #[serde(deserialize_with = "or_default")]
     pub(super) resource_claims: Vec<IgnoredAny>,
+    #[serde(deserialize_with = "or_default")]
     pub(super) scheduling_gates: Vec<IgnoredAny>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub(super) struct Status {
     pub(super) phase: String,
+    #[serde(deserialize_with = "or_default")]
     pub(super) allocatable: Quantities,
+    #[serde(deserialize_with = "or_default")]
     pub(super) capacity: Quantities,
+    #[serde(deserialize_with = "or_default")]
     pub(super) conditions: Vec<Condition>,
+    #[serde(deserialize_with = "or_default")]
+    pub(super) container_statuses: Vec<ContainerStatus>,
+    #[serde(deserialize_with = "or_default")]
+    pub(super) init_container_statuses: Vec<ContainerStatus>,
+    /// Before Kubernetes 1.33, this said what the condition `PodResizePending` says now.
+    #[serde(deserialize_with = "or_default")]
+    pub(super) resize: String,
+}
+
+/// What a container holds, which differs from its requests during a resize.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct ContainerStatus {
+    pub(super) name: String,
+    #[serde(deserialize_with = "or_default")]
+    pub(super) allocated_resources: Quantities,
+    #[serde(deserialize_with = "or_default")]
+    pub(super) resources: Requirements,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -95,20 +145,27 @@ pub(super) struct Status {
 pub(super) struct Condition {
     pub(super) r#type: String,
     pub(super) status: String,
+    #[serde(deserialize_with = "or_default")]
+    pub(super) reason: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Container {
+    pub(super) name: String,
+    #[serde(deserialize_with = "or_default")]
     pub(super) resources: Requirements,
     pub(super) restart_policy: String,
+    #[serde(deserialize_with = "or_default")]
     pub(super) ports: Vec<Port>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Requirements {
+    #[serde(deserialize_with = "or_default")]
     pub(super) requests: Quantities,
+    #[serde(deserialize_with = "or_default")]
     pub(super) limits: Quantities,
 }
 
@@ -161,6 +218,7 @@ pub(super) struct Required<T: Default> {
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct NodeSelector {
     /// A node must match one of them.
+    #[serde(deserialize_with = "or_default")]
     pub(super) node_selector_terms: Vec<Selector>,
 }
 
@@ -168,8 +226,11 @@ pub(super) struct NodeSelector {
 #[derive(Debug, Default, PartialEq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Selector {
+    #[serde(deserialize_with = "or_default")]
     pub(super) match_labels: Labels,
+    #[serde(deserialize_with = "or_default")]
     pub(super) match_expressions: Vec<Expression>,
+    #[serde(deserialize_with = "or_default")]
     pub(super) match_fields: Vec<Expression>,
 }
 
@@ -178,6 +239,7 @@ pub(super) struct Selector {
 pub(super) struct Expression {
     pub(super) key: String,
     pub(super) operator: String,
+    #[serde(deserialize_with = "or_default")]
     pub(super) values: Vec<String>,
 }
 
@@ -186,6 +248,7 @@ pub(super) struct Expression {
 pub(super) struct PodTerm {
     pub(super) label_selector: Option<Selector>,
     pub(super) topology_key: String,
+    #[serde(deserialize_with = "or_default")]
     pub(super) namespaces: Vec<String>,
     pub(super) namespace_selector: Option<Selector>,
 }
@@ -200,6 +263,24 @@ pub(super) struct TopologySpread {
     pub(super) when_unsatisfiable: String,
     pub(super) node_affinity_policy: String,
     pub(super) node_taints_policy: String,
+}
+
+impl Object {
+    /// The kind that the fields show, for output that names none; empty if they show none.
+    pub(super) fn kind_by_fields(&self) -> &'static str {
+        let status = &self.status;
+        if status.allocatable.contains_key("cpu") || status.capacity.contains_key("cpu") {
+            "Node"
+        } else if !self.spec.containers.is_empty() {
+            "Pod"
+        } else if self.spec.claim_ref.is_some() {
+            "PersistentVolume"
+        } else if self.metadata.name.is_empty() {
+            "List"
+        } else {
+            ""
+        }
+    }
 }
 
 impl Taint {

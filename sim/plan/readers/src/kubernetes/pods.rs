@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::slice::from_ref;
 use std::sync::Arc;
 use tepui_core::words::counted;
-use tepui_plan::cluster::{Constraint, Machine, Task, some_of};
+use tepui_plan::cluster::{Constraint, Task, some_of};
 use tepui_plan::input::Platform;
 
 /// Priorities from here on are those of Kubernetes' own pods.
@@ -51,6 +51,10 @@ fn controller(pod: &Object) -> (&str, &str) {
         kind,
         deployment.filter(|_| kind == "ReplicaSet").unwrap_or(name),
     )
+}
+
+pub(super) fn is_static(pod: &Object) -> bool {
+    controller(pod).0 == "Node"
 }
 
 /// Whether a pod needs no room any more. One that terminates has been replaced already, unless its
@@ -163,11 +167,6 @@ pub(super) fn add(
     Ok(())
 }
 
-fn is_control_plane(node: &Machine) -> bool {
-    let has = |role| (node.attributes).contains_key(&format!("node-role.kubernetes.io/{role}"));
-    has("control-plane") || has("master")
-}
-
 fn host_ports(pod: &Spec) -> BTreeSet<u16> {
     let sidecars = pod.init_containers.iter();
     let sidecars = sidecars.filter(|one| one.restart_policy == "Always");
@@ -215,7 +214,7 @@ impl<'a> Translator<'a> {
             let task = Task {
                 name: qualified(&pod.metadata.namespace, &pod.metadata.name),
                 application: Arc::clone(&parts[&place]),
-                shape: requests::shape(&requests::effective(&pod.spec)),
+                shape: requests::shape(&requests::effective(pod)),
                 ..Task::default()
             };
             let pinned = is_local || self.must_stay(owner, pod);
@@ -231,7 +230,7 @@ impl<'a> Translator<'a> {
         let pods = daemons.flat_map(|one| &one.pods);
         let kept: BTreeSet<&str> = pods.map(|pod| &*pod.spec.node_name).collect();
         let (mut all, mut bare) = (Vec::new(), Vec::new());
-        for node in (self.nodes.machines.iter_mut()).filter(|one| is_control_plane(one)) {
+        for node in (self.nodes.machines.iter_mut()).filter(|one| one.is_control_plane()) {
             all.push(node.name.clone());
             // An input without pods must stay one, to get its own note.
             if !kept.contains(&*node.name) && !self.owners.is_empty() {
@@ -305,7 +304,7 @@ impl<'a> Translator<'a> {
                 all.push(self.nodes.among("metadata.name", &hosts, true));
             }
         }
-        for (resource, amount) in requests::effective(pod) {
+        for (resource, amount) in requests::effective(owner.newest) {
             let is_counted = is_gpu(resource) && self.nodes.gpus.iter().all(|one| one == resource);
             if amount > 0 && is_extended(resource) && !is_counted {
                 all.push(format!("has-{resource}:IS:yes"));
@@ -438,7 +437,7 @@ impl<'a> Translator<'a> {
     fn must_stay(&self, owner: &Owner<'_>, pod: &Object) -> bool {
         if owner.is_daemon() {
             let place = self.places.get(&pod.spec.node_name);
-            return place.is_some_and(|place| is_control_plane(&self.nodes.machines[*place]));
+            return place.is_some_and(|place| self.nodes.machines[*place].is_control_plane());
         }
         let annotations = &pod.metadata.annotations;
         owner.kind.is_empty() && !pod.is_row

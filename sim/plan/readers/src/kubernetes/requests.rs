@@ -1,30 +1,32 @@
 //! What a pod requests of its node, as the scheduler counts it.
 
-use super::objects::{Requirements, Spec};
+use super::objects::{Container, ContainerStatus, Object, Requirements, Status};
 use super::{MIB, is_gpu};
 use std::collections::BTreeMap;
-use tepui_core::placement::{GPUS_MAX, Shape, WHOLE_GPU_MILLI};
+use tepui_core::placement::{Shape, WHOLE_GPU_MILLI};
 use tepui_plan::input::texts::AMOUNT_MAX;
 
 /// Thousandths by the name of the resource.
 pub(super) type Requests<'a> = BTreeMap<&'a str, i64>;
 
 /// The effective requests of a pod: the most that it needs at any time, plus its overhead.
-pub(super) fn effective(pod: &Spec) -> Requests<'_> {
+pub(super) fn effective(pod: &Object) -> Requests<'_> {
+    let (status, pod) = (&pod.status, &pod.spec);
     let (mut running, mut peak) = (Requests::new(), Requests::new());
     for container in &pod.init_containers {
-        let own = of_container(&container.resources);
         // A sidecar keeps running beside all containers that start after it.
         if container.restart_policy == "Always" {
-            add(&mut running, own);
+            let own = held(container, &status.init_container_statuses, status);
+            add(&mut running, own.into_iter());
             continue;
         }
         let mut starting = running.clone();
-        add(&mut starting, own);
+        add(&mut starting, of_container(&container.resources));
         raise(&mut peak, starting);
     }
     for container in &pod.containers {
-        add(&mut running, of_container(&container.resources));
+        let own = held(container, &status.container_statuses, status);
+        add(&mut running, own.into_iter());
     }
     raise(&mut running, peak);
     for (name, limit) in &pod.resources.limits {
@@ -38,6 +40,31 @@ pub(super) fn effective(pod: &Spec) -> Requests<'_> {
         overhead.map(|(name, amount)| (name.as_str(), amount.0)),
     );
     running
+}
+
+/// What a running container holds. During a resize in place, that is the larger of its old and its
+/// new requests, unless the node can never grant the new ones.
+fn held<'a>(container: &'a Container, all: &'a [ContainerStatus], pod: &Status) -> Requests<'a> {
+    let mut requests: Requests<'a> = of_container(&container.resources).collect();
+    let Some(status) = all.iter().find(|one| one.name == container.name) else {
+        return requests;
+    };
+    let mut granted = Requests::new();
+    for amounts in [&status.resources.requests, &status.allocated_resources] {
+        let amounts = amounts
+            .iter()
+            .map(|(name, amount)| (name.as_str(), amount.0));
+        raise(&mut granted, amounts.collect());
+    }
+    let mut conditions = pod.conditions.iter();
+    let is_infeasible = pod.resize == "Infeasible"
+        || conditions.any(|one| one.r#type == "PodResizePending" && one.reason == "Infeasible");
+    if is_infeasible {
+        requests.extend(granted);
+    } else {
+        raise(&mut requests, granted);
+    }
+    requests
 }
 
 /// A limit without a request is the request, too.
@@ -62,7 +89,7 @@ fn raise<'a>(most: &mut Requests<'a>, other: Requests<'a>) {
     }
 }
 
-/// The requests in the planner's units, rounded up.
+/// The requests in the planner's units, rounded up. The inventory limits the number of GPUs.
 pub(super) fn shape(requests: &Requests<'_>) -> Shape {
     let up = |milli: i64, unit: i64| (milli / unit + i64::from(milli % unit > 0)).min(AMOUNT_MAX);
     let amount = |name: &str, unit| requests.get(name).map_or(0, |milli| up(*milli, unit));
@@ -73,7 +100,7 @@ pub(super) fn shape(requests: &Requests<'_>) -> Shape {
         memory_mib: amount("memory", MIB),
         disk_mib: amount("ephemeral-storage", MIB),
         ports: 1,
-        gpus: gpus.min(GPUS_MAX as i64) as u32,
+        gpus: u32::try_from(gpus).unwrap_or(u32::MAX),
         gpu_milli: if gpus > 0 { WHOLE_GPU_MILLI } else { 0 },
         ..Shape::default()
     }

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use tepui_core::placement::{Amounts, Dimension};
 use tepui_plan::PlanError;
 use tepui_plan::cluster::{Constraint, Machine, Task, some_of};
+use tepui_plan::input::Platform;
 use tepui_plan::input::files::check_count;
-use tepui_plan::input::{Platform, texts};
 
 const ONE_PER_NODE: &str = "hostname:UNIQUE";
 const NODES: &str = "/v1/nodes?resources=true";
@@ -211,7 +211,7 @@ impl<'a> Reader<'a> {
         let gpus = || has.devices.iter().filter(|device| device.r#type == "gpu");
         let instances = gpus().flat_map(|device| device.instances.iter());
         amounts[Dimension::Gpu] = instances.filter(|one| one.healthy).count() as i64 * GPU;
-        let mut capacity = texts::capacity(&amounts)?;
+        let mut capacity = self.inventory.capacity(&node.name, amounts)?;
         let models: Vec<String> = gpus().map(|device| device.name.clone()).collect();
         capacity.model = self.inventory.model(&node.name, &models)?;
         let meta = node.meta.iter().flatten().map(|(key, value)| {

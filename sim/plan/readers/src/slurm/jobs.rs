@@ -1,12 +1,12 @@
 //! Reads the jobs that `sacct` and `squeue` print.
 
 use super::records::{JOB_ID, Record};
-use super::texts::{self, count, cut_off, gres, mib, tres};
+use super::texts::{self, CUT, count, cut_off, gres, mib, tres};
 use crate::selectors::GPU;
 use tepui_core::placement::{Amounts, Dimension};
 
-pub(super) const COMMAND: &str =
-    "`sacct -aXP -o JobID,JobName,Partition,State,NodeList,ReqTRES,AllocTRES`";
+pub(super) const COMMAND: &str = "`SLURM_BITSTR_LEN=0 sacct -aXP -o \
+    JobID,JobName,Partition,State,NodeList,ReqTRES,AllocTRES`";
 
 const STATE: &str = "State STATE ST";
 const HOSTS: &str = "NodeList NODELIST NODELIST(REASON)";
@@ -14,7 +14,8 @@ const HOSTS: &str = "NodeList NODELIST NODELIST(REASON)";
 /// States in which a job holds its nodes, waits, and has ended.
 const HOLDING: &str = "RUNNING R COMPLETING CG CONFIGURING CF SUSPENDED S STOPPED ST SIGNALING SI \
     STAGE_OUT SO";
-const WAITING: &str = "PENDING PD REQUEUE_HOLD RH REQUEUE_FED RF RESV_DEL_HOLD RD SPECIAL_EXIT SE";
+const WAITING: &str = "PENDING PD REQUEUE_HOLD RH REQUEUE_FED RF RESV_DEL_HOLD RD SPECIAL_EXIT SE \
+    EXPEDITING";
 /// `sacct` lists a job that was requeued or resized again, with its new state.
 const ENDED: &str = "COMPLETED CD CANCELLED CA FAILED F TIMEOUT TO NODE_FAIL NF PREEMPTED PR \
     BOOT_FAIL BF DEADLINE DL OUT_OF_MEMORY OOM REVOKED RV REQUEUED RQ RESIZING RS";
@@ -45,30 +46,66 @@ pub(super) struct Job {
     pub(super) unmodelled: Vec<String>,
 }
 
+/// Whether an id is that of a step. The dots in `7_[1,4,2...]` only mark a list that is cut off.
+pub(super) fn is_step(id: &str) -> bool {
+    id.split('[').next().is_some_and(|job| job.contains('.'))
+}
+
+/// The state in a cell such as `CANCELLED by 7`.
+fn state_of(cell: &str) -> &str {
+    cell.split([' ', ',']).next().unwrap_or_default()
+}
+
+/// Whether a state, which may be cut off, is one of `states`.
+fn is_in(state: &str, states: &str) -> bool {
+    match state.strip_suffix('+') {
+        Some(start) => states.split(' ').any(|one| one.starts_with(start)),
+        None => states.split(' ').any(|one| one == state),
+    }
+}
+
+/// Whether a cell has a known state.
+pub(super) fn is_state(cell: &str) -> bool {
+    let all = [HOLDING, WAITING, ENDED];
+    all.iter().any(|states| is_in(state_of(cell), states))
+}
+
+/// The indexes of an array that waits, without their brackets.
+fn array<'a>(record: &'a Record<'_>, id: &'a str) -> Result<Option<&'a str>, String> {
+    let Some((_, rest)) = id.split_once("_[") else {
+        return Ok(record.get("ARRAY_TASK_ID"));
+    };
+    match rest.strip_suffix(']') {
+        Some(indexes) => Ok(Some(indexes)),
+        None if rest.contains(CUT) => Ok(Some(rest)),
+        None => Err(cut_off(id)),
+    }
+}
+
 /// The job of a record; `None` for a job that has ended, and for a step, which runs within a job.
 pub(super) fn job(record: &Record<'_>) -> Result<Option<Job>, String> {
     let id = record.get(JOB_ID).ok_or("a job has no id")?;
-    if id.contains('.') {
+    if is_step(id) {
         return Ok(None);
     }
     // Without a state, all jobs arrive. A history is replayed that way.
-    let state = record.get(STATE).unwrap_or("PENDING");
-    let state = state.split([' ', ',']).next().unwrap_or_default();
-    let is_in = |states: &str| match state.strip_suffix('+') {
-        Some(start) => states.split(' ').any(|one| one.starts_with(start)),
-        None => states.split(' ').any(|one| one == state),
-    };
-    if is_in(ENDED) {
+    let state = state_of(record.get(STATE).unwrap_or("PENDING"));
+    if is_in(state, ENDED) {
         return Ok(None);
     }
-    if !is_in(HOLDING) && !is_in(WAITING) {
+    // Slurm adds states now and then. Any other word is a sign of cells that have shifted.
+    let is_new = !is_state(state);
+    let is_capital = |letter: char| letter.is_ascii_uppercase() || "_+".contains(letter);
+    if is_new && !state.chars().all(is_capital) {
         return Err(format!("'{state}' is no state of a job"));
     }
-    let hosts = record.get(HOSTS).filter(|_| is_in(HOLDING));
-    let in_id = id.split_once("_[").map(|(_, rest)| rest.strip_suffix(']'));
-    let in_id = in_id.map(|array| array.ok_or_else(|| cut_off(id)));
-    let array = record.get("ARRAY_TASK_ID");
-    let array = in_id.transpose()?.or(array);
+    let hosts = match record.get(HOSTS) {
+        // `squeue` prints the reason for waiting in parentheses.
+        Some(hosts) if is_new && !hosts.starts_with('(') => Some(hosts),
+        hosts if is_in(state, HOLDING) => hosts,
+        _ => None,
+    };
+    let array = array(record, id)?;
     let mut job = Job {
         id: id.split("_[").next().unwrap_or(id).to_owned(),
         name: record.get("JobName NAME").unwrap_or("job").to_owned(),
@@ -78,6 +115,14 @@ pub(super) fn job(record: &Record<'_>) -> Result<Option<Job>, String> {
         ..Job::default()
     };
     job.add_amounts(record)?;
+    if is_new {
+        let rule = format!("the state {state}, in which a job counts as running if it has nodes");
+        job.unmodelled.push(rule);
+    }
+    if array.is_some_and(|indexes| indexes.contains(CUT)) {
+        let rule = "the rest of an array that is cut off, which SLURM_BITSTR_LEN=0 prints";
+        job.unmodelled.push(rule.to_owned());
+    }
     let rules = RULES
         .iter()
         .filter(|(names, _)| record.get(names).is_some());

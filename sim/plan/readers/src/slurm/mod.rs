@@ -1,5 +1,6 @@
 //! Reads Slurm's nodes and jobs. A job on several nodes becomes one task for each node.
 
+mod bars;
 mod jobs;
 mod nodes;
 mod records;
@@ -17,8 +18,8 @@ use tepui_core::placement::{Amounts, Dimension};
 use tepui_core::words::counted;
 use tepui_plan::PlanError;
 use tepui_plan::cluster::{Constraint, Machine, Task, some_of};
+use tepui_plan::input::Platform;
 use tepui_plan::input::files::check_count;
-use tepui_plan::input::{Platform, texts::capacity};
 
 /// The resources that jobs take, each with the unit in which it is divided among nodes.
 const UNITS: [(Dimension, i64); 3] = [
@@ -38,9 +39,7 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
                 return added.map_err(|why| format!("{why}: save {}", nodes::COMMAND));
             }
             let job = jobs::job(record).map_err(|why| format!("{why}: save {}", jobs::COMMAND))?;
-            let is_step = record
-                .get(records::JOB_ID)
-                .is_some_and(|id| id.contains('.'));
+            let is_step = record.get(records::JOB_ID).is_some_and(jobs::is_step);
             ended += usize::from(job.is_none() && !is_step);
             if let Some(job) = job {
                 let before = tasks;
@@ -90,7 +89,7 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
 }
 
 fn add_machine(name: &str, node: &Node, inventory: &mut Inventory) -> Result<(), String> {
-    let mut capacity = capacity(&node.has)?;
+    let mut capacity = inventory.capacity(name, node.has)?;
     capacity.model = inventory.model(name, &node.models)?;
     let partitions = Vec::from_iter(node.partitions.iter().cloned()).join(",");
     let features = node.features.clone().unwrap_or_default();

@@ -70,7 +70,10 @@ pub(super) fn for_each(
             "only Slurm's tables are read: save {nodes} and {jobs}"
         )));
     }
-    let grid = Grid::find(document.list(), &score)?;
+    let quoted = super::bars::quoted(document.text(), |names| score(names) > 0);
+    let mut list = document.list();
+    list.text = quoted.as_deref().unwrap_or(list.text);
+    let grid = Grid::find(list, &score)?;
     grid.rows.iter().try_for_each(|row| {
         let cells = row.cells.iter().chain(std::iter::repeat(""));
         each(&Record(grid.header.iter().zip(cells).collect()))

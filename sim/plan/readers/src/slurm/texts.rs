@@ -61,8 +61,18 @@ pub(super) fn hosts(text: &str) -> Result<Vec<String>, String> {
     Ok(all)
 }
 
-/// The number of jobs in an array such as `1-15:2,20%4`.
+/// Ends a list of indexes that Slurm has cut off.
+pub(super) const CUT: &str = "...";
+
+/// The number of jobs in an array such as `1-15:2,20%4`; of one that is cut off, the least number.
 pub(super) fn array_size(text: &str) -> Result<usize, String> {
+    if let Some((listed, _)) = text.split_once(CUT) {
+        // The last range is incomplete, but it has at least one job.
+        return match listed.rsplit_once(',') {
+            Some((complete, _)) => Ok(array_size(complete)? + 1),
+            None => Ok(1),
+        };
+    }
     let size = |part: &str| {
         let (numbers, step) = part.split_once(':').unwrap_or((part, "1"));
         let (numbers, step) = (range(numbers)?, step.parse().ok()?);

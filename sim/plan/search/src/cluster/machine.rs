@@ -40,6 +40,13 @@ impl Machine {
         }
     }
 
+    /// Whether the machine is a node of Kubernetes' control plane.
+    #[must_use]
+    pub fn is_control_plane(&self) -> bool {
+        let has = |label| self.attributes.contains_key(label);
+        has("node-role.kubernetes.io/control-plane") || has("node-role.kubernetes.io/master")
+    }
+
     /// The value of `hostname` or of an attribute. `Rack` means the attribute `rack`, unless there
     /// is one with exactly this name.
     #[must_use]

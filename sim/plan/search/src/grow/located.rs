@@ -7,7 +7,7 @@
 use super::moving::AfterMoves;
 use super::question::MachineType;
 use super::tries::Best;
-use crate::cluster::{Machine, Snapshot, Task, is_host};
+use crate::cluster::{Machine, Snapshot, Task, is_host, same_name};
 use crate::lists::tally;
 use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::placement::Amounts;
@@ -17,6 +17,9 @@ const PLACES_MAX: usize = 12;
 
 /// Of more types than this, those that another one beats are not tried.
 const TYPES_MAX: usize = 16;
+
+/// The attributes that every machine has a value of, even if the input lacks it.
+const LOCATIONS: [&str; 3] = ["rack", "zone", "region"];
 
 /// The types of machines that can be bought, with one variant for each place into which they can be
 /// put.
@@ -79,17 +82,20 @@ impl Located {
         place: Place,
         (index, count): (usize, usize),
     ) {
+        let is_plain = place.is_empty();
         let words = place.iter().map(|(name, value)| format!("{name} {value}"));
         let words = words.collect::<Vec<String>>().join(", ");
         let mut kind = kind.clone();
         // Each variant needs a name of its own: it becomes the host name of its machines, and for
         // constraints, machines with the same name are one host.
-        kind.name = format!("{} ({words})", kind.name);
+        if !is_plain {
+            kind.name = format!("{} ({words})", kind.name);
+        }
         kind.attributes.extend(place);
         // All variants together must not exceed the number that can be bought of the type.
         kind.most = kind.most.map(|most| (most + count - 1 - index) / count);
         self.types.push(kind);
-        self.of.push((number, Some(words)));
+        self.of.push((number, (!is_plain).then_some(words)));
     }
 
     /// Replaces the variants in a plan by the user's types, by adding up their numbers. Returns a
@@ -152,18 +158,25 @@ fn is_beaten(types: &[MachineType], number: usize, fields: &BTreeSet<&str>) -> b
 }
 
 /// All combinations of values that existing machines have for these attributes, those with the
-/// fewest machines first, but at most [`PLACES_MAX`].
+/// fewest machines first, but at most [`PLACES_MAX`]. A bought machine is a worker, so the labels
+/// and taints of a control plane do not count.
 fn places(machines: &[Machine], fields: &[&str]) -> Vec<Place> {
-    let all = machines.iter().map(|machine| {
+    let workers = machines.iter().filter(|one| !one.is_control_plane());
+    let all = workers.map(|machine| {
         let values = fields.iter().filter_map(|field| {
             let value = machine.value(field)?;
             Some(((*field).to_owned(), value.to_owned()))
         });
         values.collect::<Place>()
     });
-    let counts = tally(all.filter(|place| !place.is_empty()));
+    let mut counts = tally(all);
+    // A new machine may lack a label that only some machines have, but it is in some rack.
+    let is_location = |field: &String| LOCATIONS.iter().any(|name| same_name(name, field));
+    if counts.len() == 1 || counts.keys().flat_map(Place::keys).any(is_location) {
+        counts.remove(&Place::new());
+    }
     let mut places: Vec<(Place, usize)> = counts.into_iter().collect();
-    places.sort_by_key(|(_, count)| *count);
+    places.sort_by_key(|(place, count)| (!place.is_empty(), *count));
     places.truncate(PLACES_MAX);
     places.into_iter().map(|(place, _)| place).collect()
 }

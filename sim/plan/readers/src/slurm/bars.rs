@@ -1,0 +1,74 @@
+//! Slurm separates cells by bars and quotes nothing, although users may write any character into
+//! the name of a job. This converts such a table to one with the quoting of CSV.
+
+use super::jobs::is_state;
+
+/// The columns that may contain a bar, the most likely first.
+const FREE_TEXTS: [&str; 9] = [
+    "JobName",
+    "NAME",
+    "Constraints",
+    "FEATURES",
+    "Comment",
+    "COMMENT",
+    "REASON",
+    "SubmitLine",
+    "WorkDir",
+];
+
+/// The table with quotes where a cell needs them; `None` if it is no table with bars. `is_header`
+/// recognises the names of the columns.
+pub(super) fn quoted(text: &str, is_header: impl Fn(&[&str]) -> bool) -> Option<String> {
+    let mut header: Option<Vec<&str>> = None;
+    let mut table = String::with_capacity(text.len());
+    for line in text.lines() {
+        let cells: Vec<&str> = line.split('|').map(str::trim).collect();
+        match &header {
+            Some(names) if cells.len() > names.len() || line.contains('"') => {
+                let cells = Vec::from_iter(split(line, names).into_iter().map(quote));
+                table += &cells.join("|");
+            }
+            None if cells.len() > 1 && is_header(&cells) => {
+                header = Some(cells);
+                table += line;
+            }
+            _ => table += line,
+        }
+        table.push('\n');
+    }
+    header.map(|_| table)
+}
+
+/// The cells of a line. Surplus bars belong to a free text: the first with which the other cells
+/// make sense.
+fn split<'a>(line: &'a str, names: &[&str]) -> Vec<&'a str> {
+    let columns = FREE_TEXTS.iter();
+    let columns = columns.filter_map(|wanted| names.iter().position(|name| name == wanted));
+    let readings: Vec<Vec<&str>> = columns.map(|free| around(line, free, names)).collect();
+    let makes_sense = |cells: &&Vec<&str>| {
+        names.iter().zip(*cells).all(|(name, cell)| match *name {
+            "State" | "ST" => is_state(cell.trim()),
+            "ReqTRES" | "AllocTRES" | "TRES_ALLOC" => cell.trim().is_empty() || cell.contains('='),
+            _ => true,
+        })
+    };
+    match readings.iter().find(makes_sense).or(readings.first()) {
+        Some(cells) => cells.clone(),
+        None => line.split('|').collect(),
+    }
+}
+
+/// The cells of a line if only the column `free` contains bars.
+fn around<'a>(line: &'a str, free: usize, names: &[&str]) -> Vec<&'a str> {
+    let mut cells: Vec<&str> = line.splitn(free + 1, '|').collect();
+    let rest = cells.pop().unwrap_or_default();
+    let after: Vec<&str> = rest.rsplitn(names.len() - free, '|').collect();
+    cells.extend(after.into_iter().rev());
+    cells
+}
+
+fn quote(cell: &str) -> String {
+    // A user or a spreadsheet may have quoted it already.
+    let inner = cell.strip_prefix('"').and_then(|end| end.strip_suffix('"'));
+    format!("\"{}\"", inner.unwrap_or(cell).replace('"', "\"\""))
+}
