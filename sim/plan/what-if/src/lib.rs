@@ -12,10 +12,12 @@
 mod best_case;
 mod change;
 mod cluster;
+mod combinations;
 mod losses;
 mod offers;
 mod plan;
 mod remedy;
+mod room;
 mod simulator;
 mod state;
 mod unsure;
@@ -23,7 +25,7 @@ mod waiting;
 
 pub use best_case::{BestCase, Placed, TooFew};
 pub use change::{Addition, Changes, GrowBy, Growth, Loss, QuotaChange, WeightChange, values};
-pub use losses::{ALL_MAX, Losses, any};
+pub use losses::{ALL_MAX, AnyLoss, DRAWS_MAX, Losses};
 pub use remedy::Remedy;
 pub use simulator::Simulator;
 pub use state::{ApplicationState, RoleState, Room, State};

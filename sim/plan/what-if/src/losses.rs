@@ -1,149 +1,363 @@
-//! Chooses which machines are lost if the user only says how many, for example any one rack, or any
-//! two hosts.
+//! Checks the losses if the user only says how many, for example any one rack, or any two hosts.
+//!
+//! An answer has the states of only a few losses. If there are more, each is first checked without
+//! keeping its result: by a proof that there is plenty of room, or else by a simulation.
 
-use super::change::{Loss, by_value, values};
-use std::collections::BTreeSet;
+use super::change::{Changes, Loss, by_value, values};
+use super::room::{FreeRoom, Margin};
+use super::unsure::unsure;
+use super::{Settings, Simulator, combinations};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use tepui_core::placement::{Amounts, Dimension};
 use tepui_core::rng::SplitMix64;
 use tepui_plan::PlanError;
-use tepui_plan::cluster::Snapshot;
+use tepui_plan::cluster::Machine;
 use tepui_plan::lists::total;
 
-/// If there are at most this many possible losses, all of them are simulated.
+/// If there are at most this many possible losses, the answer has all of them.
 pub const ALL_MAX: usize = 64;
 
-/// The losses to simulate, one after another.
+/// The most losses that can be checked, whatever the user asks for.
+pub const DRAWS_MAX: usize = 1_000_000;
+
+/// Of more losses than this, only a random sample is considered, unless the user asks for more.
+const LISTED_MAX: usize = 50_000;
+
+/// The size of that sample.
+const SAMPLE: usize = 1000;
+
+/// The most machines or racks in all considered losses together, which bounds their memory.
+const MEMBERS_MAX: usize = 10_000_000;
+
+/// How many losses whose tasks have the fewest other places come before any random draw.
+const SCARCE_FIRST: usize = 16;
+
+/// How many of many losses that the cluster survives are in the answer.
+const SURVIVED_SHOWN: usize = 8;
+
+/// The steps of all simulations for each seed, unless the user gives their number: about ten
+/// seconds. They are apart from the budget, so that a small budget cannot decide survival.
+const STEPS_MAX: u64 = 1_000_000_000;
+
+/// The loss of any `times` values of a field together.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AnyLoss {
+    /// `host`, or the name of an attribute.
+    pub field: String,
+    /// How many values are lost together.
+    pub times: usize,
+    /// How many random losses to simulate beside the likely worst. `None` for all that are cheap.
+    pub draws: Option<usize>,
+    /// The cluster must survive each loss with each of these seeds.
+    pub seeds: RangeInclusive<u64>,
+}
+
+/// The losses that an answer is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Losses {
-    /// Each entry has the machines that are lost together in one simulation.
+    /// Those to simulate for the answer. Each entry has the machines that are lost together. It
+    /// includes all that the cluster was found not to survive.
     pub sets: Vec<Vec<Loss>>,
+    /// How many other losses the cluster was found to survive.
+    pub survived: usize,
+    /// How many losses are possible; `u64::MAX` stands for any larger number too.
+    pub possible: u64,
     /// A text for the user on how the losses were chosen.
     pub how: String,
-    /// A name for all losses together, such as `any one rack`. `None` if some possible losses were
-    /// left out.
-    pub all: Option<String>,
+    /// A name for all possible losses together, such as `any one rack`.
+    pub name: String,
 }
 
-/// Loses any `times` values of `field` (`host`, or an attribute) together. If there are at most
-/// [`ALL_MAX`] combinations, all are returned. Otherwise `draws` combinations are drawn at random,
-/// and the values whose tasks request the most are added as the worst case.
-///
-/// # Errors
-/// If `times` is 0 or larger than the number of values.
-pub fn any(
-    snapshot: &Snapshot,
-    field: &str,
-    times: usize,
-    (draws, seed): (usize, u64),
-) -> Result<Losses, PlanError> {
-    let values = values(&snapshot.machines, field)?;
-    if times == 0 || times > values.len() {
-        return Err(PlanError::Mismatch(format!(
-            "{times} of {} values of '{field}' cannot be lost",
-            values.len()
-        )));
+impl Losses {
+    /// How many losses are checked.
+    #[must_use]
+    pub fn tried(&self) -> usize {
+        self.sets.len() + self.survived
     }
-    let named = |chosen: &Vec<usize>| {
-        let loss = |place: &usize| Loss {
-            field: field.to_owned(),
-            value: values[*place].clone(),
-        };
-        chosen.iter().map(loss).collect()
-    };
-    if let Some(all) = combinations(values.len(), times) {
-        return Ok(Losses {
-            sets: all.iter().map(named).collect(),
-            how: format!("each {} of {field}, {} in all", of(times), all.len()),
-            all: Some(match times {
-                1 => format!("any one {field}"),
-                times => format!("any {times} of {field} together"),
-            }),
-        });
+
+    /// Whether some possible losses are not checked.
+    #[must_use]
+    pub fn is_sample(&self) -> bool {
+        (self.tried() as u64) < self.possible
     }
-    let mut sets = vec![heaviest(snapshot, field, &values, times)];
-    let mut random = SplitMix64::new(seed);
-    let mut seen: BTreeSet<Vec<usize>> = sets.iter().cloned().collect();
-    for _ in 0..draws {
-        let mut drawn = random.shuffled(values.len());
-        drawn.truncate(times);
-        drawn.sort_unstable();
-        if seen.insert(drawn.clone()) {
-            sets.push(drawn);
+}
+
+/// The machines with one value of the field.
+struct Domain {
+    machines: Vec<usize>,
+    /// Machines that may have this value too.
+    unsure: Vec<usize>,
+    /// What their tasks request.
+    used: Amounts,
+}
+
+/// The check of many losses. A loss is a sorted list of indices into `domains`.
+struct Check<'a> {
+    simulator: &'a Simulator<'a>,
+    any: &'a AnyLoss,
+    changes: &'a Changes,
+    settings: &'a Settings,
+    domains: Vec<Domain>,
+    /// The machines that the changes lose in any case.
+    always: Vec<usize>,
+}
+
+/// What the check has found.
+#[derive(Default)]
+struct Found {
+    failed: Vec<Vec<usize>>,
+    /// The losses that were simulated and survived, the likely worst first.
+    survived: Vec<Vec<usize>>,
+    proven: usize,
+}
+
+impl Simulator<'_> {
+    /// Chooses the losses to answer with. They happen after `changes`.
+    ///
+    /// # Errors
+    /// If `times` is 0 or larger than the number of values, and as [`Simulator::what_if`].
+    pub fn losses(
+        &self,
+        any: &AnyLoss,
+        changes: &Changes,
+        settings: &Settings,
+    ) -> Result<Losses, PlanError> {
+        let (field, times) = (&any.field, any.times);
+        let plan = self.plan(changes)?;
+        let values = values(&plan.empty.machines[..plan.present], field)?;
+        if times == 0 || times > values.len() {
+            return Err(PlanError::Mismatch(format!(
+                "{times} of {} values of '{field}' cannot be lost",
+                values.len()
+            )));
         }
+        let named = |chosen: &Vec<usize>| {
+            let loss = |place: &usize| Loss {
+                field: field.clone(),
+                value: values[*place].clone(),
+            };
+            chosen.iter().map(loss).collect()
+        };
+        let possible = combinations::number(values.len(), times);
+        let (number, name) = match times {
+            1 => ("one".to_owned(), format!("any one {field}")),
+            _ => (
+                times.to_string(),
+                format!("any {times} of {field} together"),
+            ),
+        };
+        let mut losses = Losses {
+            sets: Vec::new(),
+            survived: 0,
+            possible,
+            how: format!("each {number} of {field}, {possible} in all"),
+            name,
+        };
+        if possible <= ALL_MAX as u64 {
+            let all = combinations::all(values.len(), times);
+            losses.sets = all.iter().map(named).collect();
+            return Ok(losses);
+        }
+        let found = Check::new(self, any, &values, changes, settings)?.run(possible)?;
+        let shown = found.survived.iter().take(SURVIVED_SHOWN);
+        losses.sets = found.failed.iter().chain(shown).map(named).collect();
+        let simulated = found.failed.len() + found.survived.len();
+        losses.survived = simulated + found.proven - losses.sets.len();
+        if losses.is_sample() {
+            losses.how = format!(
+                "{number} of {field} at a time, first those whose tasks have few other places; \
+                 others may be worse"
+            );
+        }
+        losses.how += &format!(
+            ". Simulated: {simulated}; with room for all tasks in any order: {}; shown: {}",
+            found.proven,
+            losses.sets.len()
+        );
+        Ok(losses)
     }
-    Ok(Losses {
-        how: format!(
-            "{} of {field} at a time: those whose tasks ask for the most, and {} draws of many \
-             more; others may be worse",
-            of(times),
-            sets.len() - 1
-        ),
-        sets: sets.iter().map(named).collect(),
-        all: None,
-    })
 }
 
-fn of(times: usize) -> String {
-    match times {
-        1 => "one".to_owned(),
-        times => times.to_string(),
+impl<'a> Check<'a> {
+    fn new(
+        simulator: &'a Simulator<'a>,
+        any: &'a AnyLoss,
+        values: &[String],
+        changes: &'a Changes,
+        settings: &'a Settings,
+    ) -> Result<Check<'a>, PlanError> {
+        let plan = simulator.plan(changes)?;
+        let machines = &plan.empty.machines;
+        let mut used = vec![Amounts::default(); machines.len()];
+        for unit in &plan.units {
+            if let Some((machine, _)) = unit.home {
+                used[machine] += Amounts::of_shape(&plan.demand(unit).shape);
+            }
+        }
+        let by_value = by_value(machines, &any.field);
+        let by_name = machines.iter().map(|one| one.name.as_str()).zip(0..);
+        let by_name: BTreeMap<&str, usize> = by_name.collect();
+        let domain = |value: &String| {
+            let own = &by_value[value.as_str()];
+            let loss = Loss {
+                field: any.field.clone(),
+                value: value.clone(),
+            };
+            let unsure = unsure(&machines[..plan.present], &loss, true);
+            Domain {
+                machines: own.clone(),
+                unsure: unsure.iter().map(|one| by_name[&*one.name]).collect(),
+                used: total(own.iter().map(|machine| used[*machine])),
+            }
+        };
+        Ok(Check {
+            simulator,
+            any,
+            changes,
+            settings,
+            domains: values.iter().map(domain).collect(),
+            always: changes.lost(machines)?,
+        })
     }
-}
 
-/// All ways to choose `times` of `0..count`; `None` if there are more than [`ALL_MAX`].
-fn combinations(count: usize, times: usize) -> Option<Vec<Vec<usize>>> {
-    let mut all: Vec<Vec<usize>> = vec![Vec::new()];
-    for _ in 0..times {
-        let longer = all.iter().flat_map(|chosen| {
-            let next = chosen.last().map_or(0, |last| last + 1);
-            (next..count).map(move |place| [chosen.as_slice(), &[place]].concat())
-        });
-        all = longer.take(64 * ALL_MAX).collect();
+    fn run(&self, possible: u64) -> Result<Found, PlanError> {
+        let budget = self.simulator.budget;
+        let by_weight = self.heaviest_first(&self.simulator.plan(self.changes)?.empty.machines);
+        let mut heaviest = by_weight[..self.any.times].to_vec();
+        heaviest.sort_unstable();
+        budget.tell("counting the places of the tasks after each loss");
+        let mut random = SplitMix64::new(self.settings.seed);
+        let mut candidates = self.candidates(possible, &by_weight, &mut random)?;
+        // The heaviest loss is simulated in any case, so that the answer has one to show.
+        candidates.retain(|loss| *loss != heaviest);
+        let margins = self.margins(&candidates)?;
+        let mut open = Vec::from_iter(margins.into_iter().zip(candidates));
+        let considered = open.len();
+        open.retain(|(margin, _)| !margin.is_proven);
+        let mut found = Found {
+            proven: considered - open.len(),
+            ..Found::default()
+        };
+        open.sort_by_key(|(margin, _)| margin.places);
+        let mut queue = vec![heaviest];
+        queue.extend(open.into_iter().map(|(_, loss)| loss));
+        // Sorted combinations would all have the same member.
+        if self.any.draws.is_some() || self.any.times > 1 {
+            let rest = queue.split_off(queue.len().min(1 + SCARCE_FIRST));
+            let drawn = random.shuffled(rest.len()).into_iter();
+            let drawn = drawn.take(self.any.draws.unwrap_or(usize::MAX));
+            queue.extend(drawn.map(|place| rest[place].clone()));
+        }
+        let mut steps = 0;
+        let all = queue.len();
+        for (done, loss) in queue.into_iter().enumerate() {
+            let is_decided = !found.failed.is_empty() && budget.has_ended();
+            let is_too_long = self.any.draws.is_none() && steps > STEPS_MAX;
+            if is_decided || is_too_long || found.failed.len() == ALL_MAX {
+                break;
+            }
+            let failed = found.failed.len();
+            budget.tell(format!("{done} of {all} losses, {failed} not survived"));
+            if self.survives(&loss, &mut steps)? {
+                found.survived.push(loss);
+            } else {
+                found.failed.push(loss);
+            }
+        }
+        Ok(found)
     }
-    (all.len() <= ALL_MAX).then_some(all)
-}
 
-/// The `times` values whose loss is probably the worst, because the tasks on their machines request
-/// the most. This is measured by the largest part that these tasks request of any resource of the
-/// cluster.
-fn heaviest(snapshot: &Snapshot, field: &str, values: &[String], times: usize) -> Vec<usize> {
-    let machines = snapshot.machines.iter();
-    let totals = total(machines.map(|one| Amounts::of_capacity(&one.capacity)));
-    let mut used = vec![Amounts::default(); snapshot.machines.len()];
-    for running in &snapshot.running {
-        used[running.machine] += Amounts::of_shape(&running.task.shape);
+    /// All possible losses. If these are too many: each domain whose tasks have few other places
+    /// together with the heaviest ones, and random losses.
+    fn candidates(
+        &self,
+        possible: u64,
+        by_weight: &[usize],
+        random: &mut SplitMix64,
+    ) -> Result<Vec<Vec<usize>>, PlanError> {
+        let (count, times) = (self.domains.len(), self.any.times);
+        let most = DRAWS_MAX.min(MEMBERS_MAX / times);
+        let draws = self.any.draws.unwrap_or(0);
+        if possible <= draws.max(LISTED_MAX).min(most) as u64 {
+            return Ok(combinations::all(count, times));
+        }
+        let margins = self.margins(&combinations::all(count, 1))?;
+        let mut scarce = Vec::from_iter(0..count);
+        scarce.retain(|domain| !margins[*domain].is_proven);
+        scarce.sort_by_key(|domain| margins[*domain].places);
+        let mut sample = BTreeSet::new();
+        for domain in scarce.into_iter().take(SCARCE_FIRST) {
+            let others = by_weight.iter().copied().filter(|other| *other != domain);
+            let mut loss = Vec::from_iter(others.take(times - 1).chain([domain]));
+            loss.sort_unstable();
+            sample.insert(loss);
+        }
+        let wanted = draws.max(SAMPLE).min(most);
+        combinations::draw(&mut sample, wanted, (count, times), random);
+        Ok(Vec::from_iter(sample))
     }
-    let machines = by_value(&snapshot.machines, field);
-    let weight = |value: &String| {
-        let lost = total(machines[value.as_str()].iter().map(|one| used[*one]));
-        let parts = Dimension::ALL.map(|name| match totals[name] {
-            0 => 0,
-            total => (i128::from(lost[name]) << 40) / i128::from(total),
-        });
-        parts.into_iter().max().unwrap_or(0)
-    };
-    let mut heaviest: Vec<(i128, usize)> = values.iter().map(weight).zip(0..).collect();
-    heaviest.sort_by_key(|(weight, place)| (-*weight, *place));
-    let mut chosen: Vec<usize> = heaviest
-        .iter()
-        .take(times)
-        .map(|(_, place)| *place)
-        .collect();
-    chosen.sort_unstable();
-    chosen
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+    /// The domains by the largest part that their tasks request of any resource of the cluster.
+    fn heaviest_first(&self, machines: &[Machine]) -> Vec<usize> {
+        let totals = total(machines.iter().map(|m| Amounts::of_capacity(&m.capacity)));
+        let weight = |domain: &Domain| {
+            let parts = Dimension::ALL.map(|name| match totals[name] {
+                0 => 0,
+                total => (i128::from(domain.used[name]) << 40) / i128::from(total),
+            });
+            parts.into_iter().max().unwrap_or(0)
+        };
+        let mut order = Vec::from_iter(0..self.domains.len());
+        order.sort_by_cached_key(|domain| -weight(&self.domains[*domain]));
+        order
+    }
 
-    #[test]
-    fn few_combinations_are_all_there() {
-        let pairs = combinations(4, 2).unwrap();
-        assert_eq!(pairs.len(), 6);
-        assert_eq!((&pairs[0][..], &pairs[5][..]), (&[0, 1][..], &[2, 3][..]));
-        assert_eq!(combinations(64, 1).unwrap().len(), 64);
-        assert_eq!(combinations(65, 1), None);
-        assert_eq!(combinations(1000, 3), None);
+    /// The machines of a loss, and if there are unsure ones, a second list that includes those.
+    fn variants(&self, loss: &[usize]) -> Vec<Vec<usize>> {
+        let domains = || loss.iter().map(|domain| &self.domains[*domain]);
+        let mut lost = BTreeSet::from_iter(self.always.iter().copied());
+        lost.extend(domains().flat_map(|domain| &domain.machines));
+        let mut variants = vec![Vec::from_iter(lost.iter().copied())];
+        lost.extend(domains().flat_map(|domain| &domain.unsure));
+        if lost.len() > variants[0].len() {
+            variants.push(Vec::from_iter(lost));
+        }
+        variants
+    }
+
+    /// The least margin of each loss with any seed.
+    fn margins(&self, losses: &[Vec<usize>]) -> Result<Vec<Margin>, PlanError> {
+        let mut margins = vec![Margin::UNLIMITED; losses.len()];
+        for seed in self.any.seeds.clone() {
+            let settings = self.settings.with_seed(seed);
+            let (before, _) = self.simulator.losing(self.changes, &[], &settings)?;
+            let mut room = FreeRoom::new(self.simulator.cluster(self.changes, &settings)?);
+            for (margin, loss) in margins.iter_mut().zip(losses) {
+                // Room for the lost tasks does not help if the other changes fail.
+                margin.is_proven &= before.survives;
+                for lost in self.variants(loss) {
+                    *margin = margin.min(room.margin(&lost));
+                }
+            }
+        }
+        Ok(margins)
+    }
+
+    /// Simulates a loss with each seed, and adds the steps for the first seed to `steps`.
+    fn survives(&self, loss: &[usize], steps: &mut u64) -> Result<bool, PlanError> {
+        for lost in self.variants(loss) {
+            for seed in self.any.seeds.clone() {
+                let settings = self.settings.with_seed(seed);
+                let (answer, used) = self.simulator.losing(self.changes, &lost, &settings)?;
+                if seed == *self.any.seeds.start() {
+                    *steps += used as u64;
+                }
+                if !answer.survives {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
     }
 }

@@ -96,6 +96,30 @@ impl<'a> Simulator<'a> {
         let plan = self.plan(changes)?;
         // An added machine is lost as well, for example if it is in a rack that is lost.
         let lost = changes.lost(&plan.empty.machines)?;
+        let (answer, steps) = self.losing(changes, &lost, settings)?;
+        self.charge(steps);
+        Ok(answer)
+    }
+
+    /// The cluster after all changes except losses.
+    pub(super) fn cluster(
+        &self,
+        changes: &Changes,
+        settings: &Settings,
+    ) -> Result<Cluster, PlanError> {
+        let plan = self.plan(changes)?;
+        Ok(self.before_loss(&plan, changes, settings)?.cluster)
+    }
+
+    /// Simulates the changes with the loss of these machines, which must be sorted. Also returns
+    /// the steps for the loss, which are not charged to the budget.
+    pub(super) fn losing(
+        &self,
+        changes: &Changes,
+        lost: &[usize],
+        settings: &Settings,
+    ) -> Result<(Answer, usize), PlanError> {
+        let plan = self.plan(changes)?;
         let BeforeLoss {
             mut cluster,
             mut stages,
@@ -103,10 +127,10 @@ impl<'a> Simulator<'a> {
             ..
         } = self.before_loss(&plan, changes, settings)?;
         if !lost.is_empty() {
-            cluster.lose(&lost)?;
+            cluster.lose(lost)?;
             stages.push(at_rest(&mut cluster, "lost", settings)?);
         }
-        self.charge(cluster.steps as usize + 150 * plan.totals.len() + 5 * plan.units.len());
+        let steps = cluster.steps as usize + 150 * plan.totals.len() + 5 * plan.units.len();
         let is_lost = |(machine, _)| lost.binary_search(&machine).is_ok();
         let hit = plan
             .units
@@ -137,7 +161,7 @@ impl<'a> Simulator<'a> {
             .map(|(was, is)| is.waits.saturating_sub(was.waits))
             .sum();
         answer.survives = answer.more_waiting == 0 && answer.refused.is_empty();
-        Ok(answer)
+        Ok((answer, steps))
     }
 
     fn before_loss(

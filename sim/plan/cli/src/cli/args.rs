@@ -58,7 +58,8 @@ pub(super) enum Command {
     /// (with any plan), `moves`, `cost`, `freed`; `spare` to `spare_at_most` (how many of the
     /// others may then fail, any one of them). With --moves: `groups`, `benefit`, `cost`, `before`
     /// and `after` (computed anew from the moved tasks), `violations_after` (spread), `places`
-    /// (room), `moves_at_least` (both). With either: `violations`.
+    /// (room), `moves_at_least` (both). With either: `violations`. With --survive:
+    /// `outcome`, as in what-if.
     Compact(Compact),
     /// The cheapest mix of machine types for a workload, now and as it grows.
     ///
@@ -73,10 +74,13 @@ pub(super) enum Command {
     /// What happens to the running tasks when machines are lost or added, applications grow, or
     /// weights and quota change.
     ///
-    /// JSON: `survives` (in all futures); `how` (losses were chosen); `best_cases` (for each loss
+    /// JSON: `outcome` (`survives`, `does_not_survive` or `cannot_tell`); `survives` (in all that
+    /// was tried); `losses` (how many were `tried`, and are `possible`); `how` (losses were
+    /// chosen); `best_cases` (for each loss
     /// that is not survived: the `least` and `most` tasks without a place, the same
     /// `without_moves`, running tasks to be `moved`, constraints with `too_few` values left);
-    /// `futures` (for each loss and seed: `lost`, `seed`, `survives`, `hit` for tasks that ran
+    /// `futures` (of over 64 losses only the worst;
+    /// for each loss and seed: `lost`, `seed`, `survives`, `hit` for tasks that ran
     /// there, `ended` for those of daemons, `refused`, `notes`, `stages`). The stages `now`,
     /// `changed` and `lost` each have a `state`: `machines`, `runs`, `waits`, `frag_pct`, `roles`
     /// (share, guarantee, limit), `applications`, `waiting` (why), `headroom`.

@@ -14,6 +14,7 @@ mod replay;
 mod session;
 mod source;
 mod steps;
+mod verdict;
 mod what_if;
 
 use args::{Arguments, Command};

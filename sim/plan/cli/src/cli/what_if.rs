@@ -4,6 +4,7 @@ use super::mend::{Mend, Run};
 use super::outputs::Outputs;
 use super::session::{self, Done, Session};
 use super::source::{Filled, Filling, Source, doubts};
+use super::verdict::Evidence;
 use crate::report::what_if::{Futures, sentences, tables};
 use crate::report::{Headline, Step, words::first_of};
 use crate::yaml::read_changes;
@@ -23,8 +24,8 @@ use tepui_plan::input::{Given, Wanted};
 use tepui_render::{say, say_part};
 use tepui_scenario::units::parse_seeds;
 use tepui_what_if::{
-    Addition, Answer, BestCase, Changes, Growth, Loss, QuotaChange, Settings, Simulator,
-    WeightChange, any, losing_too, unsure,
+    Addition, Answer, AnyLoss, BestCase, Changes, DRAWS_MAX, Growth, Loss, Losses, QuotaChange,
+    Settings, Simulator, WeightChange, losing_too, unsure,
 };
 
 /// The text output lists at most this many futures. A future is a set of changes that is simulated.
@@ -46,7 +47,8 @@ const SIZE_MIN: usize = 500;
 #[derive(Debug, Args)]
 #[command(
     after_help = "The cluster is simulated with the master's own allocator.\n\
-    Exit status: 0 it survives, 1 bad flags, or input that allows no verdict, 2 it does not."
+    Exit status: 0 it survives, 1 bad flags, or input that allows no verdict, 2 it does not, \
+    7 cannot tell, because there are too many losses to try (see also --strict)."
 )]
 pub(super) struct WhatIf {
     #[command(flatten)]
@@ -69,10 +71,14 @@ pub(super) struct WhatIf {
     /// With --lose-any: how many of them are lost together.
     #[arg(long, value_name = "K", default_value_t = 1, requires = "lose_any")]
     times: usize,
-    /// With --lose-any and --times: how many combinations are drawn at random, if there are too
-    /// many to try all.
-    #[arg(long, value_name = "N", default_value_t = 10, requires = "lose_any")]
-    draws: usize,
+    /// With --lose-any: simulate this many random losses beside the likely worst ones, at most a
+    /// million. By default, all losses are tried as long as that takes about ten seconds.
+    #[arg(long, value_name = "N", requires = "lose_any")]
+    draws: Option<usize>,
+    /// Exit with 7 whenever the answer is "cannot tell": also if --draws leaves out losses, or if
+    /// the input has rules that are not modelled.
+    #[arg(long)]
+    strict: bool,
     /// Add machines like the one of this name, or like those with this attribute `type`, also with
     /// other attributes (`m1,rack=r9*3`), or with these resources (`cpus=32,mem=65536*3`); may be
     /// given more than once.
@@ -117,24 +123,39 @@ impl WhatIf {
         Ok(changes)
     }
 
-    /// The futures to simulate, how they were chosen, and a name for all of them together.
+    /// The futures to simulate, and with `--lose-any` the losses that they stand for.
     fn futures(
         &self,
-        changes: Changes,
-        snapshot: &Snapshot,
-    ) -> Result<(Vec<Changes>, String, Option<String>), PlanError> {
+        simulator: &Simulator<'_>,
+        settings: &Settings,
+    ) -> Result<(Vec<Changes>, Option<Losses>), PlanError> {
+        let changes = self.changes()?;
         let Some(field) = &self.lose_any else {
-            return Ok((vec![changes], String::new(), None));
+            return Ok((vec![changes], None));
         };
-        let drawn = (self.draws, self.filling.seed);
-        let losses = any(snapshot, field, self.times, drawn)?;
-        let future = |lose: Vec<Loss>| {
-            let mut future = changes.clone();
-            future.lose.extend(lose);
-            future
+        let any = AnyLoss {
+            field: field.clone(),
+            times: self.times,
+            draws: self.draws,
+            seeds: self.seeds.clone().unwrap_or(settings.seed..=settings.seed),
         };
-        let futures = losses.sets.into_iter().map(future).collect();
-        Ok((futures, losses.how, losses.all))
+        let losses = simulator.losses(&any, &changes, settings)?;
+        Ok((futures(&changes, &losses), Some(losses)))
+    }
+
+    fn evidence<'a>(
+        &self,
+        survived: bool,
+        losses: Option<&'a Losses>,
+        given: &'a Given,
+    ) -> Evidence<'a> {
+        Evidence {
+            survived,
+            losses,
+            unmodelled: &given.unmodelled,
+            wants_sample: self.draws.is_some(),
+            is_strict: self.strict,
+        }
     }
 
     fn settings(&self, given: &Given, filled: &Filled) -> Result<Settings, PlanError> {
@@ -159,23 +180,16 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
     let given = input.given(session.ask, filling.policy)?;
     let filled = input.filled(&given, filling)?;
     let (snapshot, budget) = (&filled.snapshot, &session.budget);
-    let (futures, mut how, all) = arguments.futures(arguments.changes()?, snapshot)?;
     let settings = arguments.settings(&given, &filled)?;
     let seeds = arguments.seeds.as_ref();
-    let size = (snapshot.machines.len().max(SIZE_MIN)).max(snapshot.running.len() / 10);
-    let times = seeds
-        .map_or(0, |seeds| seeds.end() - seeds.start())
-        .saturating_add(1);
-    budget.by_default((STEPS_EACH * size as u64).saturating_mul(times));
+    budget.by_default(usual_steps(snapshot, seeds));
     let simulator = Simulator::new((snapshot, &filled.pending), given.platform, budget)?;
+    let (futures, losses) = arguments.futures(&simulator, &settings)?;
+    let mut how = losses.as_ref().map_or(String::new(), |one| one.how.clone());
     let (changes, answers) = simulate(&simulator, &futures, seeds, &settings)?;
     let survives = answers.iter().all(|answer| answer.survives);
-    let mut doubt = check_unsure(
-        arguments,
-        (snapshot, &simulator),
-        (&futures, survives),
-        &settings,
-    )?;
+    let unsure = with_unsure(snapshot, &futures, arguments.lose_any.as_deref());
+    let mut doubt = check_unsure(&unsure, &simulator, survives, seeds, &settings)?;
     if let left_out @ 1.. = futures.len().saturating_sub(answers.len()) {
         let losses = by_number(&left_out, "loss was", "losses were");
         doubt += &format!(" The budget ended before {left_out} more {losses} simulated.");
@@ -187,11 +201,12 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
     let futures = Futures {
         answers: &answers,
         how: &how,
-        all: all.as_deref(),
+        losses: losses.as_ref(),
         best_cases: &best_cases,
     };
+    let evidence = arguments.evidence(survives, losses.as_ref(), &given);
     let mut headline = Headline {
-        verdict: futures.verdict() + &doubt,
+        verdict: evidence.headline(&futures.verdict()) + &doubt,
         baseline: input.baseline(&given, filling, &filled),
         notes: doubts(&given, snapshot),
         next: Vec::new(),
@@ -203,11 +218,15 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
             headline.notes.extend(mend.notes());
             headline.next = mend.steps(input, filling, &session.outputs);
         }
-        None => headline.next.push(lose_more(arguments)),
+        None => headline
+            .next
+            .push(lose_more(arguments, losses.as_ref(), session)),
     }
     let json = || {
         vec![json!({
+            "outcome": evidence.verdict(),
             "survives": survives,
+            "losses": losses.as_ref().map(coverage),
             "policy": filled.policy.to_string(),
             "agent_order": arguments.agent_order.to_string(),
             "how": how,
@@ -215,49 +234,93 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
             "best_cases": best_cases,
         })]
     };
-    session.answer(session::Answer {
+    let status = session.answer(session::Answer {
         headline,
         fits: survives,
         inputs: &|| input.described(&given.workload(), &given.notes),
         report: &|| futures.report(),
         json: &json,
         details: &|| show(&futures),
-    })
+    })?;
+    Ok(evidence.status(status))
 }
 
-/// Simulates the futures again with the machines that may be a part of their losses. Returns a
-/// sentence for the verdict, which is empty if there are none.
-///
-/// # Errors
-/// If the verdict depends on these machines.
-fn check_unsure(
-    arguments: &WhatIf,
-    (snapshot, simulator): (&Snapshot, &Simulator<'_>),
-    (futures, survives): (&[Changes], bool),
-    settings: &Settings,
-) -> Result<String, PlanError> {
+fn usual_steps(snapshot: &Snapshot, seeds: Option<&RangeInclusive<u64>>) -> u64 {
+    let size = (snapshot.machines.len().max(SIZE_MIN)).max(snapshot.running.len() / 10);
+    let times = seeds
+        .map_or(0, |seeds| seeds.end() - seeds.start())
+        .saturating_add(1);
+    (STEPS_EACH * size as u64).saturating_mul(times)
+}
+
+fn coverage(losses: &Losses) -> serde_json::Value {
+    json!({ "tried": losses.tried(), "possible": losses.possible })
+}
+
+/// The changes with each of the losses.
+pub(super) fn futures(changes: &Changes, losses: &Losses) -> Vec<Changes> {
+    let future = |lose: &Vec<Loss>| {
+        let mut future = changes.clone();
+        future.lose.extend_from_slice(lose);
+        future
+    };
+    losses.sets.iter().map(future).collect()
+}
+
+/// Futures that also lose the machines that may be a part of their losses.
+pub(super) struct Unsure<'a> {
+    pub(super) futures: Vec<Changes>,
+    hosts: BTreeSet<&'a str>,
+    /// The attributes that are missing on these hosts, or spelt in another way.
+    fields: BTreeSet<&'a str>,
+}
+
+/// `any` is the field of `--lose-any`.
+pub(super) fn with_unsure<'a>(
+    snapshot: &'a Snapshot,
+    futures: &'a [Changes],
+    any: Option<&str>,
+) -> Unsure<'a> {
     let (mut worse, mut hosts, mut fields) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
     for future in futures {
         let mut more = Vec::new();
         for loss in &future.lose {
-            let is_any = arguments.lose_any.as_ref() == Some(&loss.field);
-            let found = unsure(&snapshot.machines, loss, is_any);
+            let found = unsure(&snapshot.machines, loss, any == Some(&loss.field));
             fields.extend(found.first().map(|_| loss.field.as_str()));
             more.extend(found);
         }
         hosts.extend(more.iter().map(|machine| machine.host()));
         worse.extend(more.first().map(|_| losing_too(future, &more)));
     }
-    if hosts.is_empty() {
+    Unsure {
+        futures: worse,
+        hosts,
+        fields,
+    }
+}
+
+/// Simulates the unsure futures. Returns a sentence for the verdict, which is empty if there are
+/// none.
+///
+/// # Errors
+/// If the verdict depends on the unsure machines.
+fn check_unsure(
+    unsure: &Unsure<'_>,
+    simulator: &Simulator<'_>,
+    survives: bool,
+    seeds: Option<&RangeInclusive<u64>>,
+    settings: &Settings,
+) -> Result<String, PlanError> {
+    if unsure.hosts.is_empty() {
         return Ok(String::new());
     }
-    let which = first_of(hosts, 1, |more| format!(" and {more} more"));
-    let field = Vec::from_iter(fields).join(" or ");
+    let which = first_of(&unsure.hosts, 1, |more| format!(" and {more} more"));
+    let field = Vec::from_iter(unsure.fields.iter().copied()).join(" or ");
     let doubt = format!("{field} of {which} is missing, or spelt in another way");
     if !survives {
         return Ok(format!(" It may be worse: the {doubt}."));
     }
-    let (_, answers) = simulate(simulator, &worse, arguments.seeds.as_ref(), settings)?;
+    let (_, answers) = simulate(simulator, &unsure.futures, seeds, settings)?;
     if answers.iter().all(|answer| answer.survives) {
         return Ok(format!(
             " The {doubt}; it also survives if they are lost too."
@@ -271,7 +334,7 @@ fn check_unsure(
 
 /// Simulates the futures with each of these seeds. Without seeds, each future is simulated with one
 /// seed, and then the worst with more, if the seed can matter. Returns each future and its answer.
-fn simulate<'a>(
+pub(super) fn simulate<'a>(
     simulator: &Simulator<'_>,
     futures: &'a [Changes],
     seeds: Option<&RangeInclusive<u64>>,
@@ -323,7 +386,15 @@ fn best_cases(simulator: &Simulator<'_>, runs: &[Run<'_>]) -> Result<Vec<BestCas
     Ok(found.into_values().flatten().collect())
 }
 
-fn lose_more(arguments: &WhatIf) -> Step {
+fn lose_more(arguments: &WhatIf, losses: Option<&Losses>, session: &Session<'_>) -> Step {
+    if let Some(losses) = losses
+        && losses.is_sample()
+        && arguments.draws.is_none()
+    {
+        let draws = losses.possible.min(DRAWS_MAX as u64);
+        let command = format!("{} --draws {draws} --strict", session.outputs.command);
+        return Step::new("Try more losses, however long it takes", command);
+    }
     let any = arguments.lose_any.as_deref().unwrap_or("host");
     let times = match arguments.lose_any {
         Some(_) => arguments.times + 1,

@@ -124,10 +124,12 @@ pub(super) fn of_one(outcome: &Outcome<'_>, title: &str) -> String {
     [vec![first], too_few].concat().join(" ")
 }
 
-/// Sentences about several losses, called `cases`, of which the cluster does not survive all.
-pub(super) fn of_many(outcomes: &[Outcome<'_>], cases: &str) -> String {
-    let held = outcomes.iter().filter(|one| one.survives).count();
-    let all = count(outcomes.len());
+/// Sentences about several losses, called `cases`, of which the cluster does not survive all. It
+/// survives `unlisted` more than those in `outcomes`.
+pub(super) fn of_many(outcomes: &[Outcome<'_>], unlisted: usize, cases: &str) -> String {
+    let held = outcomes.iter().filter(|one| one.survives).count() + unlisted;
+    let tried = outcomes.len() + unlisted;
+    let all = count(tried);
     let failed: Vec<&Outcome<'_>> = outcomes.iter().filter(|one| !one.survives).collect();
     let with = |is_it: fn(Reason) -> bool| -> Vec<&Outcome<'_>> {
         let found = failed.iter().filter(|one| is_it(one.reason()));
@@ -154,8 +156,8 @@ pub(super) fn of_many(outcomes: &[Outcome<'_>], cases: &str) -> String {
     }
     sentences.extend(too_few(outcomes));
     let after = |group: &[&Outcome<'_>]| match group.len() {
-        many if many == outcomes.len() => format!("After each of {all} {cases}"),
-        many if many > 1 && many + no_place.len() == outcomes.len() => {
+        many if many == tried => format!("After each of {all} {cases}"),
+        many if many > 1 && many + no_place.len() == tried => {
             format!("After the other {} {cases}", count(many))
         }
         _ => format!("After the loss of {}", names(group)),

@@ -55,6 +55,12 @@ impl Emptied<'_> {
             let most = self.most();
             return format!("No machine was found that can be switched off; {most}.");
         }
+        format!("{} {}", self.saving(), self.spare())
+    }
+
+    /// The part of the verdict that counts the machines and the moves.
+    #[must_use]
+    pub fn saving(&self) -> String {
         let idle = Some(self.idle()).filter(|idle| *idle > 0);
         let idle = idle.map_or("none".to_owned(), count);
         let moves = match self.drained.moves.len() {
@@ -65,11 +71,10 @@ impl Emptied<'_> {
             ),
         };
         format!(
-            "{} of {} can be switched off {moves}; {}. {}",
-            count(off),
+            "{} of {} can be switched off {moves}; {}.",
+            count(self.drained.freed.machines),
             counted(self.drained.machines.len(), "machine", "machines"),
-            self.most(),
-            self.spare()
+            self.most()
         )
     }
 

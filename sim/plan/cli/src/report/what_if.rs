@@ -2,12 +2,12 @@
 
 use super::figure::{groups, row, stacks};
 use super::losses::{self, Outcome, more_wait};
-use super::words::{counted, first_of};
+use super::words::{count, counted, first_of};
 use super::{Columns, Figure, Part, Report};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use tepui_render::{Table, Tone};
-use tepui_what_if::{Answer, BestCase, Waiting};
+use tepui_what_if::{Answer, BestCase, Losses, Waiting};
 
 pub use super::states::tables;
 
@@ -31,8 +31,9 @@ pub struct Futures<'a> {
     pub answers: &'a [Answer],
     /// How the losses were chosen; empty if the user named them.
     pub how: &'a str,
-    /// A name for all possible losses, such as `any one rack`, if all were simulated.
-    pub all: Option<&'a str>,
+    /// The losses that were checked, which may be more than those in `answers`. `None` if the user
+    /// named them.
+    pub losses: Option<&'a Losses>,
     /// How few tasks need to wait, for losses that the cluster does not survive.
     pub best_cases: &'a [BestCase],
 }
@@ -148,12 +149,16 @@ impl<'a> Futures<'a> {
             true => "futures",
             false => "losses",
         };
-        match (outcomes.as_slice(), self.all) {
-            ([_], _) if survives => format!("The cluster survives {}.", title(worst)),
-            ([one], _) => losses::of_one(one, &title(worst)),
-            (_, Some(lost)) if survives => format!("The cluster survives the loss of {lost}."),
-            (all, None) if survives => format!("The cluster survives all {} {cases}.", all.len()),
-            (all, _) => losses::of_many(all, cases),
+        let unlisted = self.losses.map_or(0, |losses| losses.survived);
+        let tried = outcomes.len() + unlisted;
+        match self.losses {
+            _ if tried == 1 && survives => format!("The cluster survives {}.", title(worst)),
+            _ if tried == 1 => losses::of_one(&outcomes[0], &title(worst)),
+            _ if !survives => losses::of_many(&outcomes, unlisted, cases),
+            Some(losses) if !losses.is_sample() => {
+                format!("The cluster survives the loss of {}.", losses.name)
+            }
+            _ => format!("The cluster survives these {} {cases}.", count(tried)),
         }
     }
 
@@ -275,7 +280,10 @@ impl<'a> Futures<'a> {
         }
         if self.are_many() {
             parts.push(Part {
-                heading: "Every loss".to_owned(),
+                heading: match self.losses {
+                    Some(losses) if losses.survived > 0 => "The worst losses".to_owned(),
+                    _ => "Every loss".to_owned(),
+                },
                 tables: vec![self.table(usize::MAX)],
                 ..Part::default()
             });

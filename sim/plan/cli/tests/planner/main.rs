@@ -24,6 +24,7 @@ mod purchases;
 mod reasons;
 mod rules;
 mod spread;
+mod survival;
 mod together;
 mod tools;
 mod waiting;

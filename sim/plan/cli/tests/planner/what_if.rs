@@ -10,7 +10,7 @@ use tepui_plan::cluster::{Machine, Order, Running, Snapshot, Task, Workload};
 use tepui_plan::replay::offers::{Appetite, Offers};
 use tepui_plan::replay::{replay, replay_offers};
 use tepui_plan::{PlanError, budget::Budget, input::Platform};
-use tepui_what_if::{Answer, Changes, Settings, Simulator, State, any};
+use tepui_what_if::{Answer, AnyLoss, Changes, Settings, Simulator, State};
 
 fn what_if(
     now: (&Snapshot, &[Task]),
@@ -219,7 +219,16 @@ fn what_fits_without_any_one_rack_survives() {
     };
     for (count, more) in [(4, 0), (5, 1), (6, 2)] {
         let snapshot = cluster(count);
-        let racks = any(&snapshot, "rack", 1, (10, 1)).unwrap();
+        let any = AnyLoss {
+            field: "rack".to_owned(),
+            times: 1,
+            draws: None,
+            seeds: 1..=1,
+        };
+        let budget = Budget::default();
+        let simulator = Simulator::new((&snapshot, &[]), Platform::Tepui, &budget).unwrap();
+        let racks = simulator.losses(&any, &Changes::default(), &settings());
+        let racks = racks.unwrap();
         assert_eq!(racks.sets.len(), 3);
         for lose in racks.sets {
             let changes = Changes {

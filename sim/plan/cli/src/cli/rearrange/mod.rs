@@ -1,18 +1,20 @@
 //! `tepui plan compact --drain` and `--moves`: which machines could be switched off, and which
 //! moves of tasks free the most for their cost.
 
+mod drained;
 mod json;
+mod spares;
+mod survive;
 
-use super::compact::{Compact, given_up, soft_flag};
+use super::compact::{Compact, given_up};
 use super::outputs::quoted;
 use super::session::{Answer, Done, Session};
 use super::source::doubts;
-use super::steps;
 use crate::report::moves::{Moved, room_verdict, spread_verdict, violated};
 use crate::report::rearrange::Emptied;
 use crate::report::{Baseline, Headline, Step};
 use clap::{Args, ValueEnum};
-use json::{drained_line, moves_line, violations_line};
+use json::{moves_line, violations_line};
 use serde_json::{Value, json};
 use tepui_core::placement::Measure;
 use tepui_plan::PlanError;
@@ -22,9 +24,9 @@ use tepui_plan::compact::drain::drain_within;
 use tepui_plan::compact::moves::{CostBy, Exempt, Move, Terms, carry_out};
 use tepui_plan::compact::room::{hosts_without, make_room};
 use tepui_plan::compact::spread::{Violation, least_moves, spread, violations};
-use tepui_plan::compact::{Soft, soften, usual_steps};
+use tepui_plan::compact::{soften, usual_steps};
 use tepui_plan::fit::demands;
-use tepui_plan::input::{Given, Platform, Wanted};
+use tepui_plan::input::{Given, Wanted};
 use tepui_render::{Table, say, say_part};
 
 /// The most tasks for which `--for-shape` makes room.
@@ -40,6 +42,14 @@ pub(super) struct Rearrange {
     /// itself, and as many as possible together.
     #[arg(long)]
     pub(super) drain: bool,
+    /// Like --drain, but keep enough machines on to survive the loss of any one `host`, or of any
+    /// one value of an attribute such as `rack`, as `what-if --lose-any` checks it. The exit status
+    /// is 2 if the cluster does not survive that now, and 7 if there are too many losses to try.
+    #[arg(long, value_name = "FIELD", conflicts_with = "moves")]
+    survive: Option<String>,
+    /// With --survive: also exit with 7 if the input has rules that are not modelled.
+    #[arg(long, requires = "survive")]
+    strict: bool,
     /// Show the moves of tasks that free the most for their cost, at most this many.
     #[arg(long, value_name = "N", conflicts_with = "drain")]
     pub(super) moves: Option<usize>,
@@ -90,9 +100,22 @@ enum CostName {
 }
 
 impl Rearrange {
-    /// Whether the user gave `--drain` or `--moves`.
+    /// Whether the user gave `--drain`, `--survive` or `--moves`.
     pub(super) fn is_wanted(&self) -> bool {
-        self.drain || self.moves.is_some()
+        self.drain || self.survive.is_some() || self.moves.is_some()
+    }
+
+    /// The flags that exempt the same tasks and machines in another command.
+    fn flags(&self) -> String {
+        let mut flags = String::new();
+        for (flag, values) in [
+            ("--exempt-app", &self.exempt_app),
+            ("--exempt-role", &self.exempt_role),
+            ("--exempt-agent", &self.exempt_agent),
+        ] {
+            flags.extend(values.iter().map(|one| format!(" {flag} {}", quoted(one))));
+        }
+        flags
     }
 
     fn terms(&self, snapshot: &Snapshot) -> Result<Terms, PlanError> {
@@ -204,6 +227,9 @@ pub(super) fn run(arguments: &Compact, mut given: Given, session: &Session<'_>) 
     let (policy, terms) = (filled.policy, &asked.terms);
     let by = (&asked.measure, policy, filling.seed);
     let drained = &drain_within(snapshot, terms, by, &session.budget);
+    if let Some(field) = &wanted.survive {
+        return asked.show_surviving(field, drained, &filled);
+    }
     asked.show_drained(&Emptied {
         snapshot,
         drained,
@@ -365,67 +391,6 @@ impl Asked<'_> {
                 );
             },
         })
-    }
-
-    fn show_drained(&self, emptied: &Emptied<'_>) -> Done {
-        let mut next = self.switch_off(emptied);
-        if self.arguments.soft().is_none() && emptied.is_blocked_by_constraints() {
-            let (_, large) = soften(
-                &self.given.workload(),
-                Soft::Large,
-                &self.snapshot.daemons(),
-            );
-            let what = "See how many without the constraints of applications that run on most \
-                        machines";
-            let flags = format!("--drain{}", soft_flag(Soft::Large));
-            let step = Step::new(what, self.arguments.command("compact", &flags));
-            next.extend((!large.is_empty()).then_some(step));
-        }
-        let mut headline = self.headline(emptied.verdict(), next, false);
-        if self.given.platform != Platform::Tepui && emptied.drained.freed.machines > 0 {
-            headline.verdict = format!("{} {}", emptied.named(), headline.verdict);
-            let note = "the scheduler may choose other places than these moves. Drain one node at \
-                        a time, and check that no task waits.";
-            (headline.notes).extend((emptied.drained.cost > 0).then(|| note.to_owned()));
-        }
-        self.session.answer(Answer {
-            headline,
-            fits: true,
-            inputs: &|| self.inputs(),
-            report: &|| emptied.report(),
-            json: &|| vec![drained_line(emptied, &self.violations)],
-            details: &|| {
-                let lines = [emptied.lists(), emptied.summary()].concat();
-                lines.iter().for_each(|line| say::sentence(line));
-                print(&[emptied.moves(SHOWN_MAX)], emptied.drained.moves.len());
-            },
-        })
-    }
-
-    /// Suggests a command that drains each group of machines, if the input comes from a live
-    /// cluster. Otherwise suggests a command that simulates the loss of machines.
-    fn switch_off(&self, emptied: &Emptied<'_>) -> Vec<Step> {
-        let tepui = self.arguments.input.masters().map(|masters| {
-            let leader = masters.split(',').next().unwrap_or(masters);
-            let body =
-                r#"{\"type\":\"DRAIN_AGENT\",\"drain_agent\":{\"agent_id\":{\"value\":\"$id\"}}}"#;
-            format!(
-                "curl -L -H 'Content-Type: application/json' -d \"{body}\" http://{}/api/v1",
-                leader.trim_start_matches("http://")
-            )
-        });
-        let Some(drain) = self.given.platform.drain_command("\"$id\"").or(tepui) else {
-            let (input, filling) = (&self.arguments.input, self.arguments.filling());
-            return vec![steps::lose_any("the cluster as it is", input, &filling)];
-        };
-        let steps = emptied.groups().into_iter().map(|(group, machines)| {
-            let names: Vec<String> = machines.iter().map(|(_, one)| quoted(&one.name)).collect();
-            Step::new(
-                format!("Drain {group}, and switch them off once they are drained"),
-                format!("for id in {}; do {drain}; done", names.join(" ")),
-            )
-        });
-        steps.collect()
     }
 }
 

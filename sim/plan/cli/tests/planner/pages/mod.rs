@@ -25,7 +25,7 @@ pub fn ask(name: &str, files: &[(&str, &str)], command: &str) -> (u8, String) {
     let typed = words.chain([OsString::from("--html"), page.clone().into()]);
     let done = cli::run(typed, &|_, _| Err("no master is asked".to_owned()));
     let is_status = |code: &u8| format!("{:?}", ExitCode::from(*code)) == format!("{done:?}");
-    let status = (0..=2).find(is_status).expect("there are three");
+    let status = (0..=7).find(is_status).expect("it is a known status");
     let page = fs::read_to_string(page).unwrap_or_default();
     let page = without(&page, "<svg", "</svg>");
     (status, without(&page, " data-header=\"", "\""))

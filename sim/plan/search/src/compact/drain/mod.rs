@@ -17,7 +17,7 @@ use crate::grow::{Kept, kept};
 use crate::lists::total;
 use crate::place::bounds::by_shape;
 use pack::Packing;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use tepui_core::placement::{Amounts, Capacity, Free, Measure, Policy};
 use tepui_core::rng::mix;
@@ -64,6 +64,39 @@ pub struct Drained {
     pub spare: RangeInclusive<usize>,
     /// The resources of all machines with `together` set.
     pub freed: Sums,
+}
+
+impl Drained {
+    /// The same result with another plan: `moves` drain the machines in `off`. How many of the
+    /// others are spare is not known then.
+    #[must_use]
+    pub fn with_plan(
+        &self,
+        snapshot: &Snapshot,
+        terms: &Terms,
+        off: &BTreeSet<usize>,
+        moves: Vec<Move>,
+    ) -> Drained {
+        let mut machines = self.machines.clone();
+        let mut freed = Sums::default();
+        for (machine, one) in machines.iter_mut().enumerate() {
+            one.together = off.contains(&machine);
+            one.alone |= one.together;
+            // That was the reason in the other plan.
+            one.blocked_by = None;
+            if one.together {
+                freed.add(Amounts::of_capacity(&snapshot.machines[machine].capacity));
+            }
+        }
+        Drained {
+            spare: 0..=machines.len() - off.len(),
+            machines,
+            most: self.most,
+            cost: terms.cost_of(&moves),
+            moves,
+            freed,
+        }
+    }
 }
 
 /// Finds the machines that could be drained, with the default budget.

@@ -1,0 +1,74 @@
+//! The answer of `--survive`.
+
+use super::spares::Search;
+use super::{Asked, Emptied};
+use crate::cli::outputs::quoted;
+use crate::cli::session::Done;
+use crate::cli::source::Filled;
+use crate::cli::verdict::{Evidence, Verdict};
+use crate::report::Step;
+use std::collections::BTreeSet;
+use tepui_core::allocator::AgentOrder;
+use tepui_plan::compact::drain::Drained;
+use tepui_what_if::Settings;
+
+impl Asked<'_> {
+    /// Answers with the part of `tightest`, or another plan, that survives any loss of `field`.
+    pub(super) fn show_surviving(&self, field: &str, tightest: &Drained, filled: &Filled) -> Done {
+        let search = Search {
+            snapshot: self.snapshot,
+            pending: &filled.pending,
+            terms: &self.terms,
+            measure: &self.measure,
+            platform: self.given.platform,
+            field,
+            settings: Settings {
+                policy: filled.policy,
+                agent_order: AgentOrder::default(),
+                seed: self.arguments.filling().seed,
+                shapes: Vec::new(),
+            },
+            budget: &self.session.budget,
+        };
+        let plan = search.best(tightest)?;
+        let evidence = Evidence {
+            survived: plan.is_some(),
+            losses: plan.as_ref().and_then(|plan| plan.losses.as_ref()),
+            unmodelled: &self.given.unmodelled,
+            wants_sample: false,
+            is_strict: self.arguments.rearrange.strict,
+        };
+        let (off, moves) = match &plan {
+            Some(plan) => (plan.off.clone(), plan.moves.clone()),
+            None => (BTreeSet::new(), Vec::new()),
+        };
+        let mut drained = tightest.with_plan(self.snapshot, &self.terms, &off, moves);
+        if evidence.verdict() == Verdict::Survives {
+            // If the tasks of a whole rack have a place, so do those of each of its machines.
+            let left = *drained.spare.end();
+            drained.spare = left..=left;
+        }
+        let emptied = Emptied {
+            snapshot: self.snapshot,
+            drained: &drained,
+            policy: filled.policy,
+        };
+        let loss = format!("the loss of any one {field}");
+        let verdict = if plan.is_none() {
+            format!("No machine can be switched off: the cluster does not survive {loss} now.")
+        } else if off.is_empty() {
+            format!("No machine was found without which the cluster still survives {loss}.")
+        } else {
+            format!("{} Then the cluster survives {loss}.", emptied.saving())
+        };
+        let mut headline = self.drained_headline(&emptied, verdict);
+        headline.verdict = evidence.headline(&headline.verdict);
+        if off.is_empty() {
+            let flags = format!("--lose-any {}", quoted(field));
+            let command = self.arguments.command("what-if", &flags);
+            headline.next = vec![Step::new("See what each loss does now", command)];
+        }
+        let status = self.answer_drained(&emptied, headline, Some(evidence.verdict()))?;
+        Ok(evidence.status(status))
+    }
+}

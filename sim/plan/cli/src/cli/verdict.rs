@@ -1,0 +1,86 @@
+//! Decides whether a cluster survives, for all commands that simulate losses.
+
+use crate::report::words::{count, first_of};
+use serde::Serialize;
+use std::process::ExitCode;
+use tepui_plan::input::Unmodelled;
+use tepui_what_if::Losses;
+
+/// The exit status if the planner cannot tell.
+const EXIT_CANNOT_TELL: u8 = 7;
+
+/// The most rules that the first line names. A note has all of them.
+const RULES_MAX: usize = 2;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Verdict {
+    Survives,
+    DoesNotSurvive,
+    CannotTell,
+}
+
+/// What a verdict rests on.
+pub(super) struct Evidence<'a> {
+    /// Whether the cluster survived in every simulation.
+    pub(super) survived: bool,
+    /// `None` if the user named the machines to lose.
+    pub(super) losses: Option<&'a Losses>,
+    pub(super) unmodelled: &'a Unmodelled,
+    /// Whether the user gave the size of the sample.
+    pub(super) wants_sample: bool,
+    pub(super) is_strict: bool,
+}
+
+impl Evidence<'_> {
+    pub(super) fn verdict(&self) -> Verdict {
+        if !self.survived {
+            Verdict::DoesNotSurvive
+        } else if self.sample().is_some() || !self.unmodelled.0.is_empty() {
+            Verdict::CannotTell
+        } else {
+            Verdict::Survives
+        }
+    }
+
+    /// The exit status. `usual` is the one that only says whether all simulations were survived.
+    pub(super) fn status(&self, usual: ExitCode) -> ExitCode {
+        // Existing scripts rely on status 0 for a sample that they ask for, and for notes.
+        let is_unexpected = self.sample().is_some() && !self.wants_sample;
+        if self.verdict() == Verdict::CannotTell && (self.is_strict || is_unexpected) {
+            return ExitCode::from(EXIT_CANNOT_TELL);
+        }
+        usual
+    }
+
+    /// The first line of the answer, from a sentence about what was simulated.
+    pub(super) fn headline(&self, simulated: &str) -> String {
+        match (self.verdict(), self.sample()) {
+            (Verdict::CannotTell, sample) => {
+                let gaps = Vec::from_iter(sample.into_iter().chain(self.rules())).join("; ");
+                format!("Cannot tell ({gaps}). As far as simulated: {simulated}")
+            }
+            (Verdict::DoesNotSurvive, Some(sample)) => {
+                format!("Not all losses are survived ({sample}). {simulated}")
+            }
+            _ => simulated.to_owned(),
+        }
+    }
+
+    /// `9 of 100 tried`, unless all possible losses were.
+    fn sample(&self) -> Option<String> {
+        let losses = self.losses?;
+        let possible = match usize::try_from(losses.possible) {
+            Ok(possible) if possible < i64::MAX as usize => count(possible),
+            _ => "very many".to_owned(),
+        };
+        let text = format!("{} of {possible} tried", count(losses.tried()));
+        losses.is_sample().then_some(text)
+    }
+
+    fn rules(&self) -> Option<String> {
+        let rules = &self.unmodelled.0;
+        let names = first_of(rules.keys(), RULES_MAX, |more| format!(", and {more} more"));
+        (!rules.is_empty()).then(|| format!("not modelled: {names}"))
+    }
+}

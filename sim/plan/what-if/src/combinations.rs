@@ -1,0 +1,65 @@
+//! Ways to choose `times` of `0..count`. Each is sorted.
+
+use std::collections::BTreeSet;
+use tepui_core::rng::SplitMix64;
+
+/// How many there are; `u64::MAX` if there are at least that many.
+pub(super) fn number(count: usize, times: usize) -> u64 {
+    let mut ways: u128 = 1;
+    for chosen in 0..times.min(count - times) {
+        ways = ways * (count - chosen) as u128 / (chosen + 1) as u128;
+        if ways > u128::from(u64::MAX) {
+            return u64::MAX;
+        }
+    }
+    ways as u64
+}
+
+/// All of them, in ascending order.
+pub(super) fn all(count: usize, times: usize) -> Vec<Vec<usize>> {
+    let mut chosen = Vec::from_iter(0..times);
+    let mut all = vec![chosen.clone()];
+    while let Some(place) = (0..times).rfind(|place| chosen[*place] < count - times + place) {
+        let next = chosen[place] + 1;
+        chosen.splice(place.., next..next + times - place);
+        all.push(chosen.clone());
+    }
+    all
+}
+
+/// Adds random ones until there are `wanted`, which must not exceed their [`number`].
+pub(super) fn draw(
+    drawn: &mut BTreeSet<Vec<usize>>,
+    wanted: usize,
+    (count, times): (usize, usize),
+    random: &mut SplitMix64,
+) {
+    assert!(wanted as u64 <= number(count, times));
+    while drawn.len() < wanted {
+        // Floyd's algorithm needs one random number for each member.
+        let mut chosen = BTreeSet::new();
+        for last in count - times..count {
+            if !chosen.insert(random.below(last + 1)) {
+                chosen.insert(last);
+            }
+        }
+        drawn.insert(Vec::from_iter(chosen));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_numbers_and_draws_agree() {
+        for (count, times, ways) in [(4, 2, 6), (65, 1, 65), (9, 9, 1), (30, 28, 435)] {
+            let listed = all(count, times);
+            assert_eq!((listed.len(), number(count, times)), (ways, ways as u64));
+            let mut drawn = BTreeSet::new();
+            draw(&mut drawn, ways, (count, times), &mut SplitMix64::new(1));
+            assert_eq!(Vec::from_iter(drawn), listed);
+        }
+        assert_eq!(number(20_000, 100), u64::MAX);
+    }
+}

@@ -1,0 +1,238 @@
+//! Proves without a simulation that the tasks of lost machines all start again.
+//!
+//! A waiting task starts as long as one machine has room for it and its constraints allow that
+//! machine. Only the other lost tasks can take such a machine away. So if it would take more tasks
+//! to fill all these machines than were lost, the order of the offers does not matter.
+
+use super::cluster::{Cluster, Standing};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tepui_core::placement::{Amounts, Free, Shape, times};
+use tepui_plan::cluster::roles::covers;
+use tepui_plan::cluster::{Constraint, Machine, per_host};
+
+/// The allocator does not offer a machine that has less than this, and little memory.
+const OFFERED_CPU_MILLI: i64 = 10;
+
+/// The machines with room for a shape are remembered if there are at most this many. If there are
+/// more, a search through all machines ends early.
+const REMEMBERED_MAX: usize = 512;
+
+/// How much room the tasks of some lost machines have elsewhere.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Margin {
+    /// Whether all of them start again, in any order.
+    pub(super) is_proven: bool,
+    /// The fewest other places that one of them has. Counting ends when there are enough.
+    pub(super) places: usize,
+}
+
+impl Margin {
+    /// The margin if no task needs a place.
+    pub(super) const UNLIMITED: Margin = Margin {
+        is_proven: true,
+        places: usize::MAX,
+    };
+
+    pub(super) fn min(self, other: Margin) -> Margin {
+        Margin {
+            is_proven: self.is_proven && other.is_proven,
+            places: self.places.min(other.places),
+        }
+    }
+}
+
+/// The free room of a cluster at rest.
+pub(super) struct FreeRoom {
+    cluster: Cluster,
+    /// The running tasks by machine.
+    tasks: Vec<Vec<usize>>,
+    /// By request: whether a quota, or a waiting instance, may keep such a task from starting.
+    needs_simulation: Vec<bool>,
+    /// The applications in which an instance can forbid other machines than its own.
+    interacting: BTreeSet<Arc<str>>,
+    /// The machines with room for each shape; `None` if there are many.
+    fitting: BTreeMap<Shape, Option<Vec<usize>>>,
+}
+
+/// The lost tasks, as far as they can take room from one of them.
+struct Rivals {
+    count: usize,
+    /// The most that one of them requests of each resource.
+    largest: Amounts,
+    /// Whether one of them is enough to make a machine useless, whatever is left there.
+    is_one_enough: bool,
+}
+
+impl FreeRoom {
+    pub(super) fn new(cluster: Cluster) -> FreeRoom {
+        let plan = cluster.plan.clone();
+        let mut tasks = vec![Vec::new(); plan.totals.len()];
+        let mut waiting = BTreeSet::new();
+        for (unit, standing) in cluster.standings.iter().enumerate() {
+            match standing {
+                Standing::Runs(machine) => tasks[*machine].push(unit),
+                Standing::Waiting => {
+                    waiting.insert(&plan.demand(&plan.units[unit]).application);
+                }
+                Standing::ToCome | Standing::Ended => {}
+            }
+        }
+        let needs_simulation = plan.requests.iter().map(|request| {
+            let demand = &request.demand;
+            // A guarantee holds resources back from all other roles.
+            let has_quota = cluster.roles.0.iter().any(|(role, settings)| {
+                !settings.guarantees.is_empty()
+                    || !settings.limits.is_empty() && covers(role, &demand.role)
+            });
+            let constraints = plan.empty.constraints_of(&demand.application);
+            let is_fixed = constraints.iter().all(Constraint::is_fixed);
+            has_quota || !is_fixed && waiting.contains(&demand.application)
+        });
+        FreeRoom {
+            needs_simulation: needs_simulation.collect(),
+            interacting: interacting(&cluster),
+            fitting: BTreeMap::new(),
+            tasks,
+            cluster,
+        }
+    }
+
+    /// The margin after the loss of these machines, which must be sorted.
+    pub(super) fn margin(&mut self, lost: &[usize]) -> Margin {
+        self.for_lost_tasks(lost, |cluster, machine, request| {
+            cluster.rules.remove(machine, &cluster.tenants[request]);
+        });
+        let margin = self.margin_without_them(lost);
+        self.for_lost_tasks(lost, |cluster, machine, request| {
+            cluster.rules.add(machine, &cluster.tenants[request]);
+        });
+        margin
+    }
+
+    fn for_lost_tasks(&mut self, lost: &[usize], each: impl Fn(&mut Cluster, usize, usize)) {
+        for machine in lost {
+            for unit in &self.tasks[*machine] {
+                let request = self.cluster.plan.units[*unit].request;
+                each(&mut self.cluster, *machine, request);
+            }
+        }
+    }
+
+    fn margin_without_them(&mut self, lost: &[usize]) -> Margin {
+        let plan = self.cluster.plan.clone();
+        let mut margin = Margin::UNLIMITED;
+        let mut requests = BTreeSet::new();
+        let mut instances: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut largest = Amounts::default();
+        for unit in lost.iter().flat_map(|machine| &self.tasks[*machine]) {
+            let unit = &plan.units[*unit];
+            if self.needs_simulation[unit.request] {
+                margin.is_proven = false;
+            }
+            if unit.ends {
+                continue;
+            }
+            let demand = plan.demand(unit);
+            requests.insert(unit.request);
+            *instances.entry(&demand.application).or_default() += 1;
+            for (resource, amount) in Amounts::of_shape(&demand.shape).iter() {
+                largest[resource] = largest[resource].max(amount);
+            }
+        }
+        let count = instances.values().sum();
+        for request in requests {
+            let demand = &plan.requests[request].demand;
+            let has_siblings = instances[&*demand.application] > 1;
+            let constraints = plan.empty.constraints_of(&demand.application);
+            let is_fixed = constraints.iter().all(Constraint::is_fixed);
+            let rivals = Rivals {
+                count,
+                largest,
+                // Sums say nothing about single GPUs.
+                is_one_enough: demand.shape.gpus > 0 || has_siblings && !is_fixed,
+            };
+            let places = self.places(request, lost, &rivals);
+            let interacts = has_siblings && self.interacting.contains(&demand.application);
+            margin = margin.min(Margin {
+                is_proven: places >= count && !interacts,
+                places,
+            });
+            if places == 0 {
+                break;
+            }
+        }
+        margin
+    }
+
+    /// How many rivals must start before a task of this request has no machine left.
+    fn places(&mut self, request: usize, lost: &[usize], rivals: &Rivals) -> usize {
+        let cluster = &self.cluster;
+        let tenant = &cluster.tenants[request];
+        let shape = Shape {
+            cpu_milli: tenant.shape().cpu_milli.max(OFFERED_CPU_MILLI),
+            ..*tenant.shape()
+        };
+        let machines = &cluster.plan.empty.machines;
+        // To leave out machines with reservations only makes the count too low.
+        let room = |machine: usize| {
+            let free = cluster.free[machine].as_ref()?;
+            let is_open = !machines[machine].closed && machines[machine].reserved.is_empty();
+            (is_open && free.fits(&shape)).then_some(free)
+        };
+        let few = self.fitting.entry(shape).or_insert_with(|| {
+            let fitting = (0..machines.len()).filter(|machine| room(*machine).is_some());
+            let fitting: Vec<usize> = fitting.take(REMEMBERED_MAX + 1).collect();
+            (fitting.len() <= REMEMBERED_MAX).then_some(fitting)
+        });
+        let candidates: &mut dyn Iterator<Item = usize> = match few {
+            Some(few) => &mut few.iter().copied(),
+            None => &mut (0..machines.len()),
+        };
+        let mut places = 0;
+        for machine in candidates {
+            let Some(free) = room(machine) else { continue };
+            if cluster.rules.waits(machine, tenant) || lost.binary_search(&machine).is_ok() {
+                continue;
+            }
+            places += rivals.needed_to_fill(free, &shape);
+            if places >= rivals.count {
+                break;
+            }
+        }
+        places
+    }
+}
+
+impl Rivals {
+    /// How many of them must start on a machine before a shape that fits there no longer does.
+    fn needed_to_fill(&self, free: &Free, shape: &Shape) -> usize {
+        if self.is_one_enough {
+            return 1;
+        }
+        let mut beside = Amounts::of_free(free);
+        beside -= Amounts::of_shape(shape);
+        let each = self.largest.iter();
+        let harmless = each.map(|(resource, amount)| times(beside[resource], amount));
+        harmless.fold(self.count as i64, i64::min) as usize + 1
+    }
+}
+
+/// The applications with a constraint that counts instances on several machines together.
+fn interacting(cluster: &Cluster) -> BTreeSet<Arc<str>> {
+    let snapshot = &cluster.plan.empty;
+    let hosts: BTreeSet<&str> = snapshot.machines.iter().map(Machine::host).collect();
+    let share_hosts = hosts.len() < snapshot.machines.len();
+    // `per_host` looks at every machine, and many applications have the same constraint.
+    let mut known = BTreeMap::new();
+    let mut is_local = |constraint: &Constraint| {
+        let is_per_host = || !share_hosts && per_host(constraint, &snapshot.machines).is_some();
+        constraint.is_fixed()
+            || *known
+                .entry(constraint.to_string())
+                .or_insert_with(is_per_host)
+    };
+    let all = snapshot.constraints.iter();
+    let all = all.filter(|(_, constraints)| !constraints.iter().all(&mut is_local));
+    all.map(|(application, _)| application.clone()).collect()
+}
