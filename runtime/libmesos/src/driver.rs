@@ -7,8 +7,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread::{self, ThreadId};
 use std::time::Duration;
-use tepui_mesos::protobuf::encode;
-use tepui_mesos::reflect::Message;
+use tepui_mesos_v1::protobuf::encode;
+use tepui_mesos_v1::reflect::Message;
 use tokio::sync::Notify;
 
 /// How much each queue holds. Beyond it, a caller waits, or no more events are read.

@@ -9,10 +9,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io;
 use std::time::{Duration, Instant};
-use tepui_mesos::protobuf::{decode, encode};
-use tepui_mesos::v1::executor::{Call, Event, call, event};
-use tepui_mesos::v1::task_status::{Reason, Source};
-use tepui_mesos::v1::{AgentId, ExecutorId, FrameworkId, TaskInfo, TaskState, TaskStatus};
+use tepui_mesos_v1::protobuf::{decode, encode};
+use tepui_mesos_v1::v1::executor::{Call, Event, call, event};
+use tepui_mesos_v1::v1::task_status::{Reason, Source};
+use tepui_mesos_v1::v1::{AgentId, ExecutorId, FrameworkId, TaskInfo, TaskState, TaskStatus};
 
 /// How often an agent that is restarting is asked.
 const RETRY: Duration = Duration::from_millis(100);

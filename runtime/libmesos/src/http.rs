@@ -10,8 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_http::Link;
 use tepui_http::secure::{Context, Expect};
-use tepui_mesos::reflect::Message;
-use tepui_mesos::{protobuf, recordio};
+use tepui_mesos_notation::recordio;
+use tepui_mesos_v1::protobuf;
+use tepui_mesos_v1::reflect::Message;
 
 /// How long a server may take to answer a call. Mesos' sessions in ZooKeeper last as long.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);

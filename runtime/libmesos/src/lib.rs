@@ -29,7 +29,7 @@ fn variable(name: &str) -> Option<String> {
 
 /// The value of an environment variable that has a duration, such as `5secs`.
 fn duration(name: &str) -> Result<Option<std::time::Duration>, String> {
-    let parsed = variable(name).map(|text| tepui_mesos::duration::parse(&text));
+    let parsed = variable(name).map(|text| tepui_mesos_notation::duration::parse(&text));
     parsed.transpose().map_err(|why| format!("{name}: {why}"))
 }
 

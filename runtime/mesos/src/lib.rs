@@ -9,11 +9,10 @@
 
 pub mod bytes;
 pub mod convert;
-pub mod duration;
 pub mod json;
 pub mod launch;
 pub mod media;
-pub mod recordio;
 pub mod secrets;
 
+pub use tepui_mesos_notation::{duration, recordio};
 pub use tepui_mesos_v1::{limits, protobuf, reflect, v1};

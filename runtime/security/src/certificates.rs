@@ -5,6 +5,7 @@
 mod key;
 
 pub use key::Key;
+pub use tepui_http::secure::from_pem;
 pub use tepui_http::secure::{Pin, key_digest};
 
 use crate::bytes::random;
@@ -15,8 +16,7 @@ use rcgen::{
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyUsagePurpose, SanType,
     SubjectPublicKeyInfo,
 };
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, DnsName, UnixTime};
+use rustls::pki_types::{DnsName, UnixTime};
 use std::net::IpAddr;
 use std::time::Duration;
 use tepui_http::secure::{Name, Trust, time};
@@ -392,18 +392,6 @@ pub fn to_pem(certificates: &[impl AsRef<[u8]>]) -> String {
         .iter()
         .map(|der| pem("CERTIFICATE", der.as_ref()));
     each.collect()
-}
-
-/// The certificates in a PEM file.
-///
-/// # Errors
-/// If the text has no certificate, or a damaged one.
-pub fn from_pem(text: &str) -> Result<Vec<Vec<u8>>, String> {
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
-    // The parser's errors quote the text, which may also contain a key.
-    let all = all.ok().filter(|all| !all.is_empty());
-    let all = all.ok_or("no valid certificate was found: one begins with 'BEGIN CERTIFICATE'")?;
-    Ok(all.iter().map(|der| der.to_vec()).collect())
 }
 
 fn pem(label: &str, der: &[u8]) -> String {

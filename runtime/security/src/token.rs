@@ -1,7 +1,7 @@
 //! Tokens, `tepui_PURPOSE_PIN_ID_SECRET`, and the passwords that people choose.
 
 use crate::api::{Issued, Purpose};
-use crate::bytes::{digest, hex, random, unhex};
+use crate::bytes::{digest, random};
 use ring::{hmac, pbkdf2};
 use std::fmt;
 use std::num::NonZero;
@@ -10,18 +10,19 @@ use std::time::{Duration, SystemTime};
 use tepui_core::access::{self, Bytes, Change, Grant, TokenId};
 use tepui_core::time::Wall;
 use tepui_http::secure::Pin;
+use tepui_http::secure::token::{self, TokenText};
 
-/// How every token begins.
-pub const PREFIX: &str = "tepui_";
+pub use token::PREFIX;
 
 /// How a ticket begins. A sealed value follows, which only masters can read.
 pub const TICKET_PREFIX: &str = "tepui_ticket_";
 
-const PURPOSES: [(Purpose, &str); 4] = [
-    (Purpose::Agent, "agent"),
-    (Purpose::Master, "master"),
-    (Purpose::Principal, "user"),
-    (Purpose::Login, "login"),
+/// In the order of their words in [`token::PURPOSES`].
+const PURPOSES: [Purpose; token::PURPOSES.len()] = [
+    Purpose::Agent,
+    Purpose::Master,
+    Purpose::Principal,
+    Purpose::Login,
 ];
 
 /// Each hash stores its own number, so this one can grow. An unoptimised build would take seconds
@@ -131,10 +132,14 @@ impl Token {
     /// The whole text.
     #[must_use]
     pub fn reveal(&self) -> String {
-        let purpose = PURPOSES.iter().find(|(one, _)| *one == self.purpose);
-        let (_, purpose) = purpose.expect("all purposes are listed");
-        let (pin, id, secret) = (self.pin, self.id, hex(&self.secret));
-        format!("{PREFIX}{purpose}_{pin}_{id}_{secret}")
+        let place = PURPOSES.iter().position(|one| *one == self.purpose);
+        let text = TokenText {
+            purpose: token::PURPOSES[place.expect("all purposes are listed")],
+            pin: self.pin,
+            id: self.id.0,
+            secret: self.secret,
+        };
+        text.reveal()
     }
 
     /// Whether this token has the secret of the stored one. The time does not depend on either.
@@ -158,22 +163,13 @@ impl FromStr for Token {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Token, String> {
-        let read = || {
-            let mut parts = text.trim().strip_prefix(PREFIX)?.splitn(4, '_');
-            let purpose = parts.next()?;
-            Some(Token {
-                purpose: PURPOSES.iter().find(|(_, name)| *name == purpose)?.0,
-                pin: parts.next()?.parse().ok()?,
-                id: parts.next().filter(|id| id.len() == 16)?.parse().ok()?,
-                secret: unhex(parts.next()?)?.try_into().ok()?,
-            })
-        };
-        read().ok_or_else(|| {
-            String::from(
-                "that is no token, or only a part of one, or it has a typing error: a token is \
-                 'tepui_' and four more parts, as `tepui token create` has printed it. Copy all of \
-                 it",
-            )
+        let text: TokenText = text.parse()?;
+        let place = token::PURPOSES.iter().position(|one| *one == text.purpose);
+        Ok(Token {
+            purpose: PURPOSES[place.expect("only these words are parsed")],
+            pin: text.pin,
+            id: TokenId(text.id),
+            secret: text.secret,
         })
     }
 }
@@ -203,6 +199,7 @@ pub fn is_password(password: &str, stored: &Bytes) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::bytes::hex;
 
     #[test]
     fn only_the_whole_token_matches_what_is_stored() {

@@ -13,12 +13,15 @@
 
 mod context;
 mod name;
+mod pem;
+pub mod token;
 mod trust;
 mod turns;
 mod wire;
 
 pub use context::{Context, Protocol, Setup};
 pub use name::{Arrival, Expect, Name, Peer, Unverified};
+pub use pem::from_pem;
 pub use trust::{Pin, Trust, key_digest, time};
 pub use wire::Wire;
 

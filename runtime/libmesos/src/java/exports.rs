@@ -15,7 +15,7 @@ use jni::{Env, EnvUnowned, JavaVM, sys};
 use nix::libc::{Elf64_Phdr, PT_GNU_EH_FRAME, PT_LOAD, dl_iterate_phdr, dl_phdr_info};
 use std::ffi::{c_int, c_void};
 use std::ptr::null_mut;
-use tepui_mesos::reflect::Message;
+use tepui_mesos_v1::reflect::Message;
 
 /// Declares native methods of one class. `$finish` turns the value of a body into the result.
 /// Arguments are objects unless they have a type.

@@ -10,8 +10,8 @@ mod natives;
 use jni::objects::{JByteArray, JObject, JString};
 use jni::strings::JNIString;
 use jni::{Env, errors, jni_sig, jni_str};
-use tepui_mesos::protobuf::decode;
-use tepui_mesos::reflect::Message;
+use tepui_mesos_v1::protobuf::decode;
+use tepui_mesos_v1::reflect::Message;
 
 type Result<T> = errors::Result<T>;
 

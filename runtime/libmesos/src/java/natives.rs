@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use tepui_mesos::protobuf::encode;
-use tepui_mesos::reflect::Message;
-use tepui_mesos::v1::offer::Operation;
-use tepui_mesos::v1::scheduler::Call;
+use tepui_mesos_v1::protobuf::encode;
+use tepui_mesos_v1::reflect::Message;
+use tepui_mesos_v1::v1::offer::Operation;
+use tepui_mesos_v1::v1::scheduler::Call;
 
 /// The release of Mesos whose native methods are all here.
 const VERSION: [i64; 3] = [1, 11, 0];

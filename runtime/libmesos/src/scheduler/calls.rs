@@ -1,11 +1,11 @@
 //! The calls that the methods of `SchedulerDriver` make. The session adds the framework's id.
 
 use crate::driver::{Driver, Order};
-use tepui_mesos::protobuf::decode;
-use tepui_mesos::v1::offer::{Operation, operation};
-use tepui_mesos::v1::scheduler::call::{self, Type};
-use tepui_mesos::v1::scheduler::{Call, OfferConstraints};
-use tepui_mesos::v1::{
+use tepui_mesos_v1::protobuf::decode;
+use tepui_mesos_v1::v1::offer::{Operation, operation};
+use tepui_mesos_v1::v1::scheduler::call::{self, Type};
+use tepui_mesos_v1::v1::scheduler::{Call, OfferConstraints};
+use tepui_mesos_v1::v1::{
     AgentId, ExecutorId, Filters, FrameworkInfo, OfferId, Request, TaskId, TaskInfo, TaskStatus,
 };
 

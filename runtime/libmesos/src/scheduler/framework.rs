@@ -6,12 +6,14 @@ use crate::{say, timestamp, variable};
 use nix::unistd::{Uid, User};
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
-use tepui_mesos::protobuf::encode;
-use tepui_mesos::v1::framework_info::capability::Type as Capability;
-use tepui_mesos::v1::scheduler::event::Subscribed;
-use tepui_mesos::v1::scheduler::{Call, Event, OfferConstraints, call};
-use tepui_mesos::v1::task_status::{Reason, Source};
-use tepui_mesos::v1::{AgentId, FrameworkInfo, OfferId, TaskId, TaskInfo, TaskState, TaskStatus};
+use tepui_mesos_v1::protobuf::encode;
+use tepui_mesos_v1::v1::framework_info::capability::Type as Capability;
+use tepui_mesos_v1::v1::scheduler::event::Subscribed;
+use tepui_mesos_v1::v1::scheduler::{Call, Event, OfferConstraints, call};
+use tepui_mesos_v1::v1::task_status::{Reason, Source};
+use tepui_mesos_v1::v1::{
+    AgentId, FrameworkInfo, OfferId, TaskId, TaskInfo, TaskState, TaskStatus,
+};
 
 /// How many launches are remembered until their first update.
 const LAUNCHES_MAX: usize = 100_000;

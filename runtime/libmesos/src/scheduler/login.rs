@@ -5,9 +5,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use std::sync::Arc;
+use tepui_http::secure::token::{PREFIX, TokenText};
 use tepui_http::secure::{Context, Setup};
-use tepui_mesos::v1::Credential;
-use tepui_security::token::{PREFIX, Token};
+use tepui_mesos_v1::v1::Credential;
 
 /// Names a file with the cluster's authority, as it did for libmesos.
 const AUTHORITY: &str = "LIBPROCESS_SSL_CA_FILE";
@@ -30,7 +30,7 @@ impl Login {
             None => variable("TEPUI_TOKEN").map(|text| ("TEPUI_TOKEN", text)),
         };
         let token = token.map(|(source, text)| {
-            text.parse::<Token>()
+            text.parse::<TokenText>()
                 .map_err(|why| format!("{source}: {why}"))
         });
         let token = token.transpose()?;
@@ -71,5 +71,5 @@ impl Login {
 fn authorities(path: &str) -> Result<Vec<Vec<u8>>, String> {
     let failed = |why: &dyn std::fmt::Display| format!("{AUTHORITY}={path}: {why}");
     let text = std::fs::read_to_string(path).map_err(|error| failed(&error))?;
-    tepui_security::certificates::from_pem(&text).map_err(|why| failed(&why))
+    tepui_http::secure::from_pem(&text).map_err(|why| failed(&why))
 }

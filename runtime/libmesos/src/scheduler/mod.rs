@@ -14,9 +14,9 @@ use search::{Search, Subscription};
 use std::cell::RefCell;
 use std::io;
 use std::time::Duration;
-use tepui_mesos::protobuf::encode;
-use tepui_mesos::v1::scheduler::{Call, Event, call::Type};
-use tepui_mesos::v1::{Credential, FrameworkInfo};
+use tepui_mesos_v1::protobuf::encode;
+use tepui_mesos_v1::v1::scheduler::{Call, Event, call::Type};
+use tepui_mesos_v1::v1::{Credential, FrameworkInfo};
 
 /// How many heartbeats may be missing, as Mesos advises.
 const HEARTBEATS_MISSED_MAX: f64 = 5.0;

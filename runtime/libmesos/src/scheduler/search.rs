@@ -8,8 +8,8 @@ use hyper::header::LOCATION;
 use std::collections::VecDeque;
 use std::io;
 use std::time::{Duration, Instant};
-use tepui_mesos::v1::scheduler::{Event, event::Subscribed};
-use tepui_node::net::find::Masters;
+use tepui_locator::find::Masters;
+use tepui_mesos_v1::v1::scheduler::{Event, event::Subscribed};
 
 const STREAM_ID: &str = "mesos-stream-id";
 

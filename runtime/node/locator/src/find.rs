@@ -156,7 +156,7 @@ impl Target {
     }
 
     /// Logs an error of [`Target::find`], unless the last attempt had the same one.
-    pub(super) fn warn(&self, error: &io::Error) {
+    pub fn warn(&self, error: &io::Error) {
         let (error, mut last) = (error.to_string(), self.last.lock());
         if error != last.logged {
             tracing::warn!("{error}");

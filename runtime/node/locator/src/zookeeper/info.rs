@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs};
-use tepui_core::model::MasterInfo;
 
 /// The version of Mesos whose API we implement, for clients that request a version.
 pub const MESOS_VERSION: &str = "1.12.0";
@@ -47,13 +46,10 @@ impl Node {
     }
 }
 
-/// The content of the node for `master`.
+/// The content of the node for the master with this id at `address`.
 #[must_use]
-pub fn node_json(master: &MasterInfo) -> String {
-    let (host, port) = master
-        .address
-        .rsplit_once(':')
-        .unwrap_or((&master.address, "5050"));
+pub fn node_json(id: &str, address: &str) -> String {
+    let (host, port) = address.rsplit_once(':').unwrap_or((address, "5050"));
     let port = port.parse().unwrap_or(5050);
     let ip = ip_of(host, port);
     let node = Node {
@@ -63,7 +59,7 @@ pub fn node_json(master: &MasterInfo) -> String {
             port,
         },
         hostname: String::from(host),
-        id: master.id.to_string(),
+        id: String::from(id),
         ip: u32::from_ne_bytes(ip.octets()),
         pid: format!("master@{ip}:{port}"),
         port,
@@ -86,15 +82,10 @@ fn ip_of(host: &str, port: u16) -> Ipv4Addr {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tepui_core::ids::MasterId;
 
     #[test]
     fn a_node_is_what_mesos_writes() {
-        let master = MasterInfo {
-            id: MasterId(2),
-            address: String::from("127.0.0.1:5051"),
-        };
-        let json = node_json(&master);
+        let json = node_json("2", "127.0.0.1:5051");
         let value: serde_json::Value = serde_json::from_str(&json).unwrap();
         assert_eq!(value["address"]["ip"], "127.0.0.1");
         assert_eq!(value["address"]["port"], 5051);
@@ -102,7 +93,7 @@ mod tests {
         assert_eq!(value["ip"], 16_777_343);
         assert_eq!(
             Node::read(json.as_bytes()).unwrap().address(),
-            master.address
+            "127.0.0.1:5051"
         );
         assert_eq!(Node::read(b"{}"), None);
     }

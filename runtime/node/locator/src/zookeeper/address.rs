@@ -44,7 +44,7 @@ impl FromStr for Address {
             .split_once('/')
             .ok_or_else(|| wrong("it ends with the path, at least a slash"))?;
         for server in servers.split(',') {
-            crate::net::address::parse(server).map_err(|_| wrong("a server is HOST:PORT"))?;
+            crate::address::parse(server).map_err(|_| wrong("a server is HOST:PORT"))?;
         }
         let path = path.trim_end_matches('/');
         if path.split('/').any(|part| part == "." || part == "..") || path.contains("//") {

@@ -1,0 +1,73 @@
+//! The text of a token: `tepui_PURPOSE_PIN_ID_SECRET`.
+
+use super::Pin;
+use std::fmt;
+use std::str::FromStr;
+
+/// How every token begins.
+pub const PREFIX: &str = "tepui_";
+
+/// The words for what a token is for.
+pub const PURPOSES: [&str; 4] = ["agent", "master", "user", "login"];
+
+/// The parts of a token. Only [`TokenText::reveal`] shows the secret.
+#[derive(Clone)]
+pub struct TokenText {
+    /// One of [`PURPOSES`].
+    pub purpose: &'static str,
+    /// The cluster's authority when the token was made.
+    pub pin: Pin,
+    /// Its key in the registry.
+    pub id: u64,
+    /// What proves the token.
+    pub secret: [u8; 16],
+}
+
+impl TokenText {
+    /// The whole text.
+    #[must_use]
+    pub fn reveal(&self) -> String {
+        let (purpose, pin, id) = (self.purpose, self.pin, self.id);
+        let secret = u128::from_be_bytes(self.secret);
+        format!("{PREFIX}{purpose}_{pin}_{id:016x}_{secret:032x}")
+    }
+}
+
+impl fmt::Debug for TokenText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "token {:016x}", self.id)
+    }
+}
+
+/// Ignores white space around the token. The error does not repeat the text.
+impl FromStr for TokenText {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<TokenText, String> {
+        let read = || {
+            let mut parts = text.trim().strip_prefix(PREFIX)?.splitn(4, '_');
+            let purpose = parts.next()?;
+            Some(TokenText {
+                purpose: PURPOSES.into_iter().find(|name| *name == purpose)?,
+                pin: parts.next()?.parse().ok()?,
+                id: hexadecimal(parts.next()?, 16)?.try_into().ok()?,
+                secret: hexadecimal(parts.next()?, 32)?.to_be_bytes(),
+            })
+        };
+        read().ok_or_else(|| {
+            String::from(
+                "that is no token, or only a part of one, or it has a typing error: a token is \
+                 'tepui_' and four more parts, as `tepui token create` has printed it. Copy all of \
+                 it",
+            )
+        })
+    }
+}
+
+fn hexadecimal(text: &str, digits: usize) -> Option<u128> {
+    // `from_str_radix` also accepts a sign.
+    if text.len() != digits || text.starts_with('+') {
+        return None;
+    }
+    u128::from_str_radix(text, 16).ok()
+}
