@@ -103,7 +103,14 @@ fn failure(outcome: &Outcome, trace: &Trace) -> Option<Failure> {
     }
     // Goals and lower bounds are missed at the end of a run, and not in the event before.
     let has_event = last.is_some() || judged.is_none();
-    let marked = trace.story.marked(first.at.0, &found).filter(|_| has_event);
+    // Other gauges may fall at the same moment, in later events.
+    let gauge = name
+        .strip_prefix("serving: ")
+        .map(|demand| format!("serving {demand}"));
+    let marked = trace
+        .story
+        .marked(first.at.0, gauge.as_ref().unwrap_or(&found));
+    let marked = marked.filter(|_| has_event);
     // The name of a job cannot be told from other words, as that of an app can.
     let of_job = name.strip_prefix("on_time: ");
     let (mut at, mut event) = (first.at, marked);

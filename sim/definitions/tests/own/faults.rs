@@ -16,8 +16,11 @@ operations:
   - { at: 11s, deploy: { definitions: [
       { name: bad, command: 'true', retries: 0, constraints: [[hostname, EQUALS, agent-2]] },
       { name: good, command: 'true', retries: 0, constraints: [[hostname, EQUALS, agent-1]] } ] } }
-expect: { serving: { /a: 1 }, at_least: { tasks_failed: 3, deployment_ms: 19s } }";
+expect: { serving: { /a: 1 }, at_least: { tasks_failed: 3 } }";
     let outcome = passes(text, 1);
+    let mut points = outcome.gauges["serving /a"].points.iter();
+    let (second_serves, _) = points.find(|(_, serving)| *serving == 2).unwrap();
+    assert!(second_serves.as_secs_f64() > 30.0);
     assert_eq!(outcome.counts["job_runs"], 2);
     assert_eq!(outcome.counts["job_runs_failed"], 1);
 }
