@@ -6,6 +6,7 @@ use crate::node::NodeIndex;
 use crate::replicated::Intervention;
 use crate::scenario::MaintenanceWindow;
 use crate::world::Death;
+use std::time::Duration;
 
 impl Run<'_> {
     pub(super) fn intervene(&mut self, intervention: Intervention) {
@@ -14,7 +15,12 @@ impl Run<'_> {
             Intervention::MovesEnded { id, is_complete } => self.on_moves_ended(id, is_complete),
             Intervention::BeginMaintenance(host) => {
                 let nodes = [self.host_named(&host)];
-                self.schedule(&nodes, MaintenanceWindow::default());
+                // The host goes down at once, so there is no time for which apps could move.
+                let window = MaintenanceWindow {
+                    starts_in: Duration::ZERO,
+                    lasts: Duration::ZERO,
+                };
+                self.schedule(&nodes, window);
                 self.take_down(&nodes);
             }
             Intervention::EndMaintenance(host) => self.take_up(&[self.host_named(&host)]),
