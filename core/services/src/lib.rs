@@ -12,6 +12,7 @@
 //! - `scheduler`: [`Services`], which passes requests, events and timeouts to these parts. Its
 //!   module `data` decides when a volume is deleted, and when an app must wait for its data.
 //! - [`export`]: the stored entries without secrets, for tools that predict.
+//! - [`placement`]: what the tasks of an app need and where they may run, for the same tools.
 //!
 //! A pod is an [`App`] with a [`Pod`], and each of its instances is one [`Task`]. Only the launch,
 //! the statuses and the kills have its containers as tasks of their own.
@@ -40,6 +41,7 @@ mod definition;
 mod deployments;
 pub mod export;
 mod keys;
+pub mod placement;
 mod scheduler;
 mod service;
 

@@ -172,12 +172,7 @@ impl Class {
     fn new(job: &Job, now: Now) -> Class {
         let has_patterns = job.constraints.iter().any(Constraint::is_pattern);
         Class {
-            needs: Needs {
-                cpus: job.cpus,
-                mem: job.mem,
-                disk: job.disk,
-                ..Needs::default()
-            },
+            needs: job.needs(),
             census: (!has_patterns).then(|| Census::new(&job.constraints)),
             waiting: Waiting::new(now),
             tickets: BTreeSet::new(),

@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use tepui_core::ids::{ExecutorId, ID_BYTES_MAX, TaskId};
 use tepui_core::model::CommandInfo;
-use tepui_workload::{ContainerKind, Fetch, TaskSpec};
+use tepui_workload::{ContainerKind, Fetch, Needs, TaskSpec};
 
 /// `ct:DUE:NUMBER:NAME:ARGUMENTS`. The arguments are shortened to what an id may contain.
 pub(super) fn task_id(job: &Job, run: &Run, number: u32) -> TaskId {
@@ -38,6 +38,23 @@ pub(super) fn job_of(task_id: &TaskId) -> Option<JobName> {
 }
 
 impl Job {
+    /// The resources of one run.
+    #[must_use]
+    pub fn needs(&self) -> Needs {
+        Needs {
+            cpus: self.cpus,
+            mem: self.mem,
+            disk: self.disk,
+            ..Needs::default()
+        }
+    }
+
+    /// Whether a task of the scheduler belongs to this job.
+    #[must_use]
+    pub fn has_task(&self, task_id: &TaskId) -> bool {
+        job_of(task_id).is_some_and(|name| name == self.name)
+    }
+
     /// What all tasks of this job have in common, without their command. Rights are checked on it.
     #[must_use]
     pub fn outline(&self) -> TaskSpec {

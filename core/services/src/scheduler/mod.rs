@@ -12,6 +12,7 @@ mod guard;
 mod invariants;
 mod lasting;
 mod load;
+mod placement;
 mod pods;
 mod read;
 mod requests;

@@ -15,6 +15,7 @@ mod hosts;
 mod launch;
 mod lifecycle;
 mod moves;
+mod placement;
 mod pod;
 mod record;
 mod resize;

@@ -17,33 +17,83 @@ use tepui_workload::{
 };
 
 pub(super) fn needs(definition: &Definition, config: &Config) -> Needs {
-    let app = &definition.app;
-    let ports = if app.network == Network::Host && app.require_ports {
-        let required = |port| {
-            if definition.assigned_ports.contains(&port) {
-                0
-            } else {
-                port
-            }
-        };
-        app.service_ports().map(required).collect()
-    } else {
-        Port::needed(&app.ports)
-    };
-    Needs {
-        cpus: app.cpus,
-        mem: app.mem,
-        disk: app.disk,
-        gpus: app.gpus,
+    let app = &*definition.app;
+    // No `..` here: a new field must become a need, or be known to be none.
+    let App {
+        cpus,
+        mem,
+        disk,
+        gpus,
+        network,
         ports,
+        require_ports,
+        accepted_roles,
+        disk_constraints,
+        // Read by `persistent_volumes` and `group_role`.
+        container: _,
+        role: _,
+        has_group_role: _,
+        // The amounts and the ports above include those of all its containers.
+        pod: _,
+        // These decide where and when tasks start. Predictions get them from `crate::placement`.
+        constraints: _,
+        every_agent: _,
+        instances: _,
+        autoscale: _,
+        dependencies: _,
+        upgrade: _,
+        rollout: _,
+        kill_selection: _,
+        unreachable: _,
+        secrets: _,
+        // These do not decide whether a task has room.
+        id: _,
+        cmd: _,
+        args: _,
+        user: _,
+        env: _,
+        executor: _,
+        fetch: _,
+        health_checks: _,
+        readiness_checks: _,
+        check: _,
+        labels: _,
+        backoff: _,
+        kill_grace: _,
+        linux: _,
+        tty: _,
+        limits: _,
+    } = app;
+    Needs {
+        cpus: *cpus,
+        mem: *mem,
+        disk: *disk,
+        gpus: *gpus,
+        ports: if *network == Network::Host && *require_ports {
+            required_ports(definition)
+        } else {
+            Port::needed(ports)
+        },
         volumes: app.persistent_volumes(),
         role: (config.framework.as_ref()).map(|_| app.group_role().unwrap_or(&config.role).clone()),
-        disk_constraints: app.disk_constraints.clone(),
-        accepted_roles: match app.accepted_roles.is_empty() {
+        disk_constraints: disk_constraints.clone(),
+        accepted_roles: match accepted_roles.is_empty() {
             true => config.accepted_roles.clone(),
-            false => app.accepted_roles.clone(),
+            false => accepted_roles.clone(),
         },
     }
+}
+
+/// A service port that the scheduler has assigned stands for any host port.
+fn required_ports(definition: &Definition) -> Vec<u16> {
+    let required = |port| {
+        if definition.assigned_ports.contains(&port) {
+            0
+        } else {
+            port
+        }
+    };
+    definition.app.service_ports().map(required).collect()
 }
 
 /// The volumes of one instance, without anything for its task.

@@ -13,6 +13,7 @@ use super::tasks::{Class, Condition, empty_census};
 use super::{Context, Service};
 use crate::api::{ActionKind, KillCause, Task};
 use crate::definition::{App, KillSelection};
+use crate::placement::UpgradeLimits;
 use alloc::collections::{BTreeMap, BinaryHeap};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -55,12 +56,8 @@ impl Service {
 
     fn steer_instances(&mut self, app: &App, cx: &mut Context<'_>) -> bool {
         let (wanted, is_old) = (self.wanted(), self.old());
-        let capacity = app.upgrade.capacity(wanted);
-        let mut min_healthy = app.upgrade.min_healthy(wanted);
-        let is_tight = min_healthy == capacity;
-        if is_tight && app.is_resident() {
-            min_healthy = min_healthy.saturating_sub(1);
-        }
+        let limits = UpgradeLimits::of(app, wanted);
+        let (capacity, mut min_healthy) = (limits.capacity, limits.min_healthy);
         if self.is_held() {
             self.steer_held(app, min_healthy, cx);
             return false;
@@ -82,8 +79,8 @@ impl Service {
         let goal = self.paused_at().map_or(wanted, |most| most.min(wanted));
         self.missing = goal.saturating_sub(kept);
         if is_restart || old > 0 || app.is_resident() || app.is_single_instance() {
-            let is_stuck = is_tight && old > 0 && ending + pending == 0 && kept + old >= capacity;
-            let limit = capacity + usize::from(is_stuck && !app.is_resident());
+            let is_stuck = old > 0 && ending + pending == 0 && kept + old >= capacity;
+            let limit = capacity + usize::from(is_stuck && limits.allows_one_more);
             self.missing = self.missing.min(limit.saturating_sub(kept + old + ending));
         }
         // A task that only waits to leave its agent does not hold a deployment up.

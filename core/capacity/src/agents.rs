@@ -1,0 +1,234 @@
+//! The agents of an export, with what is free on each.
+
+use crate::quota::Usage;
+use crate::{Error, STEPS_DEFAULT};
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::cell::Cell;
+use core::cmp::Reverse;
+use tepui_core::allocator::Accepts;
+use tepui_core::ids::{AgentId, FrameworkId, OfferId, TaskId};
+use tepui_core::model::{MachineMode, Offer};
+use tepui_core::resources::{Resource, Resources, Role};
+use tepui_core::rng::Rng;
+use tepui_core::time::{Now, Time};
+use tepui_export::{AgentState, Export, Framework};
+use tepui_services::Task;
+
+#[derive(Debug)]
+pub struct Agents<'a> {
+    pub export: &'a Export,
+    /// In the order of their ids.
+    pub all: Vec<Host<'a>>,
+    /// The open agents, those with the most free CPUs first.
+    pub by_room: Vec<usize>,
+    pub usage: Usage,
+    /// What is left of the bound on the work.
+    pub steps: Cell<u64>,
+    /// For the choice of ports.
+    pub rng: Rng,
+    /// The agent and the resources of each instance of an app, with those of its executor.
+    used: BTreeMap<FrameworkId, BTreeMap<TaskId, (usize, Resources)>>,
+}
+
+#[derive(Debug)]
+pub struct Host<'a> {
+    pub id: &'a AgentId,
+    pub exported: &'a tepui_export::Agent,
+    /// What constraints see of it.
+    pub agent: Arc<tepui_workload::Agent>,
+    pub total: Resources,
+    pub free: Resources,
+    /// What is in use, allocated to its roles.
+    pub used: Vec<Resources>,
+    /// The tasks of other frameworks than those of apps, each with the index of its framework.
+    pub foreign: Vec<(usize, &'a tepui_export::Task)>,
+    /// Whether the master offers it.
+    pub is_open: bool,
+    /// Whether its tasks are being killed.
+    pub is_draining: bool,
+    is_remote: bool,
+    /// Without a framework, a role and resources.
+    blank: Offer,
+}
+
+impl<'a> Agents<'a> {
+    pub fn of(export: &'a Export) -> Result<Agents<'a>, Error> {
+        let all = export.agents.iter();
+        let all = all.map(|(id, agent)| Host::of(export, id, agent));
+        let mut agents = Agents {
+            export,
+            all: all.collect::<Result<_, _>>()?,
+            by_room: Vec::new(),
+            usage: Usage::default(),
+            steps: Cell::new(STEPS_DEFAULT),
+            rng: Rng::from_seed(0, "capacity"),
+            used: BTreeMap::new(),
+        };
+        for (index, framework) in export.frameworks.iter().enumerate() {
+            agents.add_framework(index, framework);
+        }
+        Ok(agents)
+    }
+
+    fn add_framework(&mut self, index: usize, framework: &'a Framework) {
+        let mut executors = BTreeMap::new();
+        for executor in &framework.executors {
+            executors.insert((&executor.agent_id, &executor.id), &executor.resources);
+        }
+        let mut instances: BTreeMap<TaskId, (usize, Resources)> = BTreeMap::new();
+        for task in &framework.tasks {
+            let Some(agent) = self.index(&task.agent_id) else {
+                continue;
+            };
+            if framework.apps().is_none() {
+                self.all[agent].foreign.push((index, task));
+                self.all[agent].used.push(task.resources.clone());
+                continue;
+            }
+            let entry = instances.entry(Task::instance_of(&task.id));
+            let (_, sum) = entry.or_insert((agent, Resources::EMPTY));
+            add(sum, &task.resources);
+            let executor = task.executor_id.as_ref();
+            if let Some(more) = executor.and_then(|id| executors.remove(&(&task.agent_id, id))) {
+                add(sum, more);
+            }
+        }
+        for ((agent_id, _), resources) in executors {
+            if let Some(agent) = self.index(agent_id) {
+                self.all[agent].used.push(resources.clone());
+            }
+        }
+        (self.used).extend(framework.info.id.clone().map(|id| (id, instances)));
+    }
+
+    /// Frees the resources of an instance that is being killed. Call this before [`Self::sort`].
+    pub fn release(&mut self, framework_id: &FrameworkId, task_id: &TaskId) {
+        if let Some(instances) = self.used.get_mut(framework_id) {
+            instances.remove(task_id);
+        }
+    }
+
+    /// Computes what is free.
+    pub fn sort(&mut self) {
+        for (agent, resources) in self.used.values().flat_map(BTreeMap::values) {
+            self.all[*agent].used.push(resources.clone());
+        }
+        for host in &mut self.all {
+            if host.is_draining {
+                host.used.clear();
+            }
+            for used in &host.used {
+                subtract(&mut host.free, used);
+            }
+        }
+        self.usage = Usage::of(self.export, &self.all);
+        let open = (0..self.all.len()).filter(|index| self.all[*index].is_open);
+        self.by_room = open.collect();
+        let cpus = |index: &usize| Reverse(self.all[*index].free.scalar("cpus"));
+        self.by_room.sort_by_cached_key(cpus);
+    }
+
+    pub fn index(&self, id: &AgentId) -> Option<usize> {
+        self.all.binary_search_by(|host| host.id.cmp(id)).ok()
+    }
+
+    /// `None` if the master does not list the instance.
+    pub fn used_by(&self, framework_id: &FrameworkId, task_id: &TaskId) -> Option<&Resources> {
+        let (_, resources) = self.used.get(framework_id)?.get(task_id)?;
+        Some(resources)
+    }
+
+    pub fn now(&self) -> Now {
+        Now {
+            mono: Time::ZERO,
+            wall: self.export.taken_at,
+        }
+    }
+
+    pub fn spend(&self, steps: u64) {
+        self.steps.set(self.steps.get().saturating_sub(steps));
+    }
+
+    pub fn is_spent(&self) -> bool {
+        self.steps.get() == 0
+    }
+}
+
+impl<'a> Host<'a> {
+    fn of(
+        export: &Export,
+        id: &'a AgentId,
+        exported: &'a tepui_export::Agent,
+    ) -> Result<Host<'a>, Error> {
+        let info = &exported.info;
+        let machine = export.operator.machine_of(&info.hostname, &info.ip);
+        let machine = machine.map(|(_, machine)| machine);
+        let is_down = machine.is_some_and(|machine| machine.mode == MachineMode::Down);
+        let mark = export.operator.marks.get(id);
+        let blank = Offer {
+            id: OfferId::new("offer").expect("it is a valid id"),
+            framework_id: FrameworkId::new("none").expect("it is a valid id"),
+            agent_id: id.clone(),
+            hostname: info.hostname.clone(),
+            port: info.port,
+            role: Role::any(),
+            resources: Resources::EMPTY,
+            attributes: info.attributes.clone(),
+            domain: info.domain.clone(),
+            executor_ids: Vec::new(),
+            unavailability: machine.map(|machine| machine.unavailability),
+        };
+        let regions = export.settings.region.as_ref().zip(info.domain.as_ref());
+        let total = exported.total()?;
+        Ok(Host {
+            id,
+            exported,
+            agent: Arc::new(tepui_workload::Agent::of(&blank)),
+            free: total.clone(),
+            total,
+            used: Vec::from([exported.load.clone()]),
+            foreign: Vec::new(),
+            is_open: exported.state == AgentState::Connected && mark.is_none() && !is_down,
+            is_draining: is_down || mark.is_some_and(|mark| mark.drain.is_some()),
+            is_remote: regions.is_some_and(|(ours, domain)| domain.region != *ours),
+            blank,
+        })
+    }
+
+    /// Whether a framework with these capabilities gets offers from the agent.
+    pub fn suits(&self, accepts: Accepts) -> bool {
+        (accepts.remote || !self.is_remote) && (accepts.gpus || self.total.scalar("gpus").is_zero())
+    }
+
+    pub fn offer(&self, framework_id: &FrameworkId, role: &Role, of: &Resources) -> Arc<Offer> {
+        Arc::new(Offer {
+            framework_id: framework_id.clone(),
+            role: role.clone(),
+            resources: of.allocated_to(role),
+            ..self.blank.clone()
+        })
+    }
+}
+
+/// Revocable resources are no part of an agent's total, and a shared volume stays available.
+pub fn is_exclusive(item: &Resource) -> bool {
+    !item.kind.revocable && !item.kind.shared
+}
+
+pub fn add(sum: &mut Resources, more: &Resources) {
+    for item in more.iter().filter(|item| is_exclusive(item)) {
+        // This fails only if a damaged export uses a port or a disk twice.
+        let _ = sum.include(item);
+    }
+}
+
+pub fn subtract(free: &mut Resources, used: &Resources) {
+    for item in used.unallocated().iter().filter(|item| is_exclusive(item)) {
+        if free.exclude(item).is_err() {
+            // The agent has less than its tasks use, so nothing of this kind is left.
+            *free = free.filter(|other| other.kind != item.kind);
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Answers from an [`Export`] whether a change fits, and whether apps survive an outage of agents.
+//!
+//! Tasks are placed by the schedulers' own [`Pool`](tepui_workload::Pool), on offers that are made
+//! from the export. No time is simulated: a new task serves at once, and canaries are promoted.
+//! Work that the export does not show as waiting, such as the next run of a job, is not expected.
+//!
+//! Where apps compete, the result may depend on who gets an offer first. Then the answer is
+//! [`Verdict::Fits`] only if that is proven for any order, or if all orders were tried.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `change`, `outage` | turn a question into the apps that need room |
+//! | `orders` | tries their orders, and reaches the verdict |
+//! | `proof` | shows that there is room in any order |
+//! | `work`, `progress` | the rules of one app, and its kills and launches in one order |
+//! | `agents`, `room`, `quota` | what is free before and during one order, and what is offered |
+#![no_std]
+
+extern crate alloc;
+#[cfg(test)]
+extern crate std;
+
+mod agents;
+mod change;
+mod orders;
+mod outage;
+mod progress;
+mod proof;
+mod quota;
+mod room;
+mod verdict;
+mod work;
+
+pub use outage::Outage;
+pub use verdict::{Doubt, Error, Name, Shortfall, Verdict};
+
+use agents::Agents;
+use alloc::collections::BTreeMap;
+use alloc::rc::Rc;
+use alloc::vec::Vec;
+use progress::Progress;
+use room::{Arrival, Room};
+use tepui_core::ids::FrameworkId;
+use tepui_export::Export;
+use tepui_services::{PathId, Services};
+use work::Work;
+
+/// The steps for all questions to one [`Capacity`], unless [`Capacity::set_steps`] is called. A
+/// step is one look at an agent, and this many take a few seconds.
+pub const STEPS_DEFAULT: u64 = 50_000_000;
+
+/// A cluster that can be asked many questions. None of them changes it.
+#[derive(Debug)]
+pub struct Capacity<'a> {
+    agents: Agents<'a>,
+    schedulers: BTreeMap<FrameworkId, Services>,
+    apps: Vec<Rc<Work>>,
+    /// For each agent, the indices of its apps and of their instances.
+    instances: Vec<Vec<(usize, usize)>>,
+    /// The apps that can launch or kill tasks now.
+    advancing: Vec<Progress>,
+    /// The apps that wait for room, and take it first when some becomes free.
+    stuck: Vec<Progress>,
+}
+
+impl<'a> Capacity<'a> {
+    /// Takes time in proportion to the agents and tasks.
+    ///
+    /// # Errors
+    /// If the export is damaged.
+    pub fn of(export: &'a Export) -> Result<Capacity<'a>, Error> {
+        let mut agents = Agents::of(export)?;
+        let mut schedulers = BTreeMap::new();
+        let mut placements = Vec::new();
+        for framework in &export.frameworks {
+            let Some((apps, id)) = framework.apps().zip(framework.info.id.as_ref()) else {
+                continue;
+            };
+            let mut services = apps.restore(export.taken_at)?;
+            for view in services.apps(&PathId::root()) {
+                let Some(placement) = services.placement(&view.definition.app.id) else {
+                    continue;
+                };
+                for task in &placement.ending {
+                    agents.release(id, &task.id);
+                }
+                placements.push((framework, placement));
+            }
+            schedulers.insert(id.clone(), services);
+        }
+        agents.sort();
+        let apps = placements.into_iter();
+        let apps = apps.map(|(framework, app)| Rc::new(Work::of_app(&agents, framework, app)));
+        let mut capacity = Capacity {
+            apps: apps.collect(),
+            instances: alloc::vec![Vec::new(); agents.all.len()],
+            agents,
+            schedulers,
+            advancing: Vec::new(),
+            stuck: Vec::new(),
+        };
+        capacity.index_apps();
+        Ok(capacity)
+    }
+
+    fn index_apps(&mut self) {
+        for (app, work) in self.apps.iter().enumerate() {
+            for (index, instance) in work.instances.iter().enumerate() {
+                self.instances[instance.agent].push((app, index));
+            }
+            let progress = Progress::new(work);
+            if progress.is_settled() || work.why_blocked.is_some() {
+                continue;
+            }
+            let mut trial = progress.begin();
+            let room = &mut Room::new(&self.agents);
+            let advances = trial.kill(room) || trial.launch(room, Arrival::EmptiestFirst);
+            trial.end();
+            if advances || self.agents.is_spent() {
+                self.advancing.push(progress);
+            } else {
+                self.stuck.push(progress);
+            }
+        }
+    }
+
+    /// Bounds the work of all following questions together. See [`STEPS_DEFAULT`].
+    pub fn set_steps(&mut self, steps: u64) {
+        self.agents.steps.set(steps);
+    }
+
+    /// The apps that have all their instances and no open upgrade, and that can move.
+    pub fn movable_apps(&self) -> impl Iterator<Item = (&FrameworkId, &Name)> {
+        let apps = self.apps.iter().filter(|work| {
+            let is_complete = work.wanted > 0 && work.instances.len() == work.wanted;
+            is_complete && !work.is_changing && !work.is_tied_to_agents()
+        });
+        apps.map(|work| (&work.framework_id, &work.name))
+    }
+}
+
+#[cfg(test)]
+mod tests;

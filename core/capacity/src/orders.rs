@@ -1,0 +1,301 @@
+//! Tries the orders in which apps may get their offers, and reaches the verdict.
+
+use crate::progress::Progress;
+use crate::room::{Arrival, Room};
+use crate::{Capacity, Doubt, Shortfall, Verdict, proof};
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+use tepui_core::resources::Resources;
+use tepui_core::rng::SplitMix64;
+
+/// All orders of this many apps are tried.
+const PERMUTED_MAX: usize = 5;
+/// How many random orders of more apps are tried.
+const SAMPLES: u64 = 24;
+/// How many of the orders are also tried with other arrivals of offers.
+const VARIED_MAX: usize = 6;
+/// In how many random orders offers arrive one at a time.
+const SINGLY: u64 = 4;
+/// With more agents, a sample of orders is not worth its cost: it cannot show that apps fit.
+const SAMPLED_AGENTS_MAX: usize = 200;
+
+/// The apps that a change or an outage leaves in need of room.
+pub struct Question<'a> {
+    pub room: Room<'a>,
+    pub subjects: Vec<Progress>,
+    /// Whether the subjects certainly get their offers in their present order.
+    pub is_ordered: bool,
+    /// What else needs room, in tasks of unknown sizes.
+    pub hidden: Resources,
+}
+
+/// One way in which things can happen.
+#[derive(Clone)]
+struct Order {
+    subjects: Vec<usize>,
+    arrival: Arrival,
+    /// Whether each app goes as far as it can before the next one begins.
+    is_sequential: bool,
+    /// Whether the open deployments of other apps go on.
+    deploys_others: bool,
+}
+
+/// What all orders of a question share.
+struct Trial<'q, 'a> {
+    question: &'q Question<'a>,
+    /// The other apps that need room. They have waited longer, so they choose first.
+    others: Vec<&'q Progress>,
+}
+
+impl Capacity<'_> {
+    pub(crate) fn decide(&self, question: &Question<'_>) -> Verdict {
+        let judged = || question.subjects.iter().filter(|one| one.goal.is_some());
+        if judged().next().is_none() {
+            return Verdict::Fits;
+        }
+        let trial = Trial {
+            question,
+            others: self.others(question),
+        };
+        let verdict = trial.verdict();
+        let doubt = match &verdict {
+            // A search that was cut short finds no room.
+            _ if self.agents.is_spent() => Some(Doubt::TooLarge),
+            Verdict::Fits => judged().find_map(|one| one.work.doubt_if_fits.clone()),
+            Verdict::DoesNotFit(shortfalls) => {
+                let has_failed = |one: &&Progress| {
+                    let mut names = shortfalls.iter().map(|shortfall| &shortfall.name);
+                    names.any(|name| *name == one.work.name)
+                };
+                let failed = judged().filter(has_failed);
+                let doubts: Option<Vec<_>> =
+                    failed.map(|one| one.work.doubt_if_not.clone()).collect();
+                doubts.and_then(|mut all| all.pop())
+            }
+            Verdict::CannotTell(_) => None,
+        };
+        doubt.map_or(verdict, Verdict::CannotTell)
+    }
+
+    fn others<'q>(&'q self, question: &Question<'_>) -> Vec<&'q Progress> {
+        let mut all = question.subjects.iter().chain(&self.advancing);
+        let frees_room = all.any(Progress::has_kills);
+        // An outage frees no room, but it frees quota.
+        let may_advance = |one: &&Progress| frees_room || self.frees_quota(question, one);
+        let is_subject = |other: &Progress| {
+            let mut subjects = question.subjects.iter();
+            subjects.any(|one| one.work.is_same_app(&other.work))
+        };
+        let others = self.stuck.iter().filter(may_advance).chain(&self.advancing);
+        others.filter(|other| !is_subject(other)).collect()
+    }
+
+    /// An outage frees no room, but it frees quota.
+    fn frees_quota(&self, question: &Question<'_>, waiting: &Progress) -> bool {
+        let role = &waiting.work.role;
+        let Some(before) = self.agents.usage.allowance(&self.agents, role) else {
+            return false;
+        };
+        (question.room.allowance(role)).is_some_and(|after| !before.contains(&after))
+    }
+}
+
+impl Trial<'_, '_> {
+    fn verdict(&self) -> Verdict {
+        let Question {
+            room,
+            subjects,
+            hidden,
+            ..
+        } = self.question;
+        let all: Vec<&Progress> = subjects.iter().chain(self.others.iter().copied()).collect();
+        let is_alone = all.len() == 1 && hidden.is_empty();
+        if is_alone && !subjects[0].work.depends_on_first_choice {
+            return self.verdict_of(&[self.cheap_order()]);
+        }
+        if proof::holds(room, &all, hidden) {
+            return Verdict::Fits;
+        }
+        let is_sampled = !self.has_one_order() && subjects.len() > PERMUTED_MAX;
+        let verdict = if is_sampled && room.agents.all.len() > SAMPLED_AGENTS_MAX {
+            self.verdict_of(&[self.cheap_order()])
+        } else {
+            self.verdict_of(&self.orders())
+        };
+        match verdict {
+            Verdict::Fits if !hidden.is_empty() => Verdict::CannotTell(Doubt::HiddenLoad),
+            Verdict::Fits if is_sampled => Verdict::CannotTell(Doubt::TooManyApps(subjects.len())),
+            other => other,
+        }
+    }
+
+    fn verdict_of(&self, orders: &[Order]) -> Verdict {
+        let mut failure: Option<Vec<Shortfall>> = None;
+        let mut has_fitted = false;
+        for order in orders {
+            match self.run(order, failure.is_none()) {
+                Ok(()) => has_fitted = true,
+                Err(shortfalls) => drop(failure.get_or_insert(shortfalls)),
+            }
+            if has_fitted && let Some(shortfalls) = failure.take() {
+                return Verdict::CannotTell(match self.changing_other() {
+                    Some(other) if !order.deploys_others => {
+                        Doubt::OpenDeployment(other.work.name.clone())
+                    }
+                    _ => Doubt::Order(shortfalls),
+                });
+            }
+            if self.question.room.agents.is_spent() {
+                break;
+            }
+        }
+        failure.map_or(Verdict::Fits, Verdict::DoesNotFit)
+    }
+
+    fn changing_other(&self) -> Option<&Progress> {
+        self.others.iter().copied().find(|one| one.work.is_changing)
+    }
+
+    fn has_one_order(&self) -> bool {
+        let subjects = &self.question.subjects;
+        let mut neighbours = subjects.windows(2);
+        self.question.is_ordered || neighbours.all(|pair| pair[0].step != pair[1].step)
+    }
+
+    /// Large tasks come first, because small ones fit into what these leave.
+    fn cheap_order(&self) -> Order {
+        let all = &self.question.subjects;
+        let mut subjects: Vec<usize> = (0..all.len()).collect();
+        subjects.sort_by_key(|index| {
+            let needs = &all[*index].work.needs;
+            Reverse((needs.gpus, needs.cpus, needs.mem))
+        });
+        Order {
+            subjects,
+            arrival: Arrival::EmptiestFirst,
+            is_sequential: false,
+            deploys_others: true,
+        }
+    }
+
+    fn permutations(&self) -> Vec<Vec<usize>> {
+        let count = self.question.subjects.len();
+        if self.has_one_order() {
+            return Vec::from([(0..count).collect()]);
+        }
+        let largest_first = self.cheap_order().subjects;
+        let smallest_first = largest_first.iter().rev().copied().collect();
+        let mut all = Vec::from([largest_first, smallest_first]);
+        if count > PERMUTED_MAX {
+            all.extend((0..SAMPLES).map(|seed| SplitMix64::new(seed).shuffled(count)));
+            return all;
+        }
+        for number in 0..(1..=count).product() {
+            let permutation = nth_permutation(count, number);
+            if !all[..2].contains(&permutation) {
+                all.push(permutation);
+            }
+        }
+        all
+    }
+
+    /// The master divides the agents among frameworks and roles, and quotas cut offers.
+    fn arrivals(&self) -> Vec<Arrival> {
+        let export = self.question.room.agents.export;
+        let clients = export.frameworks.iter().map(|one| one.info.roles.len());
+        let mut arrivals = Vec::from([Arrival::Together, Arrival::Reversed]);
+        if clients.sum::<usize>() > 1
+            || !export.operator.quotas.is_empty()
+            || export.agents.values().any(|agent| !agent.load.is_empty())
+        {
+            arrivals.extend((0..SINGLY).map(Arrival::Singly));
+        }
+        arrivals
+    }
+
+    fn orders(&self) -> Vec<Order> {
+        let arrivals = self.arrivals();
+        let mut orders = Vec::new();
+        for (index, subjects) in self.permutations().into_iter().enumerate() {
+            let count = if index < VARIED_MAX {
+                arrivals.len()
+            } else {
+                1
+            };
+            orders.extend(arrivals[..count].iter().map(|arrival| Order {
+                subjects: subjects.clone(),
+                arrival: *arrival,
+                is_sequential: false,
+                deploys_others: true,
+            }));
+        }
+        let subjects = &self.question.subjects;
+        if subjects.len() > 1 && subjects.iter().any(Progress::has_kills) {
+            let mut more = orders.clone();
+            more.iter_mut().for_each(|one| one.is_sequential = true);
+            orders.extend(more);
+        }
+        if self.changing_other().is_some() {
+            let mut more = orders.clone();
+            more.iter_mut().for_each(|one| one.deploys_others = false);
+            orders.extend(more);
+        }
+        orders
+    }
+
+    /// The error has the apps that wait, if it `explains`.
+    fn run(&self, order: &Order, explains: bool) -> Result<(), Vec<Shortfall>> {
+        let room = &mut self.question.room.clone();
+        let others = self.others.iter();
+        let others = others.filter(|one| order.deploys_others || !one.work.is_changing);
+        let mut others: Vec<Progress> = others.map(|one| one.begin()).collect();
+        let subjects = order.subjects.iter();
+        let subjects = subjects.map(|index| self.question.subjects[*index].begin());
+        let mut subjects: Vec<Progress> = subjects.collect();
+        subjects.sort_by_key(|one| one.step);
+        let mut result = Ok(());
+        for step in subjects.chunk_by_mut(|one, next| one.step == next.step) {
+            if order.is_sequential {
+                for one in step.chunks_mut(1) {
+                    advance(room, &mut others, one, order.arrival);
+                }
+            }
+            advance(room, &mut others, step, order.arrival);
+            if step.iter().any(Progress::has_failed) {
+                let failed = step.iter().filter(|one| explains && one.has_failed());
+                let mut shortfalls: Vec<_> = failed.map(|one| one.shortfall(room)).collect();
+                shortfalls.sort_by(|left, right| left.name.cmp(&right.name));
+                result = Err(shortfalls);
+                break;
+            }
+        }
+        others.into_iter().chain(subjects).for_each(Progress::end);
+        result
+    }
+}
+
+/// Kills and launches until nothing changes. This ends, because no new task is ever killed.
+fn advance(room: &mut Room<'_>, others: &mut [Progress], own: &mut [Progress], arrival: Arrival) {
+    let mut has_advanced = true;
+    while has_advanced && !room.agents.is_spent() && !own.iter().all(Progress::is_settled) {
+        has_advanced = false;
+        // A kill takes longer than a launch, so the first launches do not find its room.
+        for progress in others.iter_mut().chain(&mut *own) {
+            has_advanced |= progress.launch(room, arrival);
+        }
+        for progress in others.iter_mut().chain(&mut *own) {
+            has_advanced |= progress.kill(room);
+        }
+    }
+}
+
+fn nth_permutation(count: usize, mut number: usize) -> Vec<usize> {
+    let mut left: Vec<usize> = (0..count).collect();
+    let mut permutation = Vec::new();
+    while !left.is_empty() {
+        let choices = left.len();
+        permutation.push(left.remove(number % choices));
+        number /= choices;
+    }
+    permutation
+}

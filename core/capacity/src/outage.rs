@@ -1,0 +1,149 @@
+//! Whether apps get their instances back when some agents are lost or drained.
+
+use crate::agents::add;
+use crate::orders::Question;
+use crate::progress::{Progress, waits_for};
+use crate::room::Room;
+use crate::work::{Work, needs_of};
+use crate::{Capacity, Doubt, Shortfall, Verdict};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::rc::Rc;
+use alloc::vec::Vec;
+use tepui_core::ids::AgentId;
+use tepui_core::resources::Resources;
+use tepui_export::Gap;
+
+/// How agents go out of use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outage {
+    /// They become unreachable, and do not return.
+    Loss,
+    /// Their tasks are killed, and then replaced.
+    Drain,
+    /// The tasks of apps are replaced, and then killed, as by `tepui drain --start-first`.
+    StartFirst,
+}
+
+impl Capacity<'_> {
+    /// Whether each app gets as many instances as it had. Apps on every agent are not asked for,
+    /// and neither are the tasks of other frameworks, which only compete for room. Unknown agents
+    /// are ignored.
+    ///
+    /// While there is room, the time depends on the tasks of these agents and not on the cluster.
+    #[must_use]
+    pub fn outage(&self, agents: &[AgentId], outage: Outage) -> Verdict {
+        let agents = agents.iter().filter_map(|id| self.agents.index(id));
+        let agents: BTreeSet<usize> = agents.collect();
+        let mut question = Question {
+            room: Room::new(&self.agents),
+            subjects: Vec::new(),
+            is_ordered: false,
+            hidden: Resources::EMPTY,
+        };
+        let mut by_app: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+        for agent in &agents {
+            question.room.close(*agent);
+            if outage != Outage::StartFirst {
+                question.room.vacate(*agent, outage == Outage::Loss);
+                let load = &self.agents.all[*agent].exported.load;
+                add(&mut question.hidden, &load.flatten());
+            }
+            for (app, instance) in &self.instances[*agent] {
+                by_app.entry(*app).or_default().push(*instance);
+            }
+        }
+        let mut stranded = Vec::new();
+        for (app, lost) in &by_app {
+            let work = &self.apps[*app];
+            if work.is_on_every_agent {
+                continue;
+            }
+            if work.has_volumes() || (outage == Outage::Loss && !work.replaces_unreachable) {
+                stranded.push(not_replaced(work, lost));
+            } else {
+                question.subjects.push(replaced(work, lost, outage));
+            }
+        }
+        if outage != Outage::StartFirst {
+            question.subjects.extend(self.foreign(&agents));
+        }
+        self.with_stranded(self.decide(&question), stranded)
+    }
+
+    fn with_stranded(&self, verdict: Verdict, mut stranded: Vec<Shortfall>) -> Verdict {
+        match verdict {
+            Verdict::DoesNotFit(more) => stranded.extend(more),
+            Verdict::Fits if stranded.is_empty() => {
+                // Such an export may not even have the apps of these agents.
+                let is_described = self.agents.export.gaps.contains(&Gap::Described);
+                if is_described {
+                    return Verdict::CannotTell(Doubt::Gap(Gap::Described));
+                }
+                return Verdict::Fits;
+            }
+            Verdict::CannotTell(_) if stranded.is_empty() => return verdict,
+            Verdict::Fits | Verdict::CannotTell(_) => {}
+        }
+        stranded.sort_by(|left, right| left.name.cmp(&right.name));
+        Verdict::DoesNotFit(stranded)
+    }
+
+    /// The tasks of other frameworks, which are assumed to start again wherever they have room.
+    fn foreign(&self, agents: &BTreeSet<usize>) -> Vec<Progress> {
+        let mut groups = BTreeMap::new();
+        for (framework, task) in agents.iter().flat_map(|one| &self.agents.all[*one].foreign) {
+            if task.resources.has_volumes() {
+                continue;
+            }
+            let mut items = task.resources.iter();
+            let role = items.find_map(|item| item.kind.allocation.clone());
+            let needs = needs_of(&task.resources);
+            let size = (needs.cpus, needs.mem, needs.disk, needs.gpus);
+            let key = (
+                *framework,
+                role.unwrap_or_default(),
+                size,
+                needs.ports.len(),
+            );
+            let (_, count) = groups.entry(key).or_insert((needs, 0));
+            *count += 1;
+        }
+        let mut all = Vec::new();
+        for ((framework, role, ..), (needs, count)) in groups {
+            let framework = &self.agents.export.frameworks[framework];
+            let work = Work::new(framework, "", role, needs, count);
+            all.push(Progress::new(&Rc::new(work)));
+        }
+        all
+    }
+}
+
+fn replaced(work: &Rc<Work>, lost: &[usize], outage: Outage) -> Progress {
+    let mut progress = Progress::new(work);
+    progress.goal = Some(work.instances.len().min(work.wanted));
+    progress.accepts_old = outage != Outage::StartFirst;
+    for instance in lost {
+        match outage {
+            Outage::Loss | Outage::Drain => progress.lose(*instance),
+            Outage::StartFirst => progress.move_away(*instance),
+        }
+    }
+    progress
+}
+
+fn not_replaced(work: &Work, lost: &[usize]) -> Shortfall {
+    let host = &work.instances[lost[0]].task.agent.hostname;
+    Shortfall {
+        name: work.name.clone(),
+        wanted: work.instances.len(),
+        missing: lost.len(),
+        old: 0,
+        is_tied: true,
+        why: if work.has_volumes() {
+            waits_for(host)
+        } else {
+            format!("It waits for {host}, because its unreachableStrategy is disabled.")
+        },
+    }
+}

@@ -1,0 +1,266 @@
+//! The kills and launches of one app in one order of placements. They follow the scheduler's rules
+//! for the case that each task starts and ends at once.
+
+use crate::Shortfall;
+use crate::room::{Arrival, Room};
+use crate::work::{Instance, Work};
+use alloc::collections::VecDeque;
+use alloc::format;
+use alloc::rc::Rc;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_services::placement::Reservation;
+use tepui_workload::{Agent, Needs};
+
+#[derive(Clone, Debug)]
+pub struct Progress {
+    pub work: Rc<Work>,
+    /// The step of its deployment. A step begins when all earlier ones are complete.
+    pub step: usize,
+    /// How many instances it must reach. `None` if it only competes with others.
+    pub goal: Option<usize>,
+    /// Whether old instances count towards the goal. Otherwise all must be replaced.
+    pub accepts_old: bool,
+    /// The instances that stay, and the new ones.
+    pub kept: usize,
+    min_healthy: usize,
+    /// The instances to replace, and those beyond the wanted number, in the order of their kills.
+    old: VecDeque<usize>,
+    surplus: Vec<usize>,
+    idle: VecDeque<Reservation>,
+    additions: Vec<(Reservation, Needs)>,
+    /// The instances that have ended, which the census does not count until [`Self::end`].
+    ended: Vec<usize>,
+    /// The agents of the new instances, which the census counts until then.
+    launched: Vec<Arc<Agent>>,
+}
+
+impl Progress {
+    /// Takes no time for the instances that stay.
+    pub fn new(work: &Rc<Work>) -> Progress {
+        let kept = work.instances.len() - work.old.len();
+        let staying = (0..work.instances.len()).filter(|index| !work.instances[*index].is_old);
+        let surplus: Vec<usize> = staying.take(kept.saturating_sub(work.wanted)).collect();
+        Progress {
+            work: Rc::clone(work),
+            step: 0,
+            goal: None,
+            accepts_old: false,
+            kept: kept - surplus.len(),
+            min_healthy: work.limits.min_healthy,
+            old: work.old.iter().copied().collect(),
+            surplus,
+            idle: work.idle.iter().take(work.wanted).cloned().collect(),
+            additions: work.additions.clone(),
+            ended: Vec::new(),
+            launched: Vec::new(),
+        }
+    }
+
+    pub fn missing(&self) -> usize {
+        self.work.wanted.saturating_sub(self.kept)
+    }
+
+    pub fn has_kills(&self) -> bool {
+        !self.old.is_empty() || !self.surplus.is_empty()
+    }
+
+    pub fn is_settled(&self) -> bool {
+        self.missing() == 0 && !self.has_kills()
+    }
+
+    /// Ends an instance whose resources are not offered again. Call this before [`Self::begin`].
+    pub fn lose(&mut self, index: usize) {
+        let count = self.old.len() + self.surplus.len();
+        self.old.retain(|other| *other != index);
+        self.surplus.retain(|other| *other != index);
+        // An instance that was surplus stays in place of the lost one.
+        if count == self.old.len() + self.surplus.len() && self.surplus.pop().is_none() {
+            self.kept -= 1;
+        }
+        self.ended.push(index);
+    }
+
+    /// Replaces an instance, and starts its successor first if the strategy has room for that.
+    pub fn move_away(&mut self, index: usize) {
+        if !self.old.contains(&index) && !self.surplus.contains(&index) {
+            self.kept -= 1;
+            self.old.push_back(index);
+        }
+        if self.work.limits.capacity > self.work.wanted {
+            self.min_healthy = self.work.wanted;
+        }
+    }
+
+    /// A copy for one order. Call [`Self::end`] on it before the next one begins.
+    pub fn begin(&self) -> Progress {
+        for index in &self.ended {
+            self.uncount(&self.work.instances[*index]);
+        }
+        self.clone()
+    }
+
+    /// Leaves the census as it was before [`Self::begin`].
+    pub fn end(self) {
+        let mut census = self.work.census.borrow_mut();
+        for agent in &self.launched {
+            census.remove(agent);
+        }
+        for instance in self.ended.iter().map(|index| &self.work.instances[*index]) {
+            if instance.is_counted {
+                census.add_as(&instance.task.agent, instance.task.is_misplaced);
+            }
+        }
+    }
+
+    fn uncount(&self, instance: &Instance) {
+        if instance.is_counted {
+            let task = &instance.task;
+            (self.work.census.borrow_mut()).remove_as(&task.agent, task.is_misplaced);
+        }
+    }
+
+    /// Whether old instances stay until the canaries serve.
+    fn awaits_canaries(&self) -> bool {
+        self.kept < self.work.canaries && !self.work.old.is_empty()
+    }
+
+    /// Kills what may be killed now. Returns whether there was any.
+    pub fn kill(&mut self, room: &mut Room<'_>) -> bool {
+        let work = Rc::clone(&self.work);
+        let mut victims = core::mem::take(&mut self.surplus);
+        if work.why_blocked.is_none() && self.additions.is_empty() {
+            let mut count = (self.kept + self.old.len()).saturating_sub(self.min_healthy);
+            if self.awaits_canaries() {
+                let beside_canaries = work.limits.capacity - work.canaries;
+                count = count.min(self.old.len().saturating_sub(beside_canaries));
+            }
+            victims.extend(self.old.drain(..count.min(self.old.len())));
+        }
+        for index in &victims {
+            let instance = &work.instances[*index];
+            self.uncount(instance);
+            self.ended.push(*index);
+            if let Some(used) = room.agents.used_by(&work.framework_id, &instance.task.id) {
+                room.release(instance.agent, used);
+            }
+            if let Some(reservation) = Reservation::of(&instance.task) {
+                self.idle.push_front(reservation);
+            }
+        }
+        room.agents.spend(victims.len() as u64);
+        !victims.is_empty()
+    }
+
+    /// How many tasks may be launched now.
+    fn launchable(&self) -> usize {
+        let limits = self.work.limits;
+        let existing = self.kept + self.old.len();
+        let mut limit = limits.capacity;
+        if limits.allows_one_more && !self.old.is_empty() && existing >= limits.capacity {
+            limit += 1;
+        }
+        let goal = if self.awaits_canaries() {
+            self.work.canaries
+        } else {
+            self.work.wanted
+        };
+        (goal.saturating_sub(self.kept)).min(limit.saturating_sub(existing))
+    }
+
+    /// Reserves and launches what fits now. Returns whether there was any.
+    pub fn launch(&mut self, room: &mut Room<'_>, arrival: Arrival) -> bool {
+        let work = Rc::clone(&self.work);
+        if work.why_blocked.is_some() {
+            return false;
+        }
+        let before = (self.kept, self.additions.len());
+        self.additions.retain(|(reservation, more)| {
+            let role = work.needs.role.clone();
+            !room.resize(
+                &work,
+                reservation,
+                &Needs {
+                    role,
+                    ..more.clone()
+                },
+            )
+        });
+        let count = self.launchable();
+        // An instance waits for its idle volume, and gets no new one instead.
+        let pinned = count.min(self.idle.len());
+        for index in (0..pinned).rev() {
+            if room.relaunch(&work, &self.idle[index]) {
+                self.idle.remove(index);
+                self.kept += 1;
+            }
+        }
+        if count > pinned {
+            let agents = room.place(&work, count - pinned, arrival);
+            self.kept += agents.len();
+            self.launched.extend(agents);
+        }
+        before != (self.kept, self.additions.len())
+    }
+
+    fn reached(&self) -> usize {
+        if self.accepts_old {
+            self.kept + self.old.len()
+        } else {
+            self.kept
+        }
+    }
+
+    pub fn has_failed(&self) -> bool {
+        let owes_kills = !self.accepts_old && !self.old.is_empty();
+        (self.goal).is_some_and(|goal| self.reached() < goal || owes_kills)
+    }
+
+    pub fn shortfall(&self, room: &Room<'_>) -> Shortfall {
+        let wanted = self.goal.unwrap_or_default();
+        Shortfall {
+            name: self.work.name.clone(),
+            wanted,
+            missing: wanted.saturating_sub(self.reached()),
+            old: self.old.len(),
+            is_tied: !self.idle.is_empty() || !self.additions.is_empty() || self.is_pinned(room),
+            why: self.why(room),
+        }
+    }
+
+    /// Whether constraints allow no agent that is offered, apart from those that the app uses.
+    fn is_pinned(&self, room: &Room<'_>) -> bool {
+        let census = self.work.census.borrow();
+        let mut matching = room.agents.all.iter().filter(|host| {
+            room.agents.spend(1);
+            census.matches(&host.agent) && room.is_offered(&host.agent)
+        });
+        matching.next().is_none()
+    }
+
+    fn why(&self, room: &Room<'_>) -> String {
+        if let Some(why) = &self.work.why_blocked {
+            return why.clone();
+        }
+        if let Some((reservation, _)) = self.additions.first() {
+            let host = &reservation.agent.hostname;
+            return format!("It waits for more room on {host}, which has its volume.");
+        }
+        let Some(Reservation { agent, .. }) = self.idle.front() else {
+            return room.explain(&self.work);
+        };
+        let host = &agent.hostname;
+        if !self.work.census.borrow().matches(agent) {
+            format!("Its persistent volume is on {host}, which its constraints rule out.")
+        } else if room.is_offered(agent) {
+            format!("It waits for room on {host}, which has its persistent volume.")
+        } else {
+            waits_for(host)
+        }
+    }
+}
+
+pub fn waits_for(host: &str) -> String {
+    format!("It waits for {host}, which has its persistent volume.")
+}

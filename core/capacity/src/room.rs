@@ -1,0 +1,360 @@
+//! What is free while one order of placements is tried, and the offers that are made of it. Only
+//! the differences to the export are stored, so a copy does not cost as much as the cluster.
+
+use crate::agents::{Agents, add, subtract};
+use crate::quota::{Usage, bounded, cut};
+use crate::work::Work;
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::allocator::Options;
+use tepui_core::ids::MasterId;
+use tepui_core::message::scheduler::Call;
+use tepui_core::model::{MasterInfo, Offer, OfferOperation};
+use tepui_core::resources::{Conversion, Quantities, Resources, Role};
+use tepui_core::rng::SplitMix64;
+use tepui_core::scheduler::Event;
+use tepui_core::time::Now;
+use tepui_services::placement::Reservation;
+use tepui_workload::{Agent, Demand, Fit, GROUP_PATIENCE, Needs, Placement, Pool, Waiting};
+
+/// The steps that an offer costs.
+const OFFER_STEPS: u64 = 50;
+/// How many agents an explanation examines.
+const EXPLAINED_MAX: usize = 100;
+
+/// How the offers reach a scheduler.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Arrival {
+    /// In growing batches. This is cheap, and right if only the number of tasks matters.
+    EmptiestFirst,
+    /// All at once, as when no other framework or role wants offers.
+    Together,
+    /// The same, but ties between agents go the other way.
+    Reversed,
+    /// One at a time, in the random order of this seed.
+    Singly(u64),
+}
+
+#[derive(Clone, Debug)]
+pub struct Room<'a> {
+    pub agents: &'a Agents<'a>,
+    changed: BTreeMap<usize, Resources>,
+    closed: BTreeSet<usize>,
+    usage: Usage,
+    /// An offer has at least one of these amounts.
+    least: Vec<Quantities>,
+}
+
+impl<'a> Room<'a> {
+    pub fn new(agents: &'a Agents<'a>) -> Room<'a> {
+        Room {
+            agents,
+            changed: BTreeMap::new(),
+            closed: BTreeSet::new(),
+            usage: agents.usage.clone(),
+            least: Options::default().min_allocatable,
+        }
+    }
+
+    pub fn free(&self, agent: usize) -> &Resources {
+        (self.changed.get(&agent)).unwrap_or(&self.agents.all[agent].free)
+    }
+
+    fn is_open(&self, agent: usize) -> bool {
+        self.agents.all[agent].is_open && !self.closed.contains(&agent)
+    }
+
+    /// Stops the offers of an agent.
+    pub fn close(&mut self, agent: usize) {
+        if self.is_open(agent) && self.usage.is_on() {
+            let free = bounded(self.free(agent));
+            self.usage.change_free(&free, &Quantities::ZERO);
+        }
+        self.closed.insert(agent);
+    }
+
+    /// Ends all tasks of a closed agent. Its reservations end too if it `is_lost`.
+    pub fn vacate(&mut self, agent: usize, is_lost: bool) {
+        self.usage.vacate(&self.agents.all[agent], is_lost);
+    }
+
+    pub fn allowance(&self, role: &Role) -> Option<Quantities> {
+        self.usage.allowance(self.agents, role)
+    }
+
+    /// The role has taken or returned the difference.
+    fn set_free(&mut self, agent: usize, free: Resources, role: &Role) {
+        if self.usage.is_on() {
+            let (before, after) = (bounded(self.free(agent)), bounded(&free));
+            self.usage.consume(role, &before.saturating_sub(&after));
+            self.usage.give_back(role, &after.saturating_sub(&before));
+            if self.is_open(agent) {
+                self.usage.change_free(&before, &after);
+            }
+        }
+        self.changed.insert(agent, free);
+    }
+
+    /// Frees the resources of a task.
+    pub fn release(&mut self, agent: usize, used: &Resources) {
+        let Some(role) = used.iter().find_map(|item| item.kind.allocation.clone()) else {
+            return;
+        };
+        let mut free = self.free(agent).clone();
+        add(&mut free, &used.unallocated());
+        self.set_free(agent, free, &role);
+    }
+
+    fn take(&mut self, placement: &Placement) {
+        if let Some(agent) = self.agents.index(&placement.agent.id) {
+            let mut free = self.free(agent).clone();
+            subtract(&mut free, &placement.resources);
+            self.set_free(agent, free, &placement.role);
+        }
+    }
+
+    /// What the master would offer to the work's framework and role.
+    pub fn offer(
+        &self,
+        agent: usize,
+        work: &Work,
+        allowance: Option<&Quantities>,
+    ) -> Option<Arc<Offer>> {
+        let host = &self.agents.all[agent];
+        if !self.is_open(agent) || !host.suits(work.accepts) {
+            return None;
+        }
+        self.agents.spend(OFFER_STEPS);
+        let mut resources = self.free(agent).filter(|item| {
+            item.kind.is_allocatable_to(&work.role) && work.accepts.includes(&item.kind)
+        });
+        if let Some(allowance) = allowance {
+            resources = cut(&resources, allowance);
+        }
+        let amounts = resources.quantities();
+        let is_enough = self.least.iter().any(|least| amounts.contains(least));
+        is_enough.then(|| host.offer(&work.framework_id, &work.role, &resources))
+    }
+
+    /// A quick test that spares most offers in a full cluster.
+    pub fn may_suit(&self, agent: usize, work: &Work, needs: &Needs) -> bool {
+        self.agents.spend(1);
+        let free = self.free(agent);
+        free.scalar("cpus") >= needs.cpus
+            && free.scalar("mem") >= needs.mem
+            && work.census.borrow().admits(&self.agents.all[agent].agent)
+    }
+
+    /// The agents that may have the CPUs of `needs`, in the order of their offers.
+    pub fn candidates(
+        &self,
+        needs: &Needs,
+        order: Arrival,
+    ) -> Box<dyn Iterator<Item = usize> + 'a> {
+        let agents = self.agents;
+        let count = agents.all.len();
+        match order {
+            Arrival::Together => Box::new(0..count),
+            Arrival::Reversed => Box::new((0..count).rev()),
+            Arrival::Singly(seed) => {
+                agents.spend(count as u64);
+                Box::new(SplitMix64::new(seed).shuffled(count).into_iter())
+            }
+            Arrival::EmptiestFirst => {
+                let changed: Vec<usize> = self.changed.keys().copied().collect();
+                let (skipped, cpus) = (changed.clone(), needs.cpus);
+                let roomy = (agents.by_room.iter().copied())
+                    .take_while(move |agent| agents.all[*agent].free.scalar("cpus") >= cpus)
+                    .filter(move |agent| skipped.binary_search(agent).is_err());
+                Box::new(changed.into_iter().chain(roomy))
+            }
+        }
+    }
+
+    /// Places up to `count` new tasks, and adds them to the census. Returns their agents.
+    pub fn place(&mut self, work: &Work, count: usize, arrival: Arrival) -> Vec<Arc<Agent>> {
+        let mut placed = Vec::new();
+        let mut allowance = self.allowance(&work.role);
+        let mut candidates = self.candidates(&work.needs, arrival);
+        let mut size = match arrival {
+            Arrival::EmptiestFirst | Arrival::Singly(_) => 1,
+            Arrival::Together | Arrival::Reversed => usize::MAX,
+        };
+        while placed.len() < count && !self.agents.is_spent() {
+            let suiting = (&mut candidates).filter(|one| self.may_suit(*one, work, &work.needs));
+            let batch: Vec<usize> = suiting.take(size).collect();
+            if batch.is_empty() {
+                break;
+            }
+            placed.extend(self.place_on(&batch, work, count - placed.len(), &mut allowance));
+            if arrival == Arrival::EmptiestFirst {
+                size *= 2;
+            }
+        }
+        placed
+    }
+
+    fn place_on(
+        &mut self,
+        batch: &[usize],
+        work: &Work,
+        count: usize,
+        allowance: &mut Option<Quantities>,
+    ) -> Vec<Arc<Agent>> {
+        let mut placed = Vec::new();
+        // Each offer is within the allowance, but their sum need not be. Then the rest is offered
+        // again, so every round places at least one task.
+        let mut is_cut = true;
+        while is_cut && !self.agents.is_spent() {
+            is_cut = false;
+            let offers = batch.iter();
+            let offers = offers.filter_map(|agent| self.offer(*agent, work, allowance.as_ref()));
+            let demand = Demand::new(&work.needs, count - placed.len());
+            for placement in self.choose(offers.collect(), work, &demand) {
+                if let Some(left) = allowance {
+                    let taken = bounded(&placement.resources);
+                    is_cut = !left.contains(&taken);
+                    if is_cut {
+                        break;
+                    }
+                    left.sub(&taken);
+                }
+                self.take(&placement);
+                work.census.borrow_mut().add(&placement.agent);
+                placed.push(placement.agent);
+            }
+        }
+        placed
+    }
+
+    fn pool(&self, offers: Vec<Arc<Offer>>) -> Pool {
+        let mut pool = Pool::new(self.agents.rng.clone());
+        pool.on_event(self.agents.now(), &Event::Offers(offers));
+        pool
+    }
+
+    /// What the scheduler would take of some offers. Nothing is changed.
+    pub fn choose(
+        &self,
+        offers: Vec<Arc<Offer>>,
+        work: &Work,
+        demand: &Demand<'_>,
+    ) -> Vec<Placement> {
+        let now = self.agents.now();
+        let (mut pool, mut waiting) = (self.pool(offers), Waiting::new(now));
+        let census = &mut *work.census.borrow_mut();
+        let mut placed = pool.place(now, demand, census, &mut waiting);
+        if placed.len() < demand.count && work.has_groups {
+            let later = Now {
+                mono: now.mono + GROUP_PATIENCE,
+                ..now
+            };
+            placed.iter().for_each(|one| census.add(&one.agent));
+            let rest = Demand::new(demand.needs, demand.count - placed.len());
+            let more = pool.place(later, &rest, census, &mut waiting);
+            placed.iter().for_each(|one| census.remove(&one.agent));
+            placed.extend(more);
+        }
+        self.agents.spend(OFFER_STEPS * placed.len() as u64);
+        placed
+    }
+
+    /// Makes the free part of a reservation equal to `needs`. Returns whether the agent has room.
+    pub fn resize(&mut self, work: &Work, reservation: &Reservation, needs: &Needs) -> bool {
+        let Some((agent, mut pool)) = self.pool_with(work, reservation) else {
+            return false;
+        };
+        let now = self.agents.now();
+        let place = (&*reservation.key, &reservation.agent.id);
+        let fit = pool.fit(now, place, needs, work.principal.as_deref());
+        let mut calls = Vec::new();
+        pool.settle(now, false, &mut calls);
+        match self.free(agent).apply(&conversions(&calls)) {
+            Ok(free) if matches!(fit, Fit::Exact | Fit::Changed | Fit::Growing) => {
+                self.set_free(agent, free, &work.role);
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// Launches a task on an idle reservation. Returns whether that is possible.
+    pub fn relaunch(&mut self, work: &Work, reservation: &Reservation) -> bool {
+        let (key, agent) = (&*reservation.key, &reservation.agent);
+        let has_volumes = (self.pool_with(work, reservation))
+            .is_some_and(|(_, pool)| pool.has_volumes(key, &agent.id, &work.needs));
+        if !has_volumes
+            || !work.census.borrow().matches(agent)
+            || !self.resize(work, reservation, &work.needs)
+        {
+            return false;
+        }
+        let pool = self.pool_with(work, reservation);
+        let placement = pool.and_then(|(_, mut pool)| pool.reuse(key, &agent.id, &work.needs));
+        placement.inspect(|one| self.take(one)).is_some()
+    }
+
+    /// A pool with the offer of a reservation's agent.
+    fn pool_with(&self, work: &Work, reservation: &Reservation) -> Option<(usize, Pool)> {
+        let agent = self.agents.index(&reservation.agent.id)?;
+        let offer = self.offer(agent, work, self.allowance(&work.role).as_ref())?;
+        Some((agent, self.pool(Vec::from([offer]))))
+    }
+
+    pub fn is_offered(&self, agent: &Agent) -> bool {
+        (self.agents.index(&agent.id)).is_some_and(|index| self.is_open(index))
+    }
+
+    /// Why one more task has no place, as the scheduler would say it.
+    pub fn explain(&self, work: &Work) -> String {
+        let allowance = self.allowance(&work.role);
+        let open = self.agents.by_room.iter().take(EXPLAINED_MAX);
+        let offers = open.filter_map(|agent| self.offer(*agent, work, allowance.as_ref()));
+        let mut pool = self.pool(offers.collect());
+        let now = self.agents.now();
+        let subscribed = Event::Subscribed {
+            framework_id: work.framework_id.clone(),
+            master: MasterInfo {
+                id: MasterId(0),
+                address: "".into(),
+            },
+        };
+        pool.on_event(now, &subscribed);
+        pool.settle(now, false, &mut Vec::new());
+        let (demand, census) = (Demand::new(&work.needs, 1), work.census.borrow());
+        let explanation = pool.explain(now, &demand, &census, &Waiting::new(now), EXPLAINED_MAX);
+        let mut why = explanation.sentence;
+        if self.agents.by_room.len() > EXPLAINED_MAX {
+            why += &format!(" These are the {EXPLAINED_MAX} agents with the most free cpus.");
+        }
+        if self.usage.holds_back(allowance.as_ref(), &work.amounts()) {
+            let role = &work.role;
+            why = format!(
+                "The quota of role {role}, or the guarantees of other roles, leave too little. {why}"
+            );
+        }
+        why
+    }
+}
+
+/// What the operations of a scheduler do to the free resources of an agent.
+fn conversions(calls: &[Call]) -> Vec<Conversion> {
+    let mut all = Vec::new();
+    for call in calls {
+        let Call::Accept { operations, .. } = call else {
+            continue;
+        };
+        for operation in operations {
+            if let OfferOperation::Resources { operation, .. } = operation {
+                all.extend(operation.conversions().into_iter().flatten());
+            }
+        }
+    }
+    let unallocated =
+        |one: &Conversion| Conversion::new(one.consumed.unallocated(), one.converted.unallocated());
+    all.iter().map(unallocated).collect()
+}

@@ -1,0 +1,289 @@
+//! The real scheduler of apps, with agents that offer all that is free and run each task at once.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use tepui_core::ids::{AgentId, FrameworkId, MasterId, OfferId, TaskId};
+use tepui_core::message::scheduler::Call;
+use tepui_core::model::{
+    AgentInfo, FrameworkInfo, MasterInfo, Offer, OfferOperation, Source, TaskState, TaskStatus,
+};
+use tepui_core::resources::{Attributes, Conversion, Resources, Role};
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::Event;
+use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
+use tepui_core::time::{Now, Time, Wall};
+use tepui_export::{Agent, AgentState, Apps, Export, Framework, Scheduler, Task};
+use tepui_services::{Change, Config, Output, PathId, Request, Services};
+use tepui_workload::SecretVersions;
+
+/// Longer than any wait of the scheduler for better offers.
+const QUIET_SECONDS: usize = 5;
+
+pub struct Cluster {
+    pub services: Services,
+    config: Config,
+    entries: Entries,
+    now: Now,
+    /// Each with all its resources.
+    agents: BTreeMap<AgentId, (Arc<AgentInfo>, Resources)>,
+    tasks: BTreeMap<TaskId, Task>,
+    calls: Vec<Call>,
+}
+
+pub fn framework_id() -> FrameworkId {
+    FrameworkId::new("framework").expect("valid")
+}
+
+pub fn agent_id(number: usize) -> AgentId {
+    AgentId::new(&format!("host{number}")).expect("valid")
+}
+
+pub fn role() -> Role {
+    Role::new("services").expect("valid")
+}
+
+impl Cluster {
+    /// Agents with these CPUs, in the racks 0, 1, 0 and so on.
+    pub fn new(cpus: &[u32]) -> Cluster {
+        let config = Config {
+            role: role(),
+            min_uptime: Duration::ZERO,
+            ..Config::default()
+        };
+        let now = Now {
+            mono: Time::ZERO,
+            wall: Wall(1_767_225_600_000),
+        };
+        let rng = Rng::from_seed(1, "test");
+        let mut cluster = Cluster {
+            services: Services::restore(&config, now, 1, rng, &Entries::new()).expect("empty"),
+            config,
+            entries: Entries::new(),
+            now,
+            agents: BTreeMap::new(),
+            tasks: BTreeMap::new(),
+            calls: Vec::new(),
+        };
+        for (number, cpus) in cpus.iter().enumerate() {
+            let resources = format!("cpus:{cpus};mem:2048;disk:1000;ports:[20000-40000]");
+            let info = AgentInfo {
+                id: Some(agent_id(number)),
+                hostname: format!("host{number}"),
+                ip: String::new(),
+                port: 5051,
+                resources: resources.parse().expect("valid"),
+                attributes: Attributes::parse(&format!("rack:r{}", number % 2)).expect("valid"),
+                domain: None,
+                host: None,
+            };
+            let total = info.resources.clone();
+            (cluster.agents).insert(agent_id(number), (Arc::new(info), total));
+        }
+        cluster.event(&Event::Subscribed {
+            framework_id: framework_id(),
+            master: MasterInfo {
+                id: MasterId(1),
+                address: "master:5050".into(),
+            },
+        });
+        cluster.event(&Event::Reconciled);
+        cluster
+    }
+
+    fn step<T>(&mut self, act: impl FnOnce(&mut Services, Now, &mut Step<Output>) -> T) -> T {
+        let mut step = Step::default();
+        let result = act(&mut self.services, self.now, &mut step);
+        for (key, value) in step.writes {
+            match value {
+                Some(value) => self.entries.insert(key, value),
+                None => self.entries.remove(&key),
+            };
+        }
+        self.calls.extend(step.calls);
+        result
+    }
+
+    fn event(&mut self, event: &Event) {
+        self.step(|services, now, step| services.on_event(now, event, step));
+    }
+
+    fn report(&mut self, task: &Task, state: TaskState) {
+        let status = Arc::new(TaskStatus {
+            task_id: task.id.clone(),
+            state,
+            source: Source::Executor,
+            reason: None,
+            message: String::new(),
+            agent_id: Some(task.agent_id.clone()),
+            executor_id: None,
+            timestamp: self.now.wall,
+            update_id: None,
+            healthy: None,
+            data: Arc::default(),
+            unreachable_at: None,
+            verbatim: Arc::default(),
+        });
+        self.event(&Event::Update { status });
+    }
+
+    fn offer(&mut self) {
+        let mut offers = Vec::new();
+        for (id, (info, total)) in &self.agents {
+            let mut free = total.clone();
+            for task in self.tasks.values().filter(|task| task.agent_id == *id) {
+                free = (free.checked_sub(&task.resources.unallocated())).expect("it has them");
+            }
+            offers.push(Arc::new(Offer {
+                id: OfferId::new(id.as_str()).expect("valid"),
+                framework_id: framework_id(),
+                agent_id: id.clone(),
+                hostname: info.hostname.clone(),
+                port: info.port,
+                role: role(),
+                resources: free.allocated_to(&role()),
+                attributes: info.attributes.clone(),
+                domain: None,
+                executor_ids: Vec::new(),
+                unavailability: None,
+            }));
+        }
+        self.event(&Event::Offers(offers));
+    }
+
+    fn apply(&mut self, agent_id: &AgentId, operation: &OfferOperation) {
+        if let OfferOperation::Resources { operation, .. } = operation {
+            let (_, total) = self.agents.get_mut(agent_id).expect("it was offered");
+            for one in operation.conversions().expect("valid") {
+                let step = Conversion::new(one.consumed.unallocated(), one.converted.unallocated());
+                *total = total.apply(&[step]).expect("it was offered");
+            }
+        }
+        for info in operation.tasks() {
+            let task = Task {
+                id: info.task_id.clone(),
+                name: info.name.clone(),
+                agent_id: agent_id.clone(),
+                resources: info.resources.clone(),
+                executor_id: None,
+                state: TaskState::Running,
+                is_healthy: None,
+            };
+            self.report(&task, TaskState::Running);
+            self.tasks.insert(task.id.clone(), task);
+        }
+    }
+
+    /// Runs until nothing happens any more.
+    fn settle(&mut self) {
+        let mut quiet = 0;
+        while quiet < QUIET_SECONDS {
+            quiet += 1;
+            self.now.mono = self.now.mono + Duration::from_secs(1);
+            self.now.wall.0 += 1000;
+            self.step(Services::on_tick);
+            self.offer();
+            for call in core::mem::take(&mut self.calls) {
+                match call {
+                    Call::Accept {
+                        offer_ids,
+                        operations,
+                        ..
+                    } => {
+                        let agent_id = AgentId::new(offer_ids[0].as_str()).expect("valid");
+                        operations.iter().for_each(|one| self.apply(&agent_id, one));
+                        quiet = 0;
+                    }
+                    Call::Kill { task_id, .. } => {
+                        if let Some(task) = self.tasks.remove(&task_id) {
+                            self.report(&task, TaskState::Killed);
+                            quiet = 0;
+                        }
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    /// Returns whether the deployment has ended, or `None` if the change is refused.
+    pub fn carry_out(&mut self, change: &Change) -> Option<bool> {
+        let before = self.services.deployments().len();
+        let request = Request::Change {
+            change: change.clone(),
+            force: false,
+            dry_run: false,
+        };
+        (self.step(|services, now, step| services.on_request(now, request, step))).ok()?;
+        self.settle();
+        Some(self.services.deployments().len() <= before)
+    }
+
+    pub fn deploy(&mut self, change: &Change) {
+        assert_eq!(self.carry_out(change), Some(true));
+    }
+
+    fn running(&self) -> Vec<usize> {
+        let apps = self.services.apps(&PathId::root()).into_iter();
+        let movable = apps.filter(|app| !app.definition.app.every_agent);
+        movable.map(|app| app.counts.running).collect()
+    }
+
+    /// Returns whether each app has as many instances again.
+    pub fn lose(&mut self, agent: usize) -> bool {
+        let before = self.running();
+        self.agents.remove(&agent_id(agent));
+        let tasks = self
+            .tasks
+            .values()
+            .filter(|task| task.agent_id == agent_id(agent));
+        for task in tasks.cloned().collect::<Vec<_>>() {
+            self.tasks.remove(&task.id);
+            self.report(&task, TaskState::Unreachable);
+        }
+        self.settle();
+        (self.running().iter().zip(&before)).all(|(after, before)| after >= before)
+    }
+
+    /// The number of an agent with a task of the app.
+    pub fn agent_of(&self, id: &str) -> usize {
+        let view = self.services.app(&super::path(id)).expect("exists");
+        let task = view.tasks.values().next().expect("it runs");
+        task.agent.hostname["host".len()..].parse().expect("valid")
+    }
+
+    pub fn export(&self) -> Export {
+        let agent = |(id, (info, total)): (&AgentId, &(Arc<AgentInfo>, Resources))| {
+            let agent = Agent {
+                info: Arc::clone(info),
+                kept: total.kept(),
+                state: AgentState::Connected,
+                load: Resources::EMPTY,
+            };
+            (id.clone(), agent)
+        };
+        let apps = Apps::new(self.config.clone(), self.entries.clone());
+        let framework = Framework {
+            info: Arc::new(FrameworkInfo {
+                id: Some(framework_id()),
+                name: "marathon".into(),
+                roles: Vec::from([role()]),
+                ..FrameworkInfo::default()
+            }),
+            is_connected: true,
+            tasks: self.tasks.values().cloned().collect(),
+            executors: Vec::new(),
+            scheduler: Some(Scheduler::Apps(Arc::new(apps))),
+        };
+        Export {
+            taken_at: self.now.wall,
+            agents: self.agents.iter().map(agent).collect(),
+            frameworks: Vec::from([framework]),
+            secrets: SecretVersions::new(BTreeMap::new()),
+            ..Export::default()
+        }
+    }
+}

@@ -1,0 +1,305 @@
+//! The rules by which the tasks of one app, job or other framework are placed.
+
+use crate::agents::Agents;
+use crate::room::Room;
+use crate::{Doubt, Name};
+use alloc::string::{String, ToString};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::cell::RefCell;
+use tepui_core::allocator::Accepts;
+use tepui_core::ids::FrameworkId;
+use tepui_core::resources::{Quantities, Resources, Role, Scalar};
+use tepui_export::{AgentState, Framework, Gap};
+use tepui_services::placement::{AppPlacement, Reservation, UpgradeLimits};
+use tepui_services::{Task, UnreachableStrategy};
+use tepui_workload::{Census, Constraint, Demand, Needs, Operator};
+
+#[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent properties")]
+pub struct Work {
+    pub name: Name,
+    pub framework_id: FrameworkId,
+    pub role: Role,
+    pub principal: Option<String>,
+    pub accepts: Accepts,
+    pub needs: Needs,
+    /// A [`crate::progress::Progress`] changes it, and undoes that at its end.
+    pub census: RefCell<Census>,
+    pub wanted: usize,
+    pub limits: UpgradeLimits,
+    pub canaries: usize,
+    /// In the order in which they are killed.
+    pub instances: Vec<Instance>,
+    /// The indices of the instances that are to be replaced.
+    pub old: Vec<usize>,
+    pub idle: Vec<Reservation>,
+    pub additions: Vec<(Reservation, Needs)>,
+    /// Why no task can start, wherever there is room.
+    pub why_blocked: Option<String>,
+    /// Why the answer is open even if there is room.
+    pub doubt_if_fits: Option<Doubt>,
+    /// Why the answer is open even if there is none.
+    pub doubt_if_not: Option<Doubt>,
+    pub is_changing: bool,
+    pub is_on_every_agent: bool,
+    /// Whether a task on an unreachable agent is replaced.
+    pub replaces_unreachable: bool,
+    pub has_groups: bool,
+    /// Whether the place of one instance decides how many others fit.
+    pub depends_on_first_choice: bool,
+}
+
+#[derive(Clone, Debug)]
+pub struct Instance {
+    pub task: Arc<Task>,
+    pub agent: usize,
+    pub is_old: bool,
+    pub is_counted: bool,
+}
+
+impl Work {
+    /// Tasks without instances or constraints.
+    pub fn new(framework: &Framework, id: &str, role: Role, needs: Needs, count: usize) -> Work {
+        let info = &framework.info;
+        let unnamed = || FrameworkId::new("none").expect("it is a valid id");
+        Work {
+            name: Name {
+                id: id.into(),
+                scheduler: info.name.clone(),
+            },
+            framework_id: info.id.clone().unwrap_or_else(unnamed),
+            role,
+            principal: info.principal.clone(),
+            accepts: Accepts::of(&info.capabilities),
+            needs,
+            census: RefCell::default(),
+            wanted: count,
+            limits: UpgradeLimits {
+                capacity: count,
+                ..UpgradeLimits::default()
+            },
+            canaries: 0,
+            instances: Vec::new(),
+            old: Vec::new(),
+            idle: Vec::new(),
+            additions: Vec::new(),
+            why_blocked: None,
+            doubt_if_fits: (!framework.is_connected)
+                .then(|| Doubt::Disconnected(info.name.clone())),
+            doubt_if_not: None,
+            is_changing: false,
+            is_on_every_agent: false,
+            replaces_unreachable: true,
+            has_groups: false,
+            depends_on_first_choice: false,
+        }
+    }
+
+    pub fn of_app(agents: &Agents<'_>, framework: &Framework, placement: AppPlacement) -> Work {
+        // No `..` here: each rule of the scheduler must be obeyed.
+        let AppPlacement {
+            definition,
+            needs,
+            role,
+            census,
+            wanted,
+            instances,
+            ending: _,
+            idle,
+            additions,
+            is_changing,
+            why_no_data,
+            may_reclaim,
+        } = placement;
+        let app = &*definition.app;
+        let mut work = Work {
+            census: RefCell::new(census),
+            limits: UpgradeLimits::of(app, wanted),
+            canaries: wanted.min(app.rollout.canaries as usize),
+            idle,
+            additions,
+            why_blocked: why_no_data,
+            is_changing,
+            is_on_every_agent: app.every_agent && app.instances > 0,
+            replaces_unreachable: app.unreachable != UnreachableStrategy::Disabled,
+            ..Work::new(framework, app.id.as_str(), role, needs, wanted)
+        };
+        work.note_constraints(&app.constraints);
+        for instance in instances {
+            work.add_instance(agents, instance);
+        }
+        if work.is_on_every_agent {
+            work.want_every_agent(agents);
+        }
+        if is_changing {
+            work.doubt_if_fits = Some(Doubt::OpenDeployment(work.name.clone()));
+        }
+        if may_reclaim && (work.has_volumes() || !work.needs.disk.is_zero()) {
+            work.doubt_if_not = Some(Doubt::KeptVolumes(work.name.clone()));
+        }
+        let hidden = Gap::HiddenDeployment(app.id.clone());
+        if agents.export.gaps.contains(&hidden) {
+            work.doubt_if_fits = Some(Doubt::Gap(hidden));
+        }
+        work.note_secrets(agents, app.secret_names());
+        work.note_gaps(agents);
+        work
+    }
+
+    pub fn note_constraints(&mut self, constraints: &[Constraint]) {
+        let is_about_hosts = |one: &Constraint| matches!(&*one.field, "hostname" | "@hostname");
+        let mut limited_fields = 0;
+        for constraint in constraints {
+            match constraint.operator {
+                Operator::GroupBy => self.has_groups = true,
+                Operator::Cluster if constraint.value.as_deref().is_none_or(str::is_empty) => {
+                    self.depends_on_first_choice = true;
+                }
+                Operator::Unique | Operator::MaxPer if !is_about_hosts(constraint) => {
+                    limited_fields += 1;
+                }
+                _ => {}
+            }
+        }
+        self.depends_on_first_choice |= limited_fields > 1;
+    }
+
+    fn add_instance(&mut self, agents: &Agents<'_>, of: tepui_services::placement::Instance) {
+        let task = of.task;
+        let index = agents.index(&task.agent.id);
+        let host = index.map(|index| &agents.all[index]);
+        let is_reachable =
+            host.is_some_and(|host| !matches!(host.exported.state, AgentState::Unreachable(_)));
+        let is_silent = host.is_some_and(|host| host.exported.state == AgentState::Silent);
+        let stays_lost = !is_reachable && !self.replaces_unreachable && !self.has_volumes();
+        if is_silent || stays_lost {
+            let host = task.agent.hostname.to_string();
+            self.doubt_if_fits = Some(Doubt::SilentHost(self.name.clone(), host));
+        }
+        match index {
+            Some(agent) if is_reachable && !agents.all[agent].is_draining => {
+                if of.is_old {
+                    self.old.push(self.instances.len());
+                }
+                self.instances.push(Instance {
+                    task,
+                    agent,
+                    is_old: of.is_old,
+                    is_counted: of.is_counted,
+                });
+            }
+            _ => {
+                if of.is_counted {
+                    (self.census.get_mut()).remove_as(&task.agent, task.is_misplaced);
+                }
+                if let Some(reservation) = Reservation::of(&task) {
+                    self.additions.retain(|(one, _)| one.key != reservation.key);
+                    self.idle.insert(0, reservation);
+                }
+            }
+        }
+    }
+
+    /// The app wants a task on each agent that would be offered and allowed if it were empty.
+    fn want_every_agent(&mut self, agents: &Agents<'_>) {
+        let mut offers = Vec::new();
+        for host in agents.all.iter().filter(|host| host.is_open) {
+            if host.suits(self.accepts) {
+                let usable = host.total.allocatable_to(&self.role);
+                offers.push(host.offer(&self.framework_id, &self.role, &usable));
+            }
+        }
+        let before = self.census.borrow().clone();
+        for index in &self.old {
+            let task = &self.instances[*index].task;
+            (self.census.get_mut()).remove_as(&task.agent, task.is_misplaced);
+        }
+        let nothing = Needs::default();
+        let demand = Demand::new(&nothing, offers.len());
+        let vacant = Room::new(agents).choose(offers, self, &demand).len();
+        self.census = RefCell::new(before);
+        self.wanted = (self.instances.len() - self.old.len() + vacant).max(1);
+        // Each task is replaced in its place, so the upgrade strategy needs no room.
+        self.canaries = 0;
+        self.limits = UpgradeLimits {
+            capacity: self.wanted,
+            ..UpgradeLimits::default()
+        };
+    }
+
+    pub fn note_secrets<'n>(&mut self, agents: &Agents<'_>, of: impl IntoIterator<Item = &'n str>) {
+        let Some(why) = agents.export.secrets.why_waiting(of) else {
+            return;
+        };
+        self.why_blocked.get_or_insert(why);
+        if agents.export.gaps.contains(&Gap::HiddenSecrets) {
+            self.doubt_if_not = Some(Doubt::Gap(Gap::HiddenSecrets));
+        }
+    }
+
+    pub fn note_gaps(&mut self, agents: &Agents<'_>) {
+        for gap in &agents.export.gaps {
+            let matters = match gap {
+                Gap::Described => true,
+                Gap::HiddenQuota(role) => *role == self.role.top(),
+                // A flag may restrict apps to reserved resources, or to unreserved ones.
+                Gap::SchedulerSettings(name) => {
+                    *name == self.name.scheduler && self.needs.accepted_roles.is_empty()
+                }
+                // They matter only for lost load, for one app, and for missing secrets.
+                Gap::HiddenApps
+                | Gap::HiddenJobs
+                | Gap::HiddenDeployment(_)
+                | Gap::HiddenSecrets => false,
+            };
+            if matters {
+                self.doubt_if_fits = Some(Doubt::Gap(gap.clone()));
+            }
+        }
+    }
+
+    pub fn is_same_app(&self, other: &Work) -> bool {
+        self.name == other.name && self.framework_id == other.framework_id
+    }
+
+    pub fn has_volumes(&self) -> bool {
+        !self.needs.volumes.is_empty()
+    }
+
+    pub fn is_tied_to_agents(&self) -> bool {
+        self.has_volumes() || self.is_on_every_agent
+    }
+
+    /// The scalars of one task, with its volumes.
+    pub fn amounts(&self) -> Quantities {
+        let volumes = self.needs.volumes.iter();
+        let volumes = volumes.map(|(_, one)| u32::try_from(one.size_mib).unwrap_or(u32::MAX));
+        let disk = volumes.fold(self.needs.disk, |sum, mib| {
+            sum.saturating_add(Scalar::from_units(mib))
+        });
+        let mut amounts = Quantities::ZERO;
+        for (name, amount) in [
+            ("cpus", self.needs.cpus),
+            ("mem", self.needs.mem),
+            ("disk", disk),
+            ("gpus", Scalar::from_units(self.needs.gpus)),
+        ] {
+            amounts.add_milli(&Arc::from(name), amount.milli());
+        }
+        amounts
+    }
+}
+
+/// What a task of another framework is assumed to need when it starts again.
+pub fn needs_of(used: &Resources) -> Needs {
+    let ports = tepui_core::placement::Shape::of(used).ports;
+    Needs {
+        cpus: used.scalar("cpus"),
+        mem: used.scalar("mem"),
+        disk: used.scalar("disk"),
+        gpus: u32::try_from(used.scalar("gpus").milli() / 1000).unwrap_or(u32::MAX),
+        ports: alloc::vec![0; ports.clamp(0, i64::from(u16::MAX)) as usize],
+        ..Needs::default()
+    }
+}

@@ -1,0 +1,103 @@
+//! What the scheduler would go by when it places and replaces the tasks of an app. Tools that
+//! predict get this from [`crate::Services::placement`], and never read a definition for it.
+
+use crate::api::Task;
+use crate::definition::{App, Definition};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::resources::Role;
+use tepui_workload::{Agent, Census, Needs};
+
+/// An app as it is when a version has just been activated.
+#[derive(Clone, Debug)]
+pub struct AppPlacement {
+    /// The version from which tasks are launched.
+    pub definition: Arc<Definition>,
+    /// What each new task needs.
+    pub needs: Needs,
+    /// The role to which new tasks are allocated.
+    pub role: Role,
+    /// The constraints, with the [counted](Instance::is_counted) instances. For an app with
+    /// volumes, it counts the reservations instead.
+    pub census: Census,
+    /// The number of instances, also if autoscaling has chosen it.
+    pub wanted: usize,
+    /// In the order in which they are killed.
+    pub instances: Vec<Instance>,
+    /// The tasks that are being killed.
+    pub ending: Vec<Arc<Task>>,
+    /// The reservations without an instance, in the order in which they are used.
+    pub idle: Vec<Reservation>,
+    /// What must be reserved beside the old tasks before any of them is killed.
+    pub additions: Vec<(Reservation, Needs)>,
+    /// Whether an upgrade is open, or the app waits for its step of a deployment.
+    pub is_changing: bool,
+    /// Why no task starts until a person chooses the app's data.
+    pub why_no_data: Option<String>,
+    /// Whether kept volumes may be deleted if the app waits for their disk space.
+    pub may_reclaim: bool,
+}
+
+/// A task that counts as an instance.
+#[derive(Clone, Debug)]
+pub struct Instance {
+    /// The task.
+    pub task: Arc<Task>,
+    /// Whether it is to be replaced.
+    pub is_old: bool,
+    /// Whether the census counts it.
+    pub is_counted: bool,
+}
+
+/// The reservation with the volumes of one instance.
+#[derive(Clone, Debug)]
+pub struct Reservation {
+    /// See [`tepui_workload::reservation_key`].
+    pub key: Arc<str>,
+    /// The agent that has it.
+    pub agent: Arc<Agent>,
+}
+
+/// How many tasks an app has while its tasks are replaced.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct UpgradeLimits {
+    /// An old task that serves is killed only while more than this many serve.
+    pub min_healthy: usize,
+    /// A task is launched only while fewer than this many exist.
+    pub capacity: usize,
+    /// Whether one more task may exist if nothing could move otherwise.
+    pub allows_one_more: bool,
+}
+
+impl UpgradeLimits {
+    /// The limits for `wanted` instances.
+    #[must_use]
+    pub fn of(app: &App, wanted: usize) -> UpgradeLimits {
+        let mut limits = UpgradeLimits {
+            min_healthy: app.upgrade.min_healthy(wanted),
+            capacity: app.upgrade.capacity(wanted),
+            allows_one_more: false,
+        };
+        if limits.min_healthy == limits.capacity {
+            if app.is_resident() {
+                // One more task would need one more volume.
+                limits.min_healthy = limits.min_healthy.saturating_sub(1);
+            } else {
+                limits.allows_one_more = true;
+            }
+        }
+        limits
+    }
+}
+
+impl Reservation {
+    /// The reservation of a task, if it has volumes.
+    #[must_use]
+    pub fn of(task: &Task) -> Option<Reservation> {
+        Some(Reservation {
+            key: task.reservation.clone()?,
+            agent: Arc::clone(&task.agent),
+        })
+    }
+}

@@ -1,0 +1,102 @@
+//! Describes an app for [predictions](crate::placement).
+
+use super::tasks::{Class, Condition, empty_census};
+use super::{Service, spec};
+use crate::Config;
+use crate::api::{ActionKind, KillCause, Task};
+use crate::definition::{Definition, KillSelection};
+use crate::placement::{AppPlacement, Instance, Reservation};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+impl Service {
+    /// Call this on a copy: it activates `definition` without storing anything.
+    pub fn into_placement(
+        mut self,
+        definition: &Arc<Definition>,
+        action: Option<ActionKind>,
+        config: &Config,
+    ) -> AppPlacement {
+        self.action = action.map(|kind| (kind, tepui_core::time::Time::ZERO));
+        if self.active.as_ref() != Some(definition) {
+            self.assume_active(definition);
+        }
+        let app = &*definition.app;
+        let mut census = empty_census(app);
+        for agent in self.resident_agents() {
+            census.add(&agent);
+        }
+        let is_old = self.old();
+        let mut instances = Vec::new();
+        let mut ending = Vec::new();
+        for task in self.tasks_in_kill_order(app.kill_selection) {
+            let class = Class::of(&task);
+            if class.condition == Condition::Ending {
+                ending.push(task);
+            } else if class.is_instance() {
+                let is_counted = !app.is_resident() && (app.every_agent || !task.is_outdated);
+                if is_counted {
+                    census.add_as(&task.agent, task.is_misplaced);
+                }
+                instances.push(Instance {
+                    task,
+                    is_old: is_old(class),
+                    is_counted,
+                });
+            }
+        }
+        let additions = self.too_small().into_iter();
+        let additions = additions.map(|(key, agent, more)| (Reservation { key, agent }, more));
+        let hold = self.data_hold.as_ref();
+        AppPlacement {
+            definition: Arc::clone(definition),
+            needs: spec::needs(definition, config),
+            role: app.group_role().unwrap_or(&config.role).clone(),
+            census,
+            wanted: self.wanted(),
+            instances,
+            idle: self.idle_after(&ending),
+            ending,
+            additions: additions.collect(),
+            is_changing: false,
+            why_no_data: (hold.and_then(|hold| hold.explain(&self.id))).map(|(_, why)| why),
+            may_reclaim: false,
+        }
+    }
+
+    fn assume_active(&mut self, definition: &Arc<Definition>) {
+        let before = self.active.replace(Arc::clone(definition));
+        self.rebound(before.as_deref());
+        self.tasks.drop_census();
+        let tasks: Vec<Arc<Task>> = self.tasks.all().values().cloned().collect();
+        for task in tasks {
+            let is_outdated = self.outdates(&task.definition);
+            if is_outdated != task.is_outdated {
+                (self.tasks).modify(&task.id, |task| task.is_outdated = is_outdated);
+            }
+        }
+    }
+
+    fn tasks_in_kill_order(&self, selection: KillSelection) -> Vec<Arc<Task>> {
+        let mut tasks: Vec<Arc<Task>> = self.tasks.all().values().cloned().collect();
+        tasks.sort_by_key(|task| task.staged_at);
+        if selection == KillSelection::YoungestFirst {
+            tasks.reverse();
+        }
+        tasks.sort_by_key(|task| Class::of(task));
+        tasks
+    }
+
+    /// The idle reservations once the tasks that are being killed have ended.
+    fn idle_after(&self, ending: &[Arc<Task>]) -> Vec<Reservation> {
+        let mut ending: Vec<&Arc<Task>> = ending.iter().collect();
+        ending.sort_by_key(|task| task.kill == Some(KillCause::Scaled));
+        let vacated = ending.into_iter().filter_map(|task| Reservation::of(task));
+        let attached = vacated.filter(|one| self.agent_of(&one.key).is_some());
+        let idle = self.reservations.idle().map(|(key, agent)| Reservation {
+            key: Arc::clone(key),
+            agent: Arc::clone(agent),
+        });
+        attached.chain(idle).collect()
+    }
+}
