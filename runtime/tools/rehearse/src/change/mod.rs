@@ -1,0 +1,225 @@
+//! The change that is rehearsed, with all names resolved.
+
+mod hosts;
+mod orders;
+
+pub use hosts::Hosts;
+pub use orders::Orders;
+
+use crate::cluster::Cluster;
+use crate::copy;
+use crate::flags::{Flags, Programs};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tepui_commands::code;
+use tepui_core::resources::Role;
+use tepui_core::rng::SplitMix64;
+use tepui_node::cli::Failure;
+
+/// The most instances of a rehearsal. Larger ones take minutes, and more memory than most computers
+/// have.
+const TASKS_MAX: usize = 50_000;
+
+/// What happens to the cluster, and what must hold meanwhile.
+#[derive(Clone, Debug)]
+pub struct Change {
+    pub orders: Orders,
+    pub drain: Hosts,
+    /// Whether instances are moved before their hosts are drained.
+    pub starts_first: bool,
+    /// The runs lose one of these after the other.
+    pub losses: Vec<Hosts>,
+    /// How long the first part of the change takes. Later parts happen within this time.
+    pub span: Duration,
+    /// A host fails at any moment between two pings of the master.
+    ping_interval: Duration,
+    pub programs: Programs,
+    /// By app; the empty name stands for all.
+    pub at_least: BTreeMap<String, u32>,
+    pub within: Duration,
+    /// For trials of what would help: a machine, and how many more like it there are.
+    pub added: (usize, usize),
+    /// For the same trials: this role has no limit.
+    pub unlimited: Option<Role>,
+    /// For the same trials: instances that wait already do not compete for room.
+    pub is_alone: bool,
+}
+
+fn missing(message: String) -> Failure {
+    let code = code::MISSING;
+    Failure { message, code }
+}
+
+fn absolute(id: &str) -> String {
+    format!("/{}", id.trim_matches('/'))
+}
+
+fn unknown_app(id: &str) -> Failure {
+    missing(format!("there is no app {id}: `tepui apps` lists them"))
+}
+
+impl Change {
+    /// `programs` is `None` for a saved copy.
+    pub fn of(
+        flags: &Flags,
+        file: Option<&Value>,
+        cluster: &Cluster,
+        programs: Option<&copy::Programs>,
+    ) -> Result<Change, Failure> {
+        let mut change = Change {
+            orders: Orders::of(flags, file, cluster, programs)?,
+            drain: hosts::named(&flags.drain, cluster)?,
+            starts_first: flags.start_first,
+            losses: match &flags.lose_any {
+                Some(field) => hosts::any(field, cluster)?,
+                None if flags.lose.is_empty() => Vec::new(),
+                None => vec![hosts::named(&flags.lose, cluster)?],
+            },
+            span: Duration::ZERO,
+            ping_interval: cluster.export.settings.agent_ping_timeout,
+            programs: flags.programs.clone(),
+            at_least: BTreeMap::new(),
+            within: flags.within,
+            added: (0, 0),
+            unlimited: None,
+            is_alone: false,
+        };
+        for (name, count) in &flags.at_least {
+            let mut id = String::new();
+            if !name.is_empty() {
+                id = absolute(name);
+                if !cluster.apps.contains_key(&id) && !change.orders.after.contains_key(&id) {
+                    return Err(unknown_app(&id));
+                }
+            }
+            change.at_least.insert(id, *count);
+        }
+        let instances = change
+            .orders
+            .after
+            .values()
+            .map(|app| app.instances as usize);
+        if instances.sum::<usize>() > TASKS_MAX {
+            return Err(Failure::usage(format!(
+                "a rehearsal has at most {TASKS_MAX} instances"
+            )));
+        }
+        if flags.programs.are_broken() && change.orders.definitions.is_empty() {
+            let text = "--never-healthy and --crashes-after describe a new version of an app: \
+                        name its file, or use --restart";
+            return Err(Failure::usage(text));
+        }
+        if flags.programs.are_broken() && change.orders.new_versions.is_empty() {
+            let text = "--never-healthy and --crashes-after describe a new version of an app, and \
+                        the file has none: change it, or use --restart";
+            return Err(Failure::usage(text));
+        }
+        Ok(change)
+    }
+
+    /// Whether apps or jobs are changed.
+    pub fn deploys(&self) -> bool {
+        !self.orders.after.is_empty() || self.orders.job.is_some()
+    }
+
+    /// Whether agents are drained or lost.
+    pub fn removes_hosts(&self) -> bool {
+        !self.losses.is_empty() || !self.drain.machines.is_empty()
+    }
+
+    /// The first part of the change and the rest, if something happens in the middle of it.
+    pub fn parts(&self) -> Option<[Change; 2]> {
+        let (mut first, mut rest) = (self.clone(), self.clone());
+        first.losses.clear();
+        if self.deploys() {
+            first.drain = Hosts::default();
+            rest.orders = Orders::default();
+        } else {
+            rest.drain = Hosts::default();
+        }
+        ((first.deploys() || first.removes_hosts()) && rest.removes_hosts())
+            .then_some([first, rest])
+    }
+
+    /// The index of the loss of a seed. Seeds begin at 1.
+    pub fn loss_index(&self, seed: u64) -> Option<usize> {
+        Some((seed - 1).checked_rem(self.losses.len() as u64)? as usize)
+    }
+
+    /// The hosts that a seed loses.
+    pub fn lost(&self, seed: u64) -> Option<&Hosts> {
+        self.losses.get(self.loss_index(seed)?)
+    }
+
+    /// Whether a machine is drained or lost in the run of a seed.
+    pub fn removes(&self, machine: usize, seed: u64) -> bool {
+        let mut all = self.lost(seed).into_iter().chain([&self.drain]);
+        all.any(|hosts| hosts.machines.binary_search(&machine).is_ok())
+    }
+
+    /// When the change begins, and how long after that the drain and the loss happen.
+    pub fn times(&self, seed: u64) -> [Duration; 3] {
+        let mut random = SplitMix64::new(seed);
+        let mut up_to = |most: Duration, is_drawn: bool| {
+            let millis = random.draw() % (most.as_millis() as u64 + 1);
+            Duration::from_millis(if is_drawn { millis } else { 0 })
+        };
+        let is_second = self.deploys() || !self.drain.machines.is_empty();
+        [
+            // The scheduler needs a moment to compare its tasks with the master's.
+            Duration::from_secs(1) + up_to(self.ping_interval, !self.losses.is_empty()),
+            up_to(self.span, self.deploys() && !self.drain.machines.is_empty()),
+            up_to(self.span, is_second && !self.losses.is_empty()),
+        ]
+    }
+
+    /// Whether the run of a seed is judged by an app: it is changed or named, or loses an instance.
+    pub fn concerns(&self, id: &str, cluster: &Cluster, seed: u64) -> bool {
+        if self.orders.after.contains_key(id) || self.at_least.contains_key(id) {
+            return true;
+        }
+        // An app that runs on every agent only loses that instance.
+        let service = cluster.apps.get(id).filter(|one| !one.app().every_agent);
+        service.is_some_and(|one| one.homes.iter().any(|home| self.removes(*home, seed)))
+    }
+
+    /// The apps that are not changed, and have instances that wait for room.
+    pub fn rivals<'a>(&self, cluster: &'a Cluster) -> Vec<&'a str> {
+        let apps = cluster.apps.iter();
+        let waiting = apps.filter(|(id, one)| one.waits() && !self.orders.after.contains_key(*id));
+        waiting.map(|(id, _)| &**id).collect()
+    }
+
+    /// How long a run goes on after the change is done, which can be before the first crash.
+    pub fn aftermath(&self) -> Duration {
+        let crashes = self.programs.crashes_after.filter(|_| self.deploys());
+        crashes.map_or(Duration::ZERO, |[_, most]| most + Duration::from_secs(1))
+    }
+
+    /// How many instances of an app should serve at the end.
+    pub fn wanted(&self, id: &str, cluster: &Cluster) -> u32 {
+        match self.orders.after.get(id) {
+            Some(app) if !app.every_agent || app.instances == 0 => app.instances,
+            _ => cluster.serving(id),
+        }
+    }
+
+    /// How many instances of an app must always serve.
+    pub fn floor(&self, id: &str, cluster: &Cluster) -> u32 {
+        let most = self.wanted(id, cluster).min(cluster.serving(id));
+        let promised = self.orders.after.get(id).map_or(most, |app| {
+            let wanted = self.wanted(id, cluster) as usize;
+            let least = app.upgrade.min_healthy(wanted);
+            // These are replaced in place, so one instance at a time does not serve.
+            let in_place = app.every_agent || app.is_resident();
+            (least.min(wanted.saturating_sub(in_place.into())) as u32).min(most)
+        });
+        match (self.at_least.get(id), self.at_least.get("")) {
+            (Some(count), _) => *count,
+            (None, Some(count)) => most.min(*count),
+            (None, None) if self.removes_hosts() => promised.min(1),
+            (None, None) => promised,
+        }
+    }
+}
