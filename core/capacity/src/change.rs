@@ -16,6 +16,15 @@ use tepui_services::placement::UpgradeLimits;
 use tepui_services::{ActionKind, Change, Changed};
 use tepui_workload::Census;
 
+/// The answer about a change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Prediction {
+    /// Whether it fits.
+    pub verdict: Verdict,
+    /// How many instances its apps should have afterwards.
+    pub instances: usize,
+}
+
 impl<'a> Capacity<'a> {
     /// Whether the deployment of a change would find room for all its steps.
     ///
@@ -24,12 +33,12 @@ impl<'a> Capacity<'a> {
     ///
     /// # Errors
     /// If the scheduler is unknown, or would refuse the change.
-    pub fn change(
+    pub fn predict(
         &mut self,
         scheduler: &FrameworkId,
         change: &Change,
         force: bool,
-    ) -> Result<Verdict, Error> {
+    ) -> Result<Prediction, Error> {
         let framework = self.framework(scheduler)?;
         let services = self.schedulers.get_mut(scheduler);
         let services = services.ok_or_else(|| Error::NoScheduler(scheduler.clone()))?;
@@ -60,12 +69,14 @@ impl<'a> Capacity<'a> {
             let mut waiting = self.stuck.iter().chain(&self.advancing);
             !one.has_kills() && !waiting.any(|other| other.work.is_same_app(&one.work))
         });
-        Ok(self.decide(&Question {
+        let instances = subjects.iter().map(|one| one.work.wanted).sum();
+        let verdict = self.decide(&Question {
             room: Room::new(&self.agents),
             subjects,
             is_ordered,
             hidden: Resources::EMPTY,
-        }))
+        });
+        Ok(Prediction { verdict, instances })
     }
 
     /// Whether one run of a job would start now. The job must be valid.

@@ -28,9 +28,12 @@ mod progress;
 mod proof;
 mod quota;
 mod room;
+#[cfg(any(test, feature = "sample"))]
+pub mod sample;
 mod verdict;
 mod work;
 
+pub use change::Prediction;
 pub use outage::Outage;
 pub use verdict::{Doubt, Error, Name, Shortfall, Verdict};
 
@@ -127,6 +130,20 @@ impl<'a> Capacity<'a> {
     /// Bounds the work of all following questions together. See [`STEPS_DEFAULT`].
     pub fn set_steps(&mut self, steps: u64) {
         self.agents.steps.set(steps);
+    }
+
+    /// Whether the bound is reached, so that all further questions get [`Doubt::TooLarge`].
+    #[must_use]
+    pub fn is_spent(&self) -> bool {
+        self.agents.is_spent()
+    }
+
+    /// How many instances an app has, running or starting.
+    #[must_use]
+    pub fn instances(&self, scheduler: &FrameworkId, id: &PathId) -> usize {
+        let mut apps = self.apps.iter();
+        let app = apps.find(|work| work.framework_id == *scheduler && work.name.id == id.as_str());
+        app.map_or(0, |work| work.instances.len())
     }
 
     /// The apps that have all their instances and no open upgrade, and that can move.

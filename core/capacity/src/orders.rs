@@ -53,6 +53,9 @@ impl Capacity<'_> {
         if judged().next().is_none() {
             return Verdict::Fits;
         }
+        if self.is_spent() {
+            return Verdict::CannotTell(Doubt::TooLarge);
+        }
         let trial = Trial {
             question,
             others: self.others(question),

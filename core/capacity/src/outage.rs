@@ -11,8 +11,9 @@ use alloc::format;
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 use tepui_core::ids::AgentId;
-use tepui_core::resources::Resources;
+use tepui_core::resources::{Resources, Role};
 use tepui_export::Gap;
+use tepui_workload::Needs;
 
 /// How agents go out of use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +26,14 @@ pub enum Outage {
     StartFirst,
 }
 
+/// Whose tasks must get a place again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    MovableApps,
+    Apps,
+    AllTasks,
+}
+
 impl Capacity<'_> {
     /// Whether each app gets as many instances as it had. Apps on every agent are not asked for,
     /// and neither are the tasks of other frameworks, which only compete for room. Unknown agents
@@ -33,8 +42,26 @@ impl Capacity<'_> {
     /// While there is room, the time depends on the tasks of these agents and not on the cluster.
     #[must_use]
     pub fn outage(&self, agents: &[AgentId], outage: Outage) -> Verdict {
+        self.outage_of(agents, outage, Scope::Apps)
+    }
+
+    /// Like [`Self::outage`], without the instances that the scheduler never starts elsewhere.
+    #[must_use]
+    pub fn outage_of_movable(&self, agents: &[AgentId], outage: Outage) -> Verdict {
+        self.outage_of(agents, outage, Scope::MovableApps)
+    }
+
+    /// Like [`Self::outage`], and the tasks of other frameworks must have room too. Only their
+    /// sizes and roles are known. Their [name](crate::Name) has an empty id.
+    #[must_use]
+    pub fn outage_of_all_tasks(&self, agents: &[AgentId], outage: Outage) -> Verdict {
+        self.outage_of(agents, outage, Scope::AllTasks)
+    }
+
+    fn outage_of(&self, agents: &[AgentId], outage: Outage, scope: Scope) -> Verdict {
         let agents = agents.iter().filter_map(|id| self.agents.index(id));
         let agents: BTreeSet<usize> = agents.collect();
+        self.agents.spend(1 + agents.len() as u64);
         let mut question = Question {
             room: Room::new(&self.agents),
             subjects: Vec::new(),
@@ -66,7 +93,15 @@ impl Capacity<'_> {
             }
         }
         if outage != Outage::StartFirst {
-            question.subjects.extend(self.foreign(&agents));
+            for mut progress in self.foreign(&agents) {
+                progress.goal = (scope == Scope::AllTasks).then_some(progress.work.wanted);
+                question.subjects.push(progress);
+            }
+        }
+        match scope {
+            Scope::MovableApps => stranded.clear(),
+            Scope::Apps => {}
+            Scope::AllTasks => stranded.extend(self.foreign_with_volumes(&agents)),
         }
         self.with_stranded(self.decide(&question), stranded)
     }
@@ -87,6 +122,27 @@ impl Capacity<'_> {
         }
         stranded.sort_by(|left, right| left.name.cmp(&right.name));
         Verdict::DoesNotFit(stranded)
+    }
+
+    fn foreign_with_volumes(&self, agents: &BTreeSet<usize>) -> Vec<Shortfall> {
+        let mut all = Vec::new();
+        for host in agents.iter().map(|agent| &self.agents.all[*agent]) {
+            let tasks = host.foreign.iter();
+            for (framework, _) in tasks.filter(|(_, task)| task.resources.has_volumes()) {
+                let framework = &self.agents.export.frameworks[*framework];
+                let work = Work::new(framework, "", Role::any(), Needs::default(), 1);
+                all.push(Shortfall {
+                    name: work.name,
+                    framework_id: work.framework_id,
+                    wanted: 1,
+                    missing: 1,
+                    old: 0,
+                    is_tied: true,
+                    why: waits_for(&host.agent.hostname),
+                });
+            }
+        }
+        all
     }
 
     /// The tasks of other frameworks, which are assumed to start again wherever they have room.
@@ -136,6 +192,7 @@ fn not_replaced(work: &Work, lost: &[usize]) -> Shortfall {
     let host = &work.instances[lost[0]].task.agent.hostname;
     Shortfall {
         name: work.name.clone(),
+        framework_id: work.framework_id.clone(),
         wanted: work.instances.len(),
         missing: lost.len(),
         old: 0,

@@ -4,7 +4,7 @@
 use crate::Shortfall;
 use crate::room::{Arrival, Room};
 use crate::work::{Instance, Work};
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::String;
@@ -12,6 +12,10 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_services::placement::Reservation;
 use tepui_workload::{Agent, Needs};
+
+/// An app with `hostname:UNIQUE` counts as a daemon on this share of this many hosts or more.
+const DAEMON_PERCENT: usize = 90;
+const DAEMON_HOSTS_MIN: usize = 6;
 
 #[derive(Clone, Debug)]
 pub struct Progress {
@@ -123,7 +127,7 @@ impl Progress {
 
     /// Whether old instances stay until the canaries serve.
     fn awaits_canaries(&self) -> bool {
-        self.kept < self.work.canaries && !self.work.old.is_empty()
+        self.kept < self.work.canaries
     }
 
     /// Kills what may be killed now. Returns whether there was any.
@@ -221,6 +225,7 @@ impl Progress {
         let wanted = self.goal.unwrap_or_default();
         Shortfall {
             name: self.work.name.clone(),
+            framework_id: self.work.framework_id.clone(),
             wanted,
             missing: wanted.saturating_sub(self.reached()),
             old: self.old.len(),
@@ -229,14 +234,15 @@ impl Progress {
         }
     }
 
-    /// Whether constraints allow no agent that is offered, apart from those that the app uses.
+    /// Whether only one host may run it, or it is a daemon in all but its label.
     fn is_pinned(&self, room: &Room<'_>) -> bool {
+        room.agents.spend(room.agents.all.len() as u64);
         let census = self.work.census.borrow();
-        let mut matching = room.agents.all.iter().filter(|host| {
-            room.agents.spend(1);
-            census.matches(&host.agent) && room.is_offered(&host.agent)
-        });
-        matching.next().is_none()
+        let agents = room.agents.all.iter().map(|host| &host.agent);
+        let matching = agents.filter(|agent| census.matches(agent));
+        let hosts = BTreeSet::from_iter(matching.map(|agent| &agent.hostname)).len();
+        let is_everywhere = self.work.instances.len() * 100 >= hosts * DAEMON_PERCENT;
+        hosts <= 1 || (self.work.is_one_per_host && hosts >= DAEMON_HOSTS_MIN && is_everywhere)
     }
 
     fn why(&self, room: &Room<'_>) -> String {

@@ -334,7 +334,8 @@ impl<'a> Room<'a> {
         if self.usage.holds_back(allowance.as_ref(), &work.amounts()) {
             let role = &work.role;
             why = format!(
-                "The quota of role {role}, or the guarantees of other roles, leave too little. {why}"
+                "The quota of role {role}, or the guarantees of other roles, leave too little. \
+                 {why}"
             );
         }
         why

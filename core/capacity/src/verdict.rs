@@ -29,18 +29,30 @@ pub struct Name {
     pub scheduler: String,
 }
 
+/// The id, or words for the tasks of another framework.
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.id.as_str() {
+            "" => write!(f, "a task of {}", self.scheduler),
+            id => f.write_str(id),
+        }
+    }
+}
+
 /// An app or a job that does not get all its instances.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shortfall {
     /// The app or job.
     pub name: Name,
+    /// Its scheduler.
+    pub framework_id: FrameworkId,
     /// How many instances it should have.
     pub wanted: usize,
     /// How many of them do not start.
     pub missing: usize,
     /// How many old instances are not replaced, and keep running.
     pub old: usize,
-    /// Whether no spare room elsewhere would help: it has volumes, or its agent is the only place.
+    /// Whether spare room on other hosts would not help, as for an instance with a volume.
     pub is_tied: bool,
     /// The reason in whole sentences, as the scheduler gives it.
     pub why: String,
@@ -79,7 +91,7 @@ impl fmt::Display for Doubt {
                 let Some(first) = shortfalls.first() else {
                     return Ok(());
                 };
-                write!(f, " In one order, {} waits. {}", first.name.id, first.why)
+                write!(f, " In one order, {} waits. {}", first.name, first.why)
             }
             Doubt::TooManyApps(count) => write!(
                 f,

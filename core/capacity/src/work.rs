@@ -46,6 +46,7 @@ pub struct Work {
     /// Whether a task on an unreachable agent is replaced.
     pub replaces_unreachable: bool,
     pub has_groups: bool,
+    pub is_one_per_host: bool,
     /// Whether the place of one instance decides how many others fit.
     pub depends_on_first_choice: bool,
 }
@@ -92,6 +93,7 @@ impl Work {
             is_on_every_agent: false,
             replaces_unreachable: true,
             has_groups: false,
+            is_one_per_host: false,
             depends_on_first_choice: false,
         }
     }
@@ -104,6 +106,7 @@ impl Work {
             role,
             census,
             wanted,
+            canaries,
             instances,
             ending: _,
             idle,
@@ -116,7 +119,7 @@ impl Work {
         let mut work = Work {
             census: RefCell::new(census),
             limits: UpgradeLimits::of(app, wanted),
-            canaries: wanted.min(app.rollout.canaries as usize),
+            canaries,
             idle,
             additions,
             why_blocked: why_no_data,
@@ -159,6 +162,7 @@ impl Work {
                 Operator::Unique | Operator::MaxPer if !is_about_hosts(constraint) => {
                     limited_fields += 1;
                 }
+                Operator::Unique => self.is_one_per_host = true,
                 _ => {}
             }
         }

@@ -1,8 +1,9 @@
 //! What the scheduler would go by when it places and replaces the tasks of an app. Tools that
 //! predict get this from [`crate::Services::placement`], and never read a definition for it.
 
+use crate::Config;
 use crate::api::Task;
-use crate::definition::{App, Definition};
+use crate::definition::{App, Definition, Version};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -23,6 +24,8 @@ pub struct AppPlacement {
     pub census: Census,
     /// The number of instances, also if autoscaling has chosen it.
     pub wanted: usize,
+    /// How many new instances must serve before old ones make room for the others.
+    pub canaries: usize,
     /// In the order in which they are killed.
     pub instances: Vec<Instance>,
     /// The tasks that are being killed.
@@ -68,6 +71,21 @@ pub struct UpgradeLimits {
     pub capacity: usize,
     /// Whether one more task may exist if nothing could move otherwise.
     pub allows_one_more: bool,
+}
+
+/// What a task of an app needs under a scheduler with the default flags. Each of its service ports
+/// counts as chosen by its author. This is for a tool that has only the definition.
+#[must_use]
+pub fn needs_by_default(app: &Arc<App>) -> Needs {
+    let definition = Definition {
+        app: Arc::clone(app),
+        version: Version::default(),
+        last_scaling_at: Version::default(),
+        last_config_change_at: Version::default(),
+        restarted_at: Version::default(),
+        assigned_ports: Vec::new(),
+    };
+    crate::service::needs(&definition, &Config::default())
 }
 
 impl UpgradeLimits {

@@ -1,6 +1,5 @@
 //! One cause each.
 
-use super::bench::role;
 use super::*;
 use crate::{Doubt, Shortfall};
 use alloc::format;

@@ -65,12 +65,12 @@ fn case(seed: u64) -> Option<(Verdict, bool)> {
     };
     let before = cluster.services.deployments();
     let mut capacity = Capacity::of(&export).expect("whole");
-    let verdict = capacity.change(&framework_id(), &change, false);
+    let verdict = capacity.predict(&framework_id(), &change, false);
     let outcome = cluster.carry_out(&change);
     assert_eq!(verdict.is_ok(), outcome.is_some(), "seed {seed}");
     let mut open = cluster.services.deployments().into_iter();
     let has_ended = open.all(|one| before.iter().any(|old| old.deployment == one.deployment));
-    Some((verdict.ok()?, has_ended))
+    Some((verdict.ok()?.verdict, has_ended))
 }
 
 #[test]

@@ -41,7 +41,7 @@ pub use record::{
     healthy_task, restore, service_without_messages, settled_service, task_without_messages,
 };
 pub use rollout::{RolloutPlan, Verdict};
-pub use spec::spare_needs;
+pub use spec::{needs, spare_needs};
 pub use volumes::{Detached, Past};
 
 use crate::api::{ActionKind, Event, Failure, Setback, Task};

@@ -48,7 +48,15 @@ impl Service {
         let additions = self.too_small().into_iter();
         let additions = additions.map(|(key, agent, more)| (Reservation { key, agent }, more));
         let hold = self.data_hold.as_ref();
+        // A restart keeps the version, and so has no canaries.
+        let is_previous = |one: &Instance| one.is_old && !app.same_tasks(&one.task.definition.app);
+        let canaries = if instances.iter().any(is_previous) {
+            self.wanted().min(app.rollout.canaries as usize)
+        } else {
+            0
+        };
         AppPlacement {
+            canaries,
             definition: Arc::clone(definition),
             needs: spec::needs(definition, config),
             role: app.group_role().unwrap_or(&config.role).clone(),

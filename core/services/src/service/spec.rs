@@ -16,7 +16,7 @@ use tepui_workload::{
     variable_name,
 };
 
-pub(super) fn needs(definition: &Definition, config: &Config) -> Needs {
+pub fn needs(definition: &Definition, config: &Config) -> Needs {
     let app = &*definition.app;
     // No `..` here: a new field must become a need, or be known to be none.
     let App {

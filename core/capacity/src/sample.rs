@@ -1,4 +1,5 @@
-//! The real scheduler of apps, with agents that offer all that is free and run each task at once.
+//! Exports for tests: the real scheduler of apps, with agents that offer all that is free and run
+//! each task at once. Invalid arguments panic.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -11,19 +12,27 @@ use tepui_core::message::scheduler::Call;
 use tepui_core::model::{
     AgentInfo, FrameworkInfo, MasterInfo, Offer, OfferOperation, Source, TaskState, TaskStatus,
 };
-use tepui_core::resources::{Attributes, Conversion, Resources, Role};
+use tepui_core::resources::{Attributes, Conversion, Resources, Role, Scalar};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_export::{Agent, AgentState, Apps, Export, Framework, Scheduler, Task};
-use tepui_services::{Change, Config, Output, PathId, Request, Services};
-use tepui_workload::SecretVersions;
+use tepui_services::{
+    App, AppChange, Change, Config, Mode, Output, PathId, Request, Services, UnreachableStrategy,
+    UpgradeStrategy,
+};
+use tepui_workload::{
+    Constraint, Container, DiskKind, PersistentVolume, SecretVersions, Volume, VolumeSource,
+};
 
 /// Longer than any wait of the scheduler for better offers.
 const QUIET_SECONDS: usize = 5;
 
+/// A cluster with one scheduler, named `marathon`.
+#[derive(Debug)]
 pub struct Cluster {
+    /// The scheduler.
     pub services: Services,
     config: Config,
     entries: Entries,
@@ -32,23 +41,115 @@ pub struct Cluster {
     agents: BTreeMap<AgentId, (Arc<AgentInfo>, Resources)>,
     tasks: BTreeMap<TaskId, Task>,
     calls: Vec<Call>,
+    /// If set, no other agent sends offers.
+    offering: Option<AgentId>,
 }
 
+/// The id of an app.
+#[must_use]
+pub fn path(id: &str) -> PathId {
+    PathId::parse(id).expect("valid")
+}
+
+/// An app with one port of any number.
+#[must_use]
+pub fn app(id: &str, instances: u32, cpus: f64) -> App {
+    App {
+        cmd: Some("run".into()),
+        instances,
+        cpus: Scalar::from_f64(cpus).expect("valid"),
+        ..App::new(path(id))
+    }
+}
+
+/// Adds a constraint such as `rack:MAX_PER:2`.
+#[must_use]
+pub fn constrained(mut app: App, constraint: &str) -> App {
+    let parts: Vec<&str> = constraint.split(':').collect();
+    app.constraints
+        .push(Constraint::parse(&parts).expect("valid"));
+    app
+}
+
+/// Requires this port of the host.
+#[must_use]
+pub fn with_port(mut app: App, port: u16) -> App {
+    app.ports[0].service_port = port;
+    app.require_ports = true;
+    app
+}
+
+/// Adds a persistent volume on the root disk.
+#[must_use]
+pub fn with_volume(app: App, size_mib: u64) -> App {
+    let volume = Volume {
+        container_path: "data".into(),
+        read_only: false,
+        source: VolumeSource::Persistent(PersistentVolume {
+            size_mib,
+            size_max_mib: None,
+            disk: DiskKind::Root,
+        }),
+    };
+    App {
+        container: Some(Container {
+            volumes: Vec::from([volume]),
+            ..Container::default()
+        }),
+        upgrade: UpgradeStrategy::RESIDENT,
+        unreachable: UnreachableStrategy::Disabled,
+        ..app
+    }
+}
+
+/// Creates or replaces apps.
+#[must_use]
+pub fn put(apps: &[App]) -> Change {
+    let whole = |app: &App| (app.id.clone(), AppChange::Replace(Arc::new(app.clone())));
+    Change::Apps {
+        apps: apps.iter().map(whole).collect(),
+        mode: Mode::Put,
+    }
+}
+
+/// Sets the instances of an app.
+#[must_use]
+pub fn scale(id: &str, instances: u32) -> Change {
+    Change::Apps {
+        apps: Vec::from([(path(id), AppChange::Scale(instances))]),
+        mode: Mode::Update,
+    }
+}
+
+/// The id of the scheduler.
+#[must_use]
 pub fn framework_id() -> FrameworkId {
     FrameworkId::new("framework").expect("valid")
 }
 
+/// `host0` and so on, which are also the host names.
+#[must_use]
 pub fn agent_id(number: usize) -> AgentId {
     AgentId::new(&format!("host{number}")).expect("valid")
 }
 
+/// The role of the scheduler.
+#[must_use]
 pub fn role() -> Role {
     Role::new("services").expect("valid")
 }
 
 impl Cluster {
     /// Agents with these CPUs, in the racks 0, 1, 0 and so on.
+    #[must_use]
     pub fn new(cpus: &[u32]) -> Cluster {
+        let racks = ["r0", "r1"].into_iter().cycle();
+        Cluster::with_racks(&Vec::from_iter(cpus.iter().copied().zip(racks)))
+    }
+
+    /// Agents with these CPUs and racks. An empty name is no rack.
+    #[must_use]
+    pub fn with_racks(agents: &[(u32, &str)]) -> Cluster {
         let config = Config {
             role: role(),
             min_uptime: Duration::ZERO,
@@ -67,8 +168,13 @@ impl Cluster {
             agents: BTreeMap::new(),
             tasks: BTreeMap::new(),
             calls: Vec::new(),
+            offering: None,
         };
-        for (number, cpus) in cpus.iter().enumerate() {
+        for (number, (cpus, rack)) in agents.iter().enumerate() {
+            let attributes = match *rack {
+                "" => Attributes::default(),
+                name => Attributes::parse(&format!("rack:{name}")).expect("valid"),
+            };
             let resources = format!("cpus:{cpus};mem:2048;disk:1000;ports:[20000-40000]");
             let info = AgentInfo {
                 id: Some(agent_id(number)),
@@ -76,7 +182,7 @@ impl Cluster {
                 ip: String::new(),
                 port: 5051,
                 resources: resources.parse().expect("valid"),
-                attributes: Attributes::parse(&format!("rack:r{}", number % 2)).expect("valid"),
+                attributes,
                 domain: None,
                 host: None,
             };
@@ -133,6 +239,9 @@ impl Cluster {
     fn offer(&mut self) {
         let mut offers = Vec::new();
         for (id, (info, total)) in &self.agents {
+            if self.offering.as_ref().is_some_and(|only| only != id) {
+                continue;
+            }
             let mut free = total.clone();
             for task in self.tasks.values().filter(|task| task.agent_id == *id) {
                 free = (free.checked_sub(&task.resources.unallocated())).expect("it has them");
@@ -222,6 +331,19 @@ impl Cluster {
         Some(self.services.deployments().len() <= before)
     }
 
+    /// Creates an app with one instance on each of these agents, in this order.
+    pub fn start_on(&mut self, app: &App, agents: &[usize]) {
+        for (instances, agent) in (1..).zip(agents) {
+            self.offering = Some(agent_id(*agent));
+            self.deploy(&put(&[App {
+                instances,
+                ..app.clone()
+            }]));
+        }
+        self.offering = None;
+    }
+
+    /// Carries out a change that must complete.
     pub fn deploy(&mut self, change: &Change) {
         assert_eq!(self.carry_out(change), Some(true));
     }
@@ -249,12 +371,15 @@ impl Cluster {
     }
 
     /// The number of an agent with a task of the app.
+    #[must_use]
     pub fn agent_of(&self, id: &str) -> usize {
-        let view = self.services.app(&super::path(id)).expect("exists");
+        let view = self.services.app(&path(id)).expect("exists");
         let task = view.tasks.values().next().expect("it runs");
         task.agent.hostname["host".len()..].parse().expect("valid")
     }
 
+    /// The present state.
+    #[must_use]
     pub fn export(&self) -> Export {
         let agent = |(id, (info, total)): (&AgentId, &(Arc<AgentInfo>, Resources))| {
             let agent = Agent {
