@@ -23,7 +23,9 @@ pub use prices::read_prices;
 use inventory::Inventory;
 use serde::de::IgnoredAny;
 use std::path::{Path, PathBuf};
+use tepui_export::file::{self, FileError};
 use tepui_plan::PlanError;
+use tepui_plan::cluster::Snapshot;
 use tepui_plan::input::{self, Ask, Given, Mapping, Pages, Platform};
 
 /// Whether a document is the output of a tool, and how all such documents are read.
@@ -180,15 +182,25 @@ fn lists(
 }
 
 fn is_page(document: &Document) -> bool {
-    let keys = "slaves get_state get_agents get_tasks get_executors get_frameworks";
+    let keys = "tepui_copy slaves get_state get_agents get_tasks get_executors get_frameworks";
     document.is_json() && keys.split(' ').any(|key| document.has_key(key))
 }
 
-/// Reads saved answers of a master.
+/// Reads saved answers of a master, or a copy that `tepui rehearse --save` has written.
 fn saved(documents: &[Document]) -> Result<Given, PlanError> {
     let mut pages = Pages::default();
     for document in documents {
+        if document.has_key(file::VERSION_KEY) {
+            match file::read(&document.json()?) {
+                Ok(export) => return input::read_export(export, &Snapshot::default()),
+                // Such a copy has the pages.
+                Err(FileError::Described) => {}
+                Err(why) => return Err(PlanError::Mismatch(format!("{} {why}", document.name))),
+            }
+        }
         pages.add(&document.name, document.text().as_bytes())?;
     }
-    pages.given()
+    let mut given = pages.given()?;
+    given.note_unknown_apps();
+    Ok(given)
 }

@@ -11,7 +11,7 @@ use tepui_formats::marathon::read;
 use tepui_plan::PlanError;
 use tepui_plan::cluster::{Constraint, Task};
 use tepui_plan::input::files::check_count;
-use tepui_plan::input::{Given, Wanted};
+use tepui_plan::input::{Given, UNKNOWN_RULES, Wanted};
 use tepui_services::App as Definition;
 use tepui_workload::{DiskKind, Network, Port, TaskAmounts};
 
@@ -75,6 +75,11 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
             // Each container of a pod is a task, so count the instances.
             let instance = parts.instance_id.to_owned();
             known.entry(id).or_default().insert(instance);
+            // Its rules are known now.
+            inventory
+                .given
+                .unmodelled
+                .remove(UNKNOWN_RULES, &running.task.application);
             running.task.application = Arc::clone(id);
             running.pinned |= apps[id].has_volume;
         }

@@ -44,6 +44,12 @@ impl Platform {
     }
 }
 
+/// The rule in [`Unmodelled`] for apps without a definition.
+pub const UNKNOWN_RULES: &str = "the unknown constraints, ports and volumes of apps";
+
+/// The id of each instance of an app has a UUID.
+const UUID_LENGTH: usize = 36;
+
 /// Rules of the input that the planner does not obey: for each, the number of tasks by application.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Unmodelled(pub BTreeMap<String, BTreeMap<String, usize>>);
@@ -53,6 +59,16 @@ impl Unmodelled {
     pub fn add(&mut self, rule: &str, application: &str, tasks: usize) {
         let applications = self.0.entry(rule.to_owned()).or_default();
         *applications.entry(application.to_owned()).or_default() += tasks;
+    }
+
+    /// Undoes [`Self::add`] for all tasks of an application.
+    pub fn remove(&mut self, rule: &str, application: &str) {
+        if let Some(applications) = self.0.get_mut(rule) {
+            applications.remove(application);
+            if applications.is_empty() {
+                self.0.remove(rule);
+            }
+        }
     }
 
     /// A sentence that names and counts all rules; `None` if there are none.
@@ -89,6 +105,8 @@ pub struct Given {
     pub unmodelled: Unmodelled,
     /// Where the input comes from.
     pub platform: Platform,
+    /// Set for a cluster with apps whose rules the input has.
+    pub export: Option<super::Exported>,
 }
 
 impl Given {
@@ -117,6 +135,16 @@ impl Given {
             }
         }
         wanted
+    }
+
+    /// Notes that a master's pages do not have the rules of the apps among the running tasks.
+    pub fn note_unknown_apps(&mut self) {
+        for task in self.snapshot.tasks() {
+            let instance = tepui_formats::TaskIdParts::parse(&task.name);
+            if instance.is_some_and(|parts| parts.uuid.len() == UUID_LENGTH) {
+                self.unmodelled.add(UNKNOWN_RULES, &task.application, 1);
+            }
+        }
     }
 
     /// The applications that run on every host, or nearly every host.

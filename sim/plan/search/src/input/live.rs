@@ -1,8 +1,10 @@
 //! Reads the state of a live cluster from one of its masters.
 
+use super::export::read_export;
 use super::given::Given;
 use super::state::Pages;
 use crate::PlanError;
+use tepui_export::Export;
 
 /// Requests a page from a master. The arguments are the addresses of the masters and the path of
 /// the page. The result is the body of the response.
@@ -11,7 +13,8 @@ pub type Ask<'a> = &'a dyn Fn(&str, &str) -> Result<Vec<u8>, String>;
 /// The pages to request. `/roles` has weights and quota.
 const PAGES: [&str; 3] = ["/state", "/slaves", "/roles"];
 
-/// Reads the state of a cluster from one of its masters.
+/// Reads the state of a cluster from one of its masters. If it has apps, their rules come from its
+/// export. A master of 0.2.0 has none, and neither has one of Mesos.
 ///
 /// # Errors
 /// If no master answers, or a response is invalid.
@@ -25,5 +28,21 @@ pub fn read_master(masters: &str, ask: Ask<'_>) -> Result<Given, PlanError> {
     for (name, body) in &bodies {
         pages.add(name, body)?;
     }
-    pages.given()
+    let mut given = pages.given()?;
+    match export(masters, ask) {
+        Some(export) if export.frameworks.iter().any(|one| one.apps().is_some()) => {
+            // Only the pages have the labels of tasks.
+            read_export(export, &given.snapshot)
+        }
+        Some(_) => Ok(given),
+        None => {
+            given.note_unknown_apps();
+            Ok(given)
+        }
+    }
+}
+
+fn export(masters: &str, ask: Ask<'_>) -> Option<Export> {
+    let body = ask(masters, tepui_export::PATH).ok()?;
+    tepui_export::file::read(&serde_json::from_slice(&body).ok()?).ok()
 }

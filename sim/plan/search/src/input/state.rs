@@ -224,7 +224,7 @@ fn label<'t>(task: &'t TaskPage<'_>, key: &str) -> Option<&'t str> {
 }
 
 /// A name without the number at its end.
-fn stem(name: &str) -> &str {
+pub(super) fn stem(name: &str) -> &str {
     let stem = name.trim_end_matches(|char: char| char.is_ascii_digit());
     match stem.strip_suffix(['.', '-', '_']) {
         Some(stem) if !stem.is_empty() && name.len() > stem.len() + 1 => stem,
@@ -233,7 +233,7 @@ fn stem(name: &str) -> &str {
 }
 
 /// The resources that a task requests, rounded up to whole units.
-fn shape(exact: &Amounts) -> Shape {
+pub(super) fn shape(exact: &Amounts) -> Shape {
     let up = |resource: Dimension| {
         let units = 1000 / resource.units();
         (exact[resource] + units - 1) / units
@@ -267,8 +267,7 @@ fn down(exact: &Amounts) -> Amounts {
     whole
 }
 
-/// Converts an agent to a machine and its running tasks. The capacity of the machine is the sum of
-/// the free resources and of those that the tasks request.
+/// Converts an agent to a machine and its running tasks.
 fn cut_out(
     agent: &Agent<'_>,
     (mut tasks, unnamed): (Vec<Task>, Option<Task>),
@@ -278,13 +277,14 @@ fn cut_out(
     let left = Left::of(agent, &tasks);
     let unnamed_name = unnamed.as_ref().map(|task| task.name.clone());
     tasks.extend(unnamed);
-    let mut all = left.free;
-    tasks
-        .iter()
-        .for_each(|task| all += Amounts::of_shape(&task.shape));
-    let id = &agent.id.0;
-    let wrong = |why: String| PlanError::Mismatch(format!("agent {id}: {why}"));
-    let (mut running, gpus) = with_devices(tasks, place).map_err(wrong)?;
+    let mut machine = Machine {
+        name: agent.id.0.clone().into_owned(),
+        hostname: agent.hostname.0.clone().into_owned(),
+        attributes: agent.attributes(),
+        closed: !agent.active || agent.deactivated,
+        ..Machine::default()
+    };
+    let mut running = left.fill(&mut machine, tasks, place, models)?;
     // The pages do not show which task uses a volume. So all tasks of roles that may use it count
     // as pinned.
     let used = agent.used_resources_full.iter().flatten();
@@ -296,23 +296,6 @@ fn cut_out(
                 .iter()
                 .any(|reserved| reserved.is_empty() || covers(reserved, role));
     }
-    let whole = i64::from(WHOLE_GPU_MILLI);
-    // Tasks that use parts of GPUs may need more GPUs than the sum of these parts.
-    all[Dimension::Gpu] = (all[Dimension::Gpu] / whole).max(gpus as i64) * whole;
-    let attributes = agent.attributes();
-    let mut capacity: Capacity = texts::capacity(&all).map_err(wrong)?;
-    if let Some(model) = attributes.get(MODEL_ATTRIBUTE) {
-        capacity.model = models.bit(model).map_err(wrong)?;
-    }
-    let machine = Machine {
-        name: id.clone().into_owned(),
-        hostname: agent.hostname.0.clone().into_owned(),
-        capacity,
-        reserved: left.reserved,
-        attributes,
-        price_milli: None,
-        closed: !agent.active || agent.deactivated,
-    };
     Ok((machine, running))
 }
 
@@ -350,7 +333,7 @@ fn with_devices(tasks: Vec<Task>, machine: usize) -> Result<(Vec<Running>, usize
 }
 
 /// The free resources of an agent, and the reservations that the planner uses for it.
-struct Left {
+pub(super) struct Left {
     /// All resources that no task uses, reserved or not.
     free: Amounts,
     /// How much to reserve for each role. This is chosen so that the free part of the reservation
@@ -359,9 +342,36 @@ struct Left {
 }
 
 impl Left {
+    /// Gives a machine its resources, and returns its tasks on it. Its capacity is the sum of the
+    /// free resources and of those that the tasks request.
+    pub(super) fn fill(
+        self,
+        machine: &mut Machine,
+        tasks: Vec<Task>,
+        place: usize,
+        models: &mut ModelNames,
+    ) -> Result<Vec<Running>, PlanError> {
+        let mut all = self.free;
+        for task in &tasks {
+            all += Amounts::of_shape(&task.shape);
+        }
+        let wrong = |why: String| PlanError::Mismatch(format!("agent {}: {why}", machine.name));
+        let (running, gpus) = with_devices(tasks, place).map_err(wrong)?;
+        let whole = i64::from(WHOLE_GPU_MILLI);
+        // Tasks that use parts of GPUs may need more GPUs than the sum of these parts.
+        all[Dimension::Gpu] = (all[Dimension::Gpu] / whole).max(gpus as i64) * whole;
+        let mut capacity: Capacity = texts::capacity(&all).map_err(wrong)?;
+        if let Some(model) = machine.attributes.get(MODEL_ATTRIBUTE) {
+            capacity.model = models.bit(model).map_err(wrong)?;
+        }
+        machine.capacity = capacity;
+        machine.reserved = self.reserved;
+        Ok(running)
+    }
+
     fn of(agent: &Agent<'_>, tasks: &[Task]) -> Left {
         match agent.unreserved_resources_full.is_some() {
-            true => Left::by_reservations(agent, tasks),
+            true => Left::by_reservations(pools(agent), tasks),
             false => Left::by_sums(agent),
         }
     }
@@ -383,8 +393,8 @@ impl Left {
     /// while a part of its own reservation is free. The planner assumes that reserved resources are
     /// used first, so the reservation is increased by what the tasks use elsewhere. Then the free
     /// part remains free.
-    fn by_reservations(agent: &Agent<'_>, tasks: &[Task]) -> Left {
-        let (pools, free) = pools(agent);
+    pub(super) fn by_reservations(mut pools: BTreeMap<&str, Pool>, tasks: &[Task]) -> Left {
+        let free = down(&pools.remove("").unwrap_or_default().left);
         let mut left = Left {
             free,
             reserved: BTreeMap::new(),
@@ -422,13 +432,13 @@ impl Left {
 
 /// The free and the used part of a reservation, in thousandths.
 #[derive(Default)]
-struct Pool {
-    left: Amounts,
-    used: Amounts,
+pub(super) struct Pool {
+    pub(super) left: Amounts,
+    pub(super) used: Amounts,
 }
 
-/// The reservations by role, and the free unreserved resources.
-fn pools<'p>(agent: &'p Agent<'_>) -> (BTreeMap<&'p str, Pool>, Amounts) {
+/// The reservations by role. Unreserved resources have an empty name.
+fn pools<'p>(agent: &'p Agent<'_>) -> BTreeMap<&'p str, Pool> {
     let mut pools: BTreeMap<&str, Pool> = BTreeMap::new();
     let used = agent.used_resources_full.iter().flatten();
     let used = used.map(|item| (item, true));
@@ -444,8 +454,7 @@ fn pools<'p>(agent: &'p Agent<'_>) -> (BTreeMap<&'p str, Pool>, Amounts) {
             item.add_to(&mut pool.left, 1);
         }
     }
-    let open = pools.remove("").unwrap_or_default();
-    (pools, down(&open.left))
+    pools
 }
 
 /// The settings of one role in `/roles`; `None` if all are defaults.

@@ -1,0 +1,246 @@
+//! The rules of apps, as far as the planner can express them.
+
+use crate::PlanError;
+use crate::cluster::roles::named;
+use crate::cluster::{Constraint, Task, some_of};
+use crate::input::Given;
+use crate::input::state::{shape, stem};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tepui_core::placement::{Amounts, Dimension};
+use tepui_core::resources::{Resource, Role, Value};
+use tepui_export::{Export, Framework};
+use tepui_services::placement::{AppPlacement, needs_by_default};
+use tepui_services::{App, PathId};
+use tepui_workload::{Needs, reservation_key};
+
+/// An app or a pod in the planner's terms.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AppRules {
+    /// The application of its tasks.
+    pub application: Arc<str>,
+    /// Its definition.
+    pub app: Arc<App>,
+    /// What a new instance needs.
+    pub needs: Needs,
+    /// The role of a new instance, if that is known.
+    pub role: Option<Role>,
+    /// Whether it has a rule that the planner cannot express, so that its tasks must not move.
+    pub is_pinned: bool,
+}
+
+impl AppRules {
+    /// For a cluster without an export, where only the definition is known.
+    #[must_use]
+    pub fn of_definition(app: App, application: Arc<str>) -> AppRules {
+        let app = Arc::new(app);
+        AppRules {
+            application,
+            needs: needs_by_default(&app),
+            role: app.role.clone(),
+            is_pinned: false,
+            app,
+        }
+    }
+
+    /// Its constraints. A fixed port keeps instances apart too. `None` if one cannot be read.
+    #[must_use]
+    pub fn constraints(&self) -> Option<Vec<Constraint>> {
+        let unique = Constraint::replicas();
+        let mut all = Vec::new();
+        for written in &self.app.constraints {
+            all.push(written.parts().join(":").parse::<Constraint>().ok()?);
+        }
+        let is_unique = all.contains(&unique);
+        all.retain(|one| *one != unique);
+        if self.app.every_agent {
+            all.push(Constraint::daemon());
+        } else if is_unique || self.has_fixed_ports() {
+            all.push(unique);
+        }
+        Some(all)
+    }
+
+    /// Whether it needs certain ports of its host.
+    #[must_use]
+    pub fn has_fixed_ports(&self) -> bool {
+        fixed_ports(&self.needs).next().is_some()
+    }
+
+    /// One more instance, with new volumes. `usual_role` is used if its own is not known.
+    #[must_use]
+    pub fn instance(&self, usual_role: &str) -> Task {
+        let needs = &self.needs;
+        let volumes = needs.volumes.iter().map(|(_, one)| one.size_mib as i64);
+        let mut exact = Amounts::default();
+        exact[Dimension::Cpu] = needs.cpus.milli();
+        exact[Dimension::Memory] = needs.mem.milli();
+        exact[Dimension::Disk] = needs.disk.milli() + 1000 * volumes.sum::<i64>();
+        exact[Dimension::Ports] = 1000 * needs.ports.len() as i64;
+        exact[Dimension::Gpu] = 1000 * i64::from(needs.gpus);
+        Task {
+            application: Arc::clone(&self.application),
+            role: named(self.role.as_ref().map_or(usual_role, Role::as_str)).into(),
+            shape: shape(&exact),
+            ..Task::default()
+        }
+    }
+}
+
+/// Adds the constraints of a scheduler's apps to `given`, and notes on those that are pinned.
+pub(super) fn read(
+    export: &Export,
+    framework: &Framework,
+    labels: &BTreeMap<&str, &Task>,
+    given: &mut Given,
+) -> Result<BTreeMap<PathId, AppRules>, PlanError> {
+    let Some(apps) = framework.apps() else {
+        return Ok(BTreeMap::new());
+    };
+    let damaged = |why| PlanError::Mismatch(format!("{}: {why}", framework.info.name));
+    let mut services = apps.restore(export.taken_at).map_err(damaged)?;
+    let views = services.apps(&PathId::root());
+    let placements = views.iter().map(|view| &view.definition.app.id);
+    let placements: Vec<AppPlacement> =
+        placements.filter_map(|id| services.placement(id)).collect();
+    let obstacles = Obstacles::of(export, &placements);
+    let mut pinned: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut all = BTreeMap::new();
+    for (app, application) in placements.iter().zip(names(framework, &placements, labels)) {
+        let id = &app.definition.app.id;
+        let mut obstacle = obstacles.why_pinned(app);
+        let mut rules = AppRules {
+            application: Arc::clone(&application),
+            app: Arc::clone(&app.definition.app),
+            needs: app.needs.clone(),
+            role: Some(app.role.clone()),
+            is_pinned: false,
+        };
+        match rules.constraints() {
+            Some(own) if own.is_empty() => {}
+            Some(own) => drop(given.snapshot.constraints.insert(application, own)),
+            None => obstacle = Some("a constraint that the planner cannot read"),
+        }
+        if let Some(why) = obstacle.filter(|_| !app.instances.is_empty()) {
+            pinned.entry(why).or_default().push(id.as_str());
+        }
+        rules.is_pinned = obstacle.is_some();
+        all.insert(id.clone(), rules);
+    }
+    for (why, ids) in pinned {
+        let note = format!(
+            "the tasks of {} are not moved, because of {why}",
+            some_of(&ids)
+        );
+        given.doubts.push(note);
+    }
+    Ok(all)
+}
+
+/// The name of each app's application: the same as from a master's pages, unless two apps would
+/// share it, and with it their constraints.
+fn names(
+    framework: &Framework,
+    apps: &[AppPlacement],
+    labels: &BTreeMap<&str, &Task>,
+) -> Vec<Arc<str>> {
+    let scheduler = &framework.info.name;
+    let usual = |app: &AppPlacement| {
+        let mut tasks = app.instances.iter();
+        match tasks.find_map(|one| labels.get(one.task.id.as_str())) {
+            Some(labelled) => Arc::clone(&labelled.application),
+            None => format!("{scheduler}/{}", stem(&app.definition.app.id.reversed())).into(),
+        }
+    };
+    let mut names: Vec<Arc<str>> = apps.iter().map(usual).collect();
+    let mut counts: BTreeMap<Arc<str>, usize> = BTreeMap::new();
+    for name in &names {
+        *counts.entry(Arc::clone(name)).or_default() += 1;
+    }
+    for (name, app) in names.iter_mut().zip(apps) {
+        if counts[name] > 1 {
+            *name = format!("{scheduler}/{}", app.definition.app.id.reversed()).into();
+        }
+    }
+    names
+}
+
+fn fixed_ports(needs: &Needs) -> impl Iterator<Item = u16> {
+    needs.ports.iter().copied().filter(|port| *port != 0)
+}
+
+/// What the cluster has that the planner cannot tell apart.
+struct Obstacles<'e> {
+    export: &'e Export,
+    /// The fixed ports that several apps need, or that some agent does not have.
+    scarce_ports: BTreeSet<u16>,
+    /// The roles with reservations that are not those of single instances.
+    reserved_roles: BTreeSet<&'e Role>,
+}
+
+impl<'e> Obstacles<'e> {
+    fn of(export: &'e Export, apps: &[AppPlacement]) -> Obstacles<'e> {
+        let mut scarce_ports = BTreeSet::new();
+        let mut seen = BTreeSet::new();
+        for port in apps.iter().flat_map(|app| fixed_ports(&app.needs)) {
+            let mut agents = export.agents.values();
+            if !seen.insert(port)
+                || !agents.all(|agent| agent.info.resources.iter().any(|one| has(one, port)))
+            {
+                scarce_ports.insert(port);
+            }
+        }
+        let agents = export.agents.values();
+        let items = agents.flat_map(|agent| agent.info.resources.iter().chain(&agent.kept));
+        let general = items.filter(|item| reservation_key(item).is_none());
+        Obstacles {
+            export,
+            scarce_ports,
+            reserved_roles: general.filter_map(|one| one.kind.reserved_role()).collect(),
+        }
+    }
+
+    fn why_pinned(&self, app: &AppPlacement) -> Option<&'static str> {
+        // No `..` here: a new need must be expressed, or must pin the app.
+        let Needs {
+            cpus: _,
+            mem: _,
+            disk: _,
+            gpus: _,
+            role: _,
+            ports: _,
+            volumes,
+            disk_constraints: _,
+            accepted_roles,
+        } = &app.needs;
+        // These stay on their agents anyway.
+        if !volumes.is_empty() || app.definition.app.every_agent {
+            return None;
+        }
+        let any = Role::any();
+        let own = self
+            .reserved_roles
+            .iter()
+            .filter(|one| one.covers(&app.role));
+        let mut usable = own.copied().chain([&any]);
+        if !accepted_roles.is_empty() && usable.any(|role| !accepted_roles.contains(role)) {
+            Some("acceptedResourceRoles")
+        } else if fixed_ports(&app.needs).any(|port| self.scarce_ports.contains(&port)) {
+            Some("a fixed port that another app needs too, or that not all agents have")
+        } else if app.is_changing || app.instances.iter().any(|one| one.task.is_outdated) {
+            Some("an upgrade that has not ended")
+        } else if !(self.export.secrets).has_all(app.definition.app.secret_names()) {
+            Some("a missing secret")
+        } else {
+            None
+        }
+    }
+}
+
+fn has(item: &Resource, port: u16) -> bool {
+    let Value::Ranges(ranges) = &item.value else {
+        return false;
+    };
+    let mut ranges = ranges.as_slice().iter();
+    item.name() == "ports" && ranges.any(|one| (one.begin..=one.end).contains(&u64::from(port)))
+}
