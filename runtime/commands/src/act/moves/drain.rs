@@ -7,8 +7,10 @@ use crate::act::{Consent, Done, send};
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::text::{command, counted};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tepui_capacity::{Capacity, Outage, Verdict};
+use tepui_core::ids::AgentId;
 use tepui_page::act::{Act, Preview};
 use tepui_page::time::Moment;
 use tepui_plan::compact::balance::without_room;
@@ -44,31 +46,76 @@ fn tasks_on(survey: &Survey, agents: &[String]) -> Vec<usize> {
     (0..running.len()).filter(is_there).collect()
 }
 
-fn effects(mut survey: Survey, agents: &[String]) -> (Vec<String>, bool) {
-    for machine in &mut survey.snapshot.machines {
-        machine.closed |= agents.contains(&machine.name);
+/// The tasks of apps whose replacements have no room, or why that is not known.
+fn stuck(
+    survey: &mut Survey,
+    services: &[Service],
+    agents: &[String],
+) -> Result<BTreeSet<usize>, String> {
+    let tasks = tasks_on(survey, agents);
+    let Some(export) = &survey.export else {
+        for machine in &mut survey.snapshot.machines {
+            machine.closed |= agents.contains(&machine.name);
+        }
+        let terms = survey.terms(|_| true);
+        return Ok(without_room(&survey.snapshot, &terms, &tasks));
+    };
+    let capacity = Capacity::of(export).map_err(|why| format!("The export is unusable: {why}."))?;
+    let ids = Vec::from_iter(agents.iter().filter_map(|id| AgentId::new(id).ok()));
+    let shortfalls = match capacity.outage_of_movable(&ids, Outage::StartFirst) {
+        Verdict::Fits => Vec::new(),
+        Verdict::DoesNotFit(shortfalls) => shortfalls,
+        Verdict::CannotTell(doubt) => return Err(doubt.to_string()),
+    };
+    let mut stuck = BTreeSet::new();
+    for shortfall in shortfalls {
+        let is_own = |task: &usize| {
+            survey.app(*task).is_some_and(|((service, id), _)| {
+                let framework_id = &services[*service].framework_id;
+                *id == shortfall.name.id && framework_id == shortfall.framework_id.as_str()
+            })
+        };
+        let count = shortfall.missing.max(shortfall.old);
+        stuck.extend(tasks.iter().copied().filter(is_own).take(count));
     }
-    let (tasks, terms) = (tasks_on(&survey, agents), survey.terms(|_| true));
-    let stuck = without_room(&survey.snapshot, &terms, &tasks);
+    Ok(stuck)
+}
+
+/// The sentences of the preview, and whether all replacements have room.
+fn effects(
+    mut survey: Survey,
+    services: &[Service],
+    agents: &[String],
+) -> (Vec<String>, Option<bool>) {
+    let stuck = stuck(&mut survey, services, agents);
+    let applications = survey.apps.values().map(|app| &app.rules.application);
+    let applications = BTreeSet::from_iter(applications);
     let mut names: BTreeMap<Outcome, Vec<&str>> = BTreeMap::new();
-    for task in tasks {
+    for task in tasks_on(&survey, agents) {
+        let running = &survey.snapshot.running[task];
         let app = survey.app(task).map(|(_, app)| app);
         let outcome = match app {
+            // It is an idle volume, or has ended since the masters were asked.
+            None if applications.contains(&running.task.application) => continue,
             None => Outcome::Foreign,
             Some(app) if app.has_volumes() => Outcome::HasVolume,
-            Some(app) if app.tepui.every_agent => Outcome::OnEveryAgent,
-            Some(_) if stuck.contains(&task) => Outcome::LacksRoom,
+            Some(app) if app.rules.app.every_agent => Outcome::OnEveryAgent,
+            Some(_) if stuck.as_ref().is_ok_and(|all| all.contains(&task)) => Outcome::LacksRoom,
             Some(app) if app.kills_first() => Outcome::KilledFirst,
             Some(_) => Outcome::Moves,
         };
-        let name = app.map_or(&survey.snapshot.running[task].task.name, |app| &app.id);
+        let name = app.map_or(&running.task.name, |app| &app.status.id);
         names.entry(outcome).or_default().push(name);
     }
     let sentences = names.into_iter().map(|(outcome, names)| {
         let count = counted(names.len(), "tasks");
         format!("{}: {count} ({}).", outcome.sentence(), some_of(names))
     });
-    (sentences.collect(), stuck.is_empty())
+    let mut sentences = Vec::from_iter(sentences);
+    if let Err(why) = &stuck {
+        sentences.push(format!("Cannot tell whether the replacements fit. {why}"));
+    }
+    (sentences, stuck.ok().map(|all| all.is_empty()))
 }
 
 /// Deactivates the agents, moves the tasks of apps, and then makes `drain`. Returns whether the
@@ -81,7 +128,8 @@ pub fn start_first(
 ) -> Result<bool, Failure> {
     let plain: Preview = send(session, drain, "", true)?;
     let mut services = Service::all(session)?;
-    let (mut effects, fits) = effects(Survey::read(session, &mut services)?, &agents);
+    let survey = Survey::read(session, &mut services)?;
+    let (mut effects, fits) = effects(survey, &services, &agents);
     // The masters' sentences from this one on do not depend on the tasks.
     let rest = plain.effects.into_iter();
     effects.extend(rest.skip_while(|effect| !effect.starts_with("No new tasks")));
@@ -89,7 +137,7 @@ pub fn start_first(
         title: plain.title,
         effects,
         typed: plain.typed,
-        fits: Some(fits),
+        fits,
         ..Preview::default()
     };
     if !consents(session, &preview, consent)? {
@@ -125,6 +173,7 @@ fn move_all(
         let mut moves = Vec::new();
         for (key, app) in survey.apps.iter().filter(|(_, app)| app.can_move()) {
             let tasks = app
+                .status
                 .tasks
                 .iter()
                 .filter(|one| agents.contains(&one.slave_id));

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
-use survey::Definition;
+use survey::Status;
 use tepui_page::time::Moment;
 
 /// How many moves one request has at most.
@@ -39,10 +39,10 @@ fn read_app(
     session: &mut Session<'_, '_>,
     services: &mut [Service],
     (service, id): &AppKey,
-) -> Result<Definition, Failure> {
+) -> Result<Status, Failure> {
     #[derive(Deserialize)]
     struct Found {
-        app: Definition,
+        app: Status,
     }
     let path = format!("{}?embed=tepui", app_path(id));
     Ok(services[*service].get::<Found>(session, &path)?.app)
@@ -66,9 +66,7 @@ fn carry_out(
         let mut waits = Vec::new();
         for (key, own) in &mut left {
             let app = match read_app(session, services, key) {
-                Err(failure) if failure.message.ends_with("does not exist") => {
-                    Definition::default()
-                }
+                Err(failure) if failure.message.ends_with("does not exist") => Status::default(),
                 app => app?,
             };
             let has_ended = |one: &mut Leaving| app.tasks.iter().all(|task| task.id != one.task_id);

@@ -1,6 +1,6 @@
 //! `tepui rebalance`: carries out the planner's moves.
 
-use super::survey::{Definition, Survey};
+use super::survey::{App, Status, Survey};
 use super::{AppKey, Leaving, carry_out, read_app};
 use crate::act::Consent;
 use crate::act::service::{Service, absolute, advised, after, consents, done, failed};
@@ -48,8 +48,9 @@ pub struct Flags {
 }
 
 /// An app that is being changed, or lacks instances, has no task to spare.
-fn may_move(app: &Definition) -> bool {
-    app.tepui.status == "running" && !app.kills_first() && app.is_modelled()
+fn may_move(app: &App) -> bool {
+    let is_running = app.status.tepui.status == "running";
+    is_running && !app.kills_first() && app.is_modelled() && !app.rules.is_pinned
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
@@ -114,11 +115,11 @@ fn room_for(
         return Ok((Vec::new(), format!("{id}, which does not wait")));
     }
     let why = command(&["why", &id]);
-    let task = survey.instance(key, &role_of(session, service)?);
+    let task = app.rules.instance(&role_of(session, service)?);
     // Such an instance waits for one certain agent, which the planner would not choose.
     let is_own = |one: &&tepui_plan::cluster::Running| one.task.application == task.application;
     let placed = survey.snapshot.running.iter().filter(is_own).count();
-    if app.has_volumes() && placed >= app.instances || !app.is_modelled() {
+    if app.has_volumes() && placed >= app.status.instances || !app.is_modelled() {
         return Err(failed(format!(
             "{id} waits for the agent of a volume, for certain ports or for reserved resources, \
              and no moves are planned for that: see `{why}`"
@@ -145,14 +146,14 @@ fn role_of(session: &mut Session<'_, '_>, service: &Service) -> Result<String, F
     Ok(roles.first().map_or("*", |role| role).to_owned())
 }
 
-fn app_of<'s>(survey: &'s Survey, one: &Move) -> (&'s AppKey, &'s Definition) {
+fn app_of<'s>(survey: &'s Survey, one: &Move) -> (&'s AppKey, &'s App) {
     survey.app(one.task).expect("only tasks of apps move")
 }
 
 fn effects(survey: &Survey, moves: &[Move]) -> Vec<String> {
     let mut counts: BTreeMap<(&str, usize, usize), usize> = BTreeMap::new();
     for one in moves {
-        let app = app_of(survey, one).1.id.as_str();
+        let app = app_of(survey, one).1.status.id.as_str();
         *counts.entry((app, one.from, one.to)).or_default() += 1;
     }
     let lines = counts.iter().take(SHOWN).map(|((app, from, to), count)| {
@@ -173,7 +174,8 @@ fn effects(survey: &Survey, moves: &[Move]) -> Vec<String> {
 fn independent(survey: &Survey, moves: &[Move], most: usize) -> usize {
     let depends = |one: &Move, earlier: &Move| {
         let (key, app) = app_of(survey, one);
-        let is_constrained = !app.constraints.is_empty() && app_of(survey, earlier).0 == key;
+        let is_constrained =
+            !app.rules.app.constraints.is_empty() && app_of(survey, earlier).0 == key;
         one.to == earlier.from || one.from == earlier.to || is_constrained
     };
     let is_dependent = |at: &usize| moves[..*at].iter().any(|one| depends(&moves[*at], one));
@@ -189,7 +191,7 @@ fn make(
     timeout: Duration,
 ) -> Result<(), Failure> {
     let agent = |machine: usize| &survey.snapshot.machines[machine].name;
-    let count = |app: &Definition, machine| {
+    let count = |app: &Status, machine| {
         let tasks = app.tasks.iter();
         tasks
             .filter(|task| task.slave_id == *agent(machine))
