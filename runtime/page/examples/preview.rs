@@ -119,6 +119,7 @@ fn serve(world: &World, mut stream: TcpStream) -> Option<()> {
         caller: &Caller::default(),
         policy: &AllowAll,
         given: None,
+        room: Some(&tepui_page::act::RoomAnswer::default()),
     };
     let mut answered = answer(&cluster, &request);
     let mut replies = Vec::new();

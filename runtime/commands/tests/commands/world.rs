@@ -135,6 +135,7 @@ impl Fake {
             }
             Need::Sandboxes(sought) => Given::Recalled(sample::recall(&mut self.cluster, &sought)),
             Need::Why(question) => Given::Why(Ok(why(&question))),
+            Need::Room(question) => panic!("{question:?}"),
             Need::Fit(_) => Given::Fit(Err("not in this test".to_string())),
             Need::Folder(_) | Need::Part { .. } if !self.has_files => {
                 let text = || "There is no such file.".to_string();
@@ -286,6 +287,8 @@ impl World for Fake {
                 caller: &Caller::default(),
                 policy: self.policy,
                 given: given.as_ref(),
+                // The sample has no export.
+                room: Some(&tepui_page::act::RoomAnswer::default()),
             };
             let need = match answer(&self.cluster, &request) {
                 Answer::Done(response) => {

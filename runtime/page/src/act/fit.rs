@@ -1,293 +1,216 @@
-//! Whether a change fits, by the planner's arithmetic. The order of events is not considered:
-//! `tepui rehearse` simulates that.
+//! The sentence of a preview about room. The server takes an export for the caller, so the sentence
+//! has nothing that the caller may not see. `tepui rehearse` also simulates the time.
 
-use crate::model::{Agent, AgentState, Amounts, Cluster, Task, host_alone};
+use super::Preview;
+use crate::answer::{Answer, Context, Need};
 use crate::text::counted;
-use std::collections::BTreeMap;
+use serde_json::Value;
 use std::sync::Arc;
-use tepui_core::placement::{self, Capacity, Devices, Dimension, GPUS_MAX, Shape};
-use tepui_plan::cluster::roles::{RoleSettings, covers};
-use tepui_plan::cluster::{self, Constraint, Demand, Machine, Running, Snapshot};
-use tepui_plan::fit::Occupied;
-use tepui_plan::fit::explain::obstacle_in_words;
+use tepui_capacity::{Capacity, Outage, Shortfall, Verdict};
+use tepui_core::ids::{AgentId, FrameworkId};
+use tepui_export::Export;
+use tepui_services::{AppChange, Change, Mode, PathId};
 
-/// Larger changes get no answer, because each task is placed by itself.
-pub(crate) const TASKS_MAX: u64 = 100_000;
+/// A request waits for the answer, so this is far less than the default.
+const STEPS_MAX: u64 = 10_000_000;
 
-/// The same for tasks of more sizes, because each size visits all agents.
-const SHAPES_MAX: usize = 200;
-
-/// The application of the tasks that constraints count.
-const COUNTED: &str = "counted";
-
-const GUARANTEED: &str = "the rest is kept free for the guarantees of other roles";
-
-/// How a running task takes part.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Part {
-    /// It keeps its resources.
-    Stays,
-    /// It also counts for the constraints of the new tasks.
-    Counts,
-    /// Its resources are free.
-    Ends,
+/// What a preview asks about room.
+#[derive(Clone, Debug, PartialEq)]
+pub enum RoomQuestion {
+    /// A change of one app or pod.
+    App {
+        framework_id: String,
+        id: String,
+        change: AppQuestion,
+    },
+    /// One run of the job with this definition.
+    Run { framework_id: String, job: Value },
+    /// The tasks of the agents with these ids.
+    Drain(Vec<String>),
 }
 
-/// New tasks of one app or job.
-pub(crate) struct NewTasks<'a> {
-    pub each: Amounts,
-    pub role: &'a str,
-    pub constraints: Vec<Constraint>,
+/// How an app or a pod changes.
+#[derive(Clone, Debug, PartialEq)]
+pub enum AppQuestion {
+    Scale(u32),
+    Restart,
+    /// It is created, or its instances are replaced.
+    Define(Value),
+    /// It gets this definition, and keeps its instances.
+    Adjust(Value),
 }
 
-impl NewTasks<'_> {
-    /// Places `count` tasks. The error has how many fit, and what prevents the next one.
-    pub fn place(
-        &self,
-        count: u64,
-        cluster: &Cluster,
-        part: &dyn Fn(&Task) -> Part,
-    ) -> Result<(), (u64, String)> {
-        let mut snapshot = snapshot(cluster, &[], part);
-        (snapshot.constraints).insert(COUNTED.into(), self.constraints.clone());
-        let demand = Demand {
-            shape: shape(&self.each),
-            role: self.role.into(),
-            application: COUNTED.into(),
-        };
-        place(&mut Occupied::of(&snapshot), &demand, count)?;
-        let (fit, why) = (self.beside_guarantees(cluster, part), GUARANTEED.into());
-        if fit < count { Err((fit, why)) } else { Ok(()) }
-    }
+/// The default says nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RoomAnswer {
+    /// `None` without a verdict.
+    pub fits: Option<bool>,
+    pub sentence: Option<String>,
+}
 
-    /// How many tasks fit into what the master does not keep free for other roles.
-    fn beside_guarantees(&self, cluster: &Cluster, part: &dyn Fn(&Task) -> Part) -> u64 {
-        let mut free = Amounts::ZERO;
-        let agents = cluster.agents().values();
-        for agent in agents.filter(|agent| agent.state == AgentState::InUse) {
-            free += agent.free;
-            free += cluster.offered_on(&agent.id);
+impl RoomAnswer {
+    /// The answer if there is no verdict. `why` has whole sentences.
+    #[must_use]
+    pub fn cannot_tell(why: &str) -> RoomAnswer {
+        RoomAnswer {
+            fits: None,
+            sentence: Some(format!("Cannot tell whether it fits. {why}")),
         }
-        let tasks = cluster.tasks().iter().filter(|task| task.occupies);
-        (tasks.filter(|task| part(task) == Part::Ends)).for_each(|task| free += task.resources);
-        Guarantees::of(cluster, self.role).fit(&free, &self.each)
+    }
+
+    fn of(verdict: Verdict, fits: &str, otherwise: fn(&[Shortfall]) -> String) -> RoomAnswer {
+        let (fits, sentence) = match verdict {
+            Verdict::Fits => (true, fits.to_owned()),
+            Verdict::DoesNotFit(shortfalls) => (false, otherwise(&shortfalls)),
+            Verdict::CannotTell(doubt) => return RoomAnswer::cannot_tell(&doubt.to_string()),
+        };
+        RoomAnswer {
+            fits: Some(fits),
+            sentence: Some(sentence),
+        }
     }
 }
 
-/// What the guarantees of all roles mean for the tasks of one.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Guarantees {
-    /// What the master keeps free for other roles.
-    kept: Amounts,
-    own: Amounts,
-    /// Whether the role has a guarantee, and uses no more CPUs and memory than that.
-    pub is_within_own: bool,
+impl Preview {
+    /// The answer will follow the effects that it has now.
+    pub(crate) fn ask_for_room(&mut self, question: RoomQuestion) {
+        self.room = Some((self.effects.len(), question));
+    }
+
+    /// Call this before the preview is shown. Returns what the server must do first.
+    pub(crate) fn add_room(&mut self, context: &Context<'_>) -> Option<Answer> {
+        let (place, question) = self.room.take()?;
+        let Some(answer) = context.request.room else {
+            return Some(Answer::Needs(Need::Room(question)));
+        };
+        self.fits = answer.fits;
+        let place = place.min(self.effects.len());
+        self.effects.splice(place..place, answer.sentence.clone());
+        None
+    }
 }
 
-impl Guarantees {
-    pub fn of(cluster: &Cluster, name: &str) -> Guarantees {
-        let mut all = Guarantees::default();
-        // The guarantee of a role includes those of the roles below it.
-        for role in cluster.roles().values() {
-            let unused = role.guarantee.without(&role.consumed);
-            if covers(&role.name, name) {
-                all.own += unused;
-                all.own += role.reserved;
-                let beyond = role.consumed.without(&role.guarantee);
-                all.is_within_own |= !role.guarantee.is_zero() && beyond.cpus + beyond.mem == 0;
-            } else if !role.name.contains('/') {
-                all.kept += unused;
+type Failure = Box<dyn std::error::Error>;
+
+impl RoomQuestion {
+    /// Takes a bounded time beyond that for reading the export.
+    #[must_use]
+    pub fn answer(&self, export: &Export) -> RoomAnswer {
+        self.try_answer(export).unwrap_or_else(|why| {
+            let mut why = crate::text::ended(&why.to_string());
+            if let Some(first) = why.get_mut(..1) {
+                first.make_ascii_uppercase();
             }
-        }
-        all
+            RoomAnswer::cannot_tell(&why)
+        })
     }
 
-    /// How many tasks of the size `each` the role may take from `free`.
-    pub fn fit(&self, free: &Amounts, each: &Amounts) -> u64 {
-        let mut left = free.without(&self.kept);
-        // This may count some room twice, which is better than a refusal without a cause.
-        left += self.own;
-        let [each, kept, left] = [*each, self.kept, left].map(|a| [a.cpus, a.mem, a.disk, a.gpus]);
-        let limited = (0..each.len()).filter(|one| each[*one] > 0 && kept[*one] > 0);
-        let fit = limited.map(|one| (left[one] / each[one]) as u64);
-        fit.min().unwrap_or(u64::MAX)
+    fn try_answer(&self, export: &Export) -> Result<RoomAnswer, Failure> {
+        let mut capacity = Capacity::of(export)?;
+        capacity.set_steps(STEPS_MAX);
+        match self {
+            RoomQuestion::App {
+                framework_id,
+                id,
+                change,
+            } => {
+                let (scheduler, id) = (FrameworkId::new(framework_id)?, PathId::parse(id)?);
+                of_app(&mut capacity, &scheduler, &id, change)
+            }
+            RoomQuestion::Run { framework_id, job } => {
+                // The scheduler refuses it with a better message.
+                let Ok((job, _)) = tepui_formats::job(job, export.taken_at) else {
+                    return Ok(RoomAnswer::default());
+                };
+                let verdict = capacity.run(&FrameworkId::new(framework_id)?, &job)?;
+                let waits = |all: &[Shortfall]| {
+                    format!("Does not fit now: a run would wait. {}", all[0].why)
+                };
+                let fits = "Fits: there is room for a run now.";
+                Ok(RoomAnswer::of(verdict, fits, waits))
+            }
+            RoomQuestion::Drain(ids) => of_drain(&capacity, export, ids),
+        }
     }
 }
 
-/// Whether the tasks on `drained` fit on other agents, and a sentence about it.
-pub(super) fn elsewhere(drained: &[&Agent], cluster: &Cluster) -> Option<(bool, String)> {
-    let leaves = |task: &Task| drained.iter().any(|agent| agent.id == task.agent_id);
-    let mut counts: BTreeMap<Demand, u64> = BTreeMap::new();
-    let mut has_volume = false;
-    for task in (cluster.tasks().iter()).filter(|task| task.occupies && leaves(task)) {
-        has_volume |= task.has_volume;
-        let demand = Demand {
-            role: task.role.clone(),
-            ..shape(&task.resources).into()
-        };
-        *counts.entry(demand).or_default() += 1;
-    }
-    if has_volume {
-        let text = "Does not fit: tasks with a persistent volume wait until the agent is back.";
-        return Some((false, text.into()));
-    }
-    if counts.is_empty() || counts.len() > SHAPES_MAX {
-        return None;
-    }
-    let part = |task: &Task| match leaves(task) {
-        true => Part::Ends,
-        false => Part::Stays,
+fn of_app(
+    capacity: &mut Capacity<'_>,
+    scheduler: &FrameworkId,
+    id: &PathId,
+    question: &AppQuestion,
+) -> Result<RoomAnswer, Failure> {
+    let read = |definition| -> Result<_, Failure> {
+        let apps = tepui_formats::apps(definition);
+        let app = apps.ok().and_then(|mut apps| apps.pop());
+        Ok(app.ok_or("the definition cannot be read")?)
     };
-    let mut occupied = Occupied::of(&snapshot(cluster, drained, &part));
-    // Large tasks come first, because small ones fit into what these leave.
-    let mut counts = Vec::from_iter(counts);
-    counts.sort_by_key(|(one, _)| (one.shape.gpus, one.shape.cpu_milli, one.shape.memory_mib));
-    let (mut missing, mut first) = (0, None);
-    for (demand, count) in counts.iter().rev() {
-        if let Err((fit, why)) = place(&mut occupied, demand, *count) {
-            missing += count - fit;
-            first.get_or_insert(why);
+    let single = |change| Change::Apps {
+        apps: vec![(id.clone(), change)],
+        mode: Mode::Put,
+    };
+    let scale = |count| (single(AppChange::Scale(count)), count as usize, false);
+    let present = capacity.instances(scheduler, id);
+    let (change, count, replaces) = match question {
+        AppQuestion::Scale(count) => scale(*count),
+        AppQuestion::Adjust(definition) => scale(read(definition)?.instances),
+        AppQuestion::Restart => (Change::Restart(id.clone()), present, true),
+        AppQuestion::Define(definition) => {
+            let app = read(definition)?;
+            let count = app.instances as usize;
+            (single(AppChange::Replace(Arc::new(app))), count, true)
         }
+    };
+    if !replaces && count <= present {
+        return Ok(RoomAnswer::default());
     }
-    let missing = counted(missing, "task");
-    Some(match first {
-        Some(why) => (
-            false,
-            format!("Does not fit: no place was found for {missing} ({why})."),
-        ),
-        None => (
-            true,
-            "Fits by size: each task has room elsewhere. Constraints are not checked.".into(),
-        ),
-    })
+    let prediction = capacity.predict(scheduler, &change, true)?;
+    if prediction.instances == 0 {
+        return Ok(RoomAnswer::default());
+    }
+    let all = counted(prediction.instances, "instance");
+    let fits = format!("Fits: there is room for {all}.");
+    Ok(RoomAnswer::of(prediction.verdict, &fits, lacks_room))
 }
 
-fn place(occupied: &mut Occupied, demand: &Demand, count: u64) -> Result<(), (u64, String)> {
-    let tenant = occupied.tenant(demand);
-    let fit = occupied.place(&tenant, count as i64) as u64;
-    if fit == count {
-        return Ok(());
+fn lacks_room(shortfalls: &[Shortfall]) -> String {
+    let Shortfall {
+        wanted,
+        missing,
+        old,
+        why,
+        ..
+    } = &shortfalls[0];
+    if *old > 0 && missing == wanted {
+        return format!(
+            "Does not fit: no old instance may end before a new one serves, and no new one can \
+             start. {why}"
+        );
     }
-    let obstacles = occupied.why_not(&tenant).obstacles.into_iter();
-    // Closed agents are the reason only if no agent is open.
-    let main = obstacles.max_by_key(|(one, agents)| (*one != cluster::Obstacle::Closed, *agents));
-    let why = main.map_or("there are no agents".into(), |(obstacle, agents)| {
-        let agents = counted(agents, "agent");
-        format!("{}, on {agents}", obstacle_in_words(&obstacle))
-    });
-    Err((fit, why))
+    let all = counted(*wanted, "instance");
+    let room = wanted - missing;
+    format!("Does not fit: there is room for {room} of {all}. {why}")
 }
 
-fn whole(amounts: &Amounts) -> placement::Amounts {
-    placement::Amounts {
-        cpu_milli: amounts.cpus,
-        memory_mib: amounts.mem / 1000,
-        disk_mib: amounts.disk / 1000,
-        ports: 0,
-        gpu_milli: amounts.gpus,
-    }
-}
-
-pub(crate) fn shape(amounts: &Amounts) -> Shape {
-    let gpus = (amounts.gpus / 1000).clamp(0, GPUS_MAX as i64) as u32;
-    Shape {
-        cpu_milli: amounts.cpus,
-        memory_mib: amounts.mem / 1000,
-        disk_mib: amounts.disk / 1000,
-        gpus,
-        gpu_milli: if gpus > 0 { 1000 } else { 0 },
-        ..Shape::default()
-    }
-}
-
-/// The cluster as the planner stores it, without ports.
-fn snapshot(cluster: &Cluster, closed: &[&Agent], part: &dyn Fn(&Task) -> Part) -> Snapshot {
-    snapshot_with(cluster, closed, part, &|agent, tasks| {
-        // Not the agent's total: executors and volumes use a part of that.
-        let mut all = agent.free;
-        all += cluster.offered_on(&agent.id);
-        tasks.iter().for_each(|task| all += task.resources);
-        all
-    })
-}
-
-/// `usable` is what tasks can use of an agent, including what the given ones use there.
-pub(crate) fn snapshot_with(
-    cluster: &Cluster,
-    closed: &[&Agent],
-    part: &dyn Fn(&Task) -> Part,
-    usable: &dyn Fn(&Agent, &[&Task]) -> Amounts,
-) -> Snapshot {
-    let mut on_agents: BTreeMap<&str, Vec<&Task>> = BTreeMap::new();
-    for task in cluster.tasks().iter().filter(|task| task.occupies) {
-        on_agents.entry(&task.agent_id).or_default().push(task);
-    }
-    let mut snapshot = Snapshot::default();
-    let applications: [Arc<str>; 2] = ["".into(), COUNTED.into()];
-    for (index, agent) in cluster.agents().values().enumerate() {
-        let tasks = on_agents.remove(&*agent.id).unwrap_or_default();
-        let is_closed = closed.iter().any(|other| other.id == agent.id);
-        let machine = machine(agent, &usable(agent, &tasks), is_closed);
-        let mut free = machine.free();
-        for task in tasks.into_iter().filter(|task| part(task) != Part::Ends) {
-            let shape = shape(&task.resources);
-            // Only an agent with more GPUs than the planner supports has no room for its own task.
-            if !free.fits(&shape) {
-                continue;
-            }
-            let devices: Devices = free.usual_devices(&shape);
-            free.take(&shape, devices);
-            snapshot.running.push(Running {
-                task: cluster::Task {
-                    application: applications[usize::from(part(task) == Part::Counts)].clone(),
-                    role: task.role.clone(),
-                    shape,
-                    ..Default::default()
-                },
-                machine: index,
-                devices,
-                pinned: false,
-            });
-        }
-        snapshot.machines.push(machine);
-    }
-    for role in cluster.roles().values() {
-        let limits = [
-            (Dimension::Cpu, role.limit.cpus),
-            (Dimension::Memory, role.limit.mem),
-            (Dimension::Disk, role.limit.disk),
-            (Dimension::Gpu, role.limit.gpus),
-        ];
-        let mut settings = RoleSettings::default();
-        for (resource, most) in limits {
-            let most = most.map(|most| (most * resource.units() as f64).round() as i64);
-            settings.limits.extend(most.map(|most| (resource, most)));
-        }
-        snapshot.roles.0.insert(role.name.clone(), settings);
-    }
-    snapshot
-}
-
-fn machine(agent: &Agent, all: &Amounts, is_closed: bool) -> Machine {
-    let all = whole(all);
-    let reserved = agent.reserved.iter();
-    let domain = [("@region", &agent.region), ("@zone", &agent.zone)];
-    let domain = domain.into_iter().filter(|(_, text)| !text.is_empty());
-    let attributes = agent.attributes.iter().map(|(name, text)| (&**name, text));
-    let attributes = attributes.chain(domain);
-    Machine {
-        name: agent.id.to_string(),
-        hostname: host_alone(&agent.hostname).to_owned(),
-        capacity: Capacity {
-            cpu_milli: all.cpu_milli,
-            memory_mib: all.memory_mib,
-            disk_mib: all.disk_mib,
-            gpus: ((all.gpu_milli / 1000) as usize).min(GPUS_MAX),
-            ..Capacity::default()
-        },
-        reserved: (reserved.map(|(role, own)| (role.clone(), whole(own).min(&all)))).collect(),
-        attributes: (attributes.map(|(name, text)| (name.to_string(), text.to_string()))).collect(),
-        price_milli: None,
-        closed: is_closed || agent.state != AgentState::InUse,
-    }
+fn of_drain(
+    capacity: &Capacity<'_>,
+    export: &Export,
+    ids: &[String],
+) -> Result<RoomAnswer, Failure> {
+    let agents = ids.iter().map(|id| AgentId::new(id));
+    let agents = agents.collect::<Result<Vec<_>, _>>()?;
+    let others = export.frameworks.iter().filter(|one| one.apps().is_none());
+    let mut tasks = others.flat_map(|one| &one.tasks);
+    let fits = if tasks.any(|task| agents.contains(&task.agent_id)) {
+        "Fits by size: each task has room elsewhere. Only the constraints of apps are checked."
+    } else {
+        "Fits: each instance of an app has room elsewhere."
+    };
+    let waits = |all: &[Shortfall]| {
+        let missing = counted(all.iter().map(|one| one.missing).sum::<usize>(), "task");
+        let (name, why) = (&all[0].name, &all[0].why);
+        format!("Does not fit: no place was found for {missing}, such as {name}. {why}")
+    };
+    let verdict = capacity.outage_of_all_tasks(&agents, Outage::Drain);
+    Ok(RoomAnswer::of(verdict, fits, waits))
 }

@@ -1,12 +1,13 @@
 //! What operators can change: the request to the leader, and what it will do.
 
 mod data;
-pub(crate) mod fit;
+mod fit;
 mod form;
 mod preview;
 mod room;
 
 pub(crate) use data::add_effects;
+pub use fit::{AppQuestion, RoomAnswer, RoomQuestion};
 pub use form::read;
 pub use preview::{Preview, preview};
 

@@ -1,5 +1,6 @@
 //! What a change will do, before it is done.
 
+use super::RoomQuestion;
 use super::{Act, MachineName, TaskName};
 use crate::html::{link, mib, of_cpus};
 use crate::model::{Agent, Amounts, Cluster, Framework, host_alone};
@@ -32,13 +33,16 @@ pub struct Preview {
     pub page: String,
     /// Send this with the change: it is refused if its effects are no longer the same.
     pub expect: String,
-    /// Whether the tasks have room, by arithmetic. Absent if that was not computed.
+    /// Whether the tasks have room. Absent if that is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fits: Option<bool>,
     /// The arguments of the `tepui` command that rehearses the change. `FILE` stands for a file
     /// with the definition.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rehearse: Vec<String>,
+    /// The open question about room, and the place of its answer among the effects.
+    #[serde(skip)]
+    pub room: Option<(usize, RoomQuestion)>,
 }
 
 impl Preview {
@@ -50,11 +54,6 @@ impl Preview {
     #[must_use]
     pub fn needs_file(&self) -> bool {
         self.rehearse.get(1).is_some_and(|word| word == "FILE")
-    }
-
-    pub(crate) fn say_fit(&mut self, (fits, sentence): (bool, String)) {
-        self.fits = Some(fits);
-        self.effects.push(sentence);
     }
 }
 
@@ -278,8 +277,8 @@ fn drain(
         .concat()
     })?;
     let agents = agents_of(ids, cluster)?;
-    if let Some(verdict) = super::fit::elsewhere(&agents, cluster) {
-        preview.say_fit(verdict);
+    if preview.ends > 0 {
+        preview.ask_for_room(RoomQuestion::Drain(ids.to_vec()));
         let drains = agents.iter().map(|agent| {
             let host = host_alone(&agent.hostname);
             // The name of a host stands for all its agents.

@@ -1,4 +1,4 @@
-//! Whether other agents have room for the tasks of those that are drained.
+//! The sums of what the tasks of drained agents use, and of what is free on the others.
 
 use crate::html::{mib, of_cpus};
 use crate::model::{Agent, AgentState, Amounts, Cluster};
@@ -7,17 +7,13 @@ use std::collections::{BTreeSet, HashMap};
 /// Compares `used`, the resources of the tasks on `drained`, with the room on other agents.
 pub(super) fn elsewhere(drained: &[&Agent], used: Amounts, cluster: &Cluster) -> Vec<String> {
     let room = room(drained, cluster);
-    let mut sentences = vec![format!(
+    vec![format!(
         "They use {} and {}. Free on other agents: {} and {}.",
         of_cpus(used.cpus).0,
         mib(used.mem).0,
         of_cpus(room.cpus).0,
         mib(room.mem).0
-    )];
-    if !used.without(&room).is_zero() {
-        sentences.push(String::from("That is too little: some of them will wait."));
-    }
-    sentences
+    )]
 }
 
 /// What is free or offered on the other agents in use, and not reserved for unrelated roles.

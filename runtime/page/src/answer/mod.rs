@@ -33,6 +33,8 @@ pub struct Request<'a> {
     pub policy: &'a dyn Policy,
     /// What the server did after the first call returned a [`Need`].
     pub given: Option<&'a Given>,
+    /// The result of [`Need::Room`]. It leaves `given` as it was.
+    pub room: Option<&'a crate::act::RoomAnswer>,
 }
 
 /// What the server does next.

@@ -1,4 +1,4 @@
-use crate::act::Act;
+use crate::act::{Act, RoomQuestion};
 use crate::schedulers::{Calls, Reply};
 use crate::view::{Fit, Shape, Why, WhyQuestion};
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,8 @@ pub enum Need {
     Why(WhyQuestion),
     /// Ask the planner how many tasks of a shape fit: [`Given::Fit`].
     Fit(Shape),
+    /// Answer this from an export for the caller: [`super::Request::room`].
+    Room(RoomQuestion),
     /// Send requests to a scheduler: [`Given::Replies`]. Up to two more such needs can follow.
     Calls(Calls),
 }

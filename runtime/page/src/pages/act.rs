@@ -111,6 +111,9 @@ pub fn form(context: &Context<'_>) -> Result<Answer, Refusal> {
     let act = act::read(&context.parameters, context.cluster).map_err(Refusal::Invalid)?;
     allowed(context, &act)?;
     let mut preview = act::preview(&act, context.cluster).map_err(Refusal::Invalid)?;
+    if let Some(need) = preview.add_room(context) {
+        return Ok(need);
+    }
     if let Err(calls) = act::add_effects(context, &act, &mut preview) {
         return Ok(Answer::Needs(Need::Calls(calls)));
     }
@@ -193,6 +196,9 @@ pub fn act(context: &Context<'_>) -> Result<Answer, Refusal> {
         () if !is_typed => (400, Some("The name that you typed is not the same.")),
         () => return Ok(Answer::Needs(Need::Act(act))),
     };
+    if let Some(need) = preview.add_room(context) {
+        return Ok(need);
+    }
     if let Err(calls) = act::add_effects(context, &act, &mut preview) {
         return Ok(Answer::Needs(Need::Calls(calls)));
     }

@@ -1,20 +1,15 @@
 //! The cluster's reserve: whether apps have room after the loss of a host or a rack, and for their
 //! next upgrade.
 //!
-//! A server reads the [`Definitions`] of apps, copies the cluster into [`Trials`], runs them
-//! without a lock, and stores the [`Reserve`] in the cluster. The order of events is not
-//! considered, so each note names the `tepui rehearse` that simulates it.
+//! A server takes an export of the cluster, runs [`Reserve::of`] without a lock, and stores the
+//! result in the cluster. No time is simulated, so each note names the `tepui rehearse` that does.
 
-mod definitions;
 mod trials;
-
-pub use definitions::{Definitions, schedulers};
-pub use trials::Trials;
 
 use crate::faults::Fault;
 use crate::faults::notes::{RESERVE_HOST, RESERVE_RACK, RESERVE_UNCHECKED, RESERVE_UPGRADE};
 use crate::html::link;
-use crate::model::{Cluster, FrameworkState};
+use crate::model::{Cluster, Framework, FrameworkState};
 use crate::query::start;
 use crate::schedulers::Api;
 use crate::text::counted;
@@ -23,6 +18,26 @@ use std::sync::Arc;
 
 /// The most of a name in a note, in bytes.
 const NAME_BYTES_MAX: usize = 80;
+
+/// A cluster with more live tasks is not checked, because its export takes too long.
+const TASKS_MAX: u64 = 250_000;
+
+/// The schedulers of apps that have tasks.
+pub fn schedulers(cluster: &Cluster) -> impl Iterator<Item = &Framework> {
+    cluster.frameworks().values().filter(|one| {
+        one.api == Some(Api::Marathon)
+            && one.state != FrameworkState::Ended
+            && cluster.tally(&one.id).live() > 0
+    })
+}
+
+/// Whether a server must not take an export for the reserve or for a preview.
+#[must_use]
+pub fn is_too_large(cluster: &Cluster) -> bool {
+    let frameworks = cluster.frameworks().keys();
+    let live = frameworks.map(|id| u64::from(cluster.tally(id).live()));
+    live.sum::<u64>() > TASKS_MAX
+}
 
 /// An app, and the name of its scheduler.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,10 +55,10 @@ struct Loss {
     apps: Vec<(AppName, usize)>,
 }
 
-/// The result of the latest [`Trials`].
+/// The result of the latest check.
 #[derive(Clone, Debug, Default)]
 pub struct Reserve {
-    /// Whether the first trials have not ended yet.
+    /// Whether the first check has not ended yet.
     is_pending: bool,
     hosts: Vec<Loss>,
     racks: Vec<Loss>,
@@ -51,8 +66,8 @@ pub struct Reserve {
     unchecked_hosts: usize,
     unchecked_racks: usize,
     unchecked_apps: Vec<AppName>,
-    /// The framework ids of schedulers that did not list all their apps.
-    unread: Vec<Arc<str>>,
+    /// Whether the cluster is too large, or has no export.
+    is_unchecked: bool,
 }
 
 impl Reserve {
@@ -65,9 +80,24 @@ impl Reserve {
         }
     }
 
+    /// The reserve of a cluster that cannot be checked.
+    #[must_use]
+    pub fn unchecked() -> Reserve {
+        Reserve {
+            is_unchecked: true,
+            ..Reserve::default()
+        }
+    }
+
     #[must_use]
     pub const fn is_pending(&self) -> bool {
         self.is_pending
+    }
+
+    /// Whether some hosts, racks or apps got no verdict.
+    #[must_use]
+    pub fn has_doubts(&self) -> bool {
+        self.unchecked_hosts + self.unchecked_racks + self.unchecked_apps.len() > 0
     }
 
     /// A copy without the apps whose ids are not visible.
@@ -142,8 +172,7 @@ fn of_unchecked(cluster: &Cluster) -> Option<Fault> {
     let reserve = &cluster.reserve;
     let unread = schedulers(cluster).filter(|one| {
         // A scheduler that is away is a fault already.
-        one.state == FrameworkState::Connected
-            && (reserve.is_pending || reserve.unread.contains(&one.id))
+        one.state == FrameworkState::Connected && (reserve.is_pending || reserve.is_unchecked)
     });
     let parts = [
         (reserve.unchecked_hosts, "host"),

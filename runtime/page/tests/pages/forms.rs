@@ -176,34 +176,3 @@ fn taking_a_machine_down_says_what_ends() {
     let page = text(&form);
     assert!(page.contains("7 tasks end: "), "{page}");
 }
-
-#[test]
-fn a_drain_says_whether_its_tasks_fit_and_how_to_rehearse_it() {
-    let mut cluster = sample::cluster(Size::Well);
-    cluster.set_roles([]);
-    let has_volume = |id: &str| {
-        let mut tasks = cluster.tasks().iter();
-        tasks.any(|task| task.has_volume && &*task.agent_id == id)
-    };
-    let task = (cluster.tasks().iter()).find(|task| task.occupies && !has_volume(&task.agent_id));
-    let agent = cluster.agent(&task.unwrap().agent_id).unwrap().clone();
-    let address = format!("/ui/act?do=drain&agent={}", agent.id);
-    let page = text(&Asked::get(&address).answer(&cluster));
-    assert!(page.contains("Fits by size"), "{page}");
-    assert!(page.contains(&format!("tepui rehearse --drain={}", agent.hostname)));
-
-    // The sums are still large enough, but no agent has both CPUs and memory.
-    let agents: Vec<_> = cluster.agents().values().cloned().collect();
-    for (index, mut other) in agents.into_iter().enumerate() {
-        match index % 2 {
-            0 => other.free.cpus = 0,
-            _ => other.free.mem = 0,
-        }
-        cluster.put_agent(other);
-    }
-    let offers: Vec<_> = cluster.offers().keys().cloned().collect();
-    offers.iter().for_each(|id| drop(cluster.remove_offer(id)));
-    let page = text(&Asked::get(&address).answer(&cluster));
-    assert!(page.contains("Does not fit: no place was found"), "{page}");
-    assert!(!page.contains("That is too little"), "{page}");
-}

@@ -6,8 +6,10 @@ mod forms;
 mod html;
 mod rights;
 mod rollouts;
+mod room;
 mod schedulers;
 
+use tepui_page::act::RoomAnswer;
 use tepui_page::model::Cluster;
 use tepui_page::rights::{AllowAll, Caller, Policy};
 use tepui_page::routes::Method;
@@ -23,7 +25,14 @@ struct Asked<'a> {
     address: &'a str,
     body: &'a str,
     policy: &'a dyn Policy,
+    /// Without it, a preview asks for it.
+    room: Option<&'a RoomAnswer>,
 }
+
+static NO_SENTENCE: RoomAnswer = RoomAnswer {
+    fits: None,
+    sentence: None,
+};
 
 impl<'a> Asked<'a> {
     fn get(address: &'a str) -> Asked<'a> {
@@ -32,6 +41,7 @@ impl<'a> Asked<'a> {
             address,
             body: "",
             policy: &AllowAll,
+            room: Some(&NO_SENTENCE),
         }
     }
 
@@ -55,6 +65,7 @@ impl<'a> Asked<'a> {
             caller: &Caller::default(),
             policy: self.policy,
             given,
+            room: self.room,
         };
         answer(cluster, &request)
     }
@@ -107,6 +118,7 @@ fn given(need: &Need) -> Option<Given> {
             asked: hostile,
             ..Why::default()
         })),
+        Need::Room(question) => panic!("{question:?}"),
         Need::Fit(_) => Given::Fit(Ok(Fit {
             shape: hostile,
             ..Fit::default()

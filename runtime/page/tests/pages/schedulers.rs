@@ -377,26 +377,3 @@ fn a_preview_leaves_the_room_that_is_guaranteed_to_other_roles() {
     let answer = String::from_utf8_lossy(&body);
     assert!(answer.contains("guarantees of other roles"), "{answer}");
 }
-
-#[test]
-fn a_preview_counts_the_room_that_constraints_leave() {
-    let mut cluster = sample::cluster(Size::Well);
-    cluster.set_roles([]);
-    let preview = |instances: u32| {
-        let app = json!({
-            "id": "/shop/web", "cmd": "x", "cpus": 0.001, "mem": 1, "instances": instances,
-            "constraints": [["rack", "UNIQUE"]],
-        });
-        let body = json!({ "do": "put-app", "definition": app, "dry_run": true }).to_string();
-        let asked = Asked::post("/tepui/v1/change", &body);
-        serde_json::from_slice::<Value>(&exchange(asked, &cluster, sample::reply).0.body).unwrap()
-    };
-    assert_eq!(preview(4)["fits"], true);
-    let more = preview(5);
-    assert_eq!(more["rehearse"], json!(["rehearse", "FILE"]));
-    let wanted = "room for 4 of 5 instances (not allowed by rack:UNIQUE";
-    assert!(
-        more["fits"] == false && more.to_string().contains(wanted),
-        "{more}"
-    );
-}

@@ -19,6 +19,7 @@ mod reasons;
 pub mod releases;
 mod reserve;
 mod rights;
+mod room;
 mod sandboxes;
 mod schedulers;
 mod stream;
@@ -46,6 +47,7 @@ use tepui_core::access::{Action, Object};
 use tepui_http::server::prometheus;
 use tepui_node::access::Caller;
 use tepui_node::http::reply::{Parameters, json, method_not_allowed};
+use tepui_page::act::{Act, RoomAnswer};
 use tepui_page::faults::Severity;
 use tepui_page::faults::notes::{RESERVE_HOST, RESERVE_RACK, RESERVE_UNCHECKED, RESERVE_UPGRADE};
 use tepui_page::model::Cluster;
@@ -80,7 +82,7 @@ const WITHOUT_LEADER: [&str; 3] = [
 const OVERVIEWS: [&str; 4] = ["/ui", "/ui/overview", "/tepui/v1", "/tepui/v1/overview"];
 
 /// How often an answer may need something before it is complete.
-const NEEDS_MAX: usize = 4;
+const NEEDS_MAX: usize = 5;
 
 /// All paths of the web interface.
 pub fn router(master: MasterHttp) -> Router {
@@ -134,7 +136,7 @@ pub async fn faults(master: &MasterHttp) -> String {
     if !leads || !master.mirror.is_ready(master).await {
         return String::new();
     }
-    reserve::refresh(&master.mirror).await;
+    reserve::refresh(master).await;
     let found = master.mirror.read(|cluster| {
         let notes = tepui_page::reserve::notes(cluster);
         (tepui_page::faults::find(cluster, now()), notes)
@@ -260,7 +262,7 @@ impl Asked {
         })
     }
 
-    fn answer(&self, whole: &Cluster, given: Option<&Given>) -> Answer {
+    fn answer(&self, whole: &Cluster, given: Option<&Given>, room: Option<&RoomAnswer>) -> Answer {
         let own = rights::filtered(&self.caller, whole);
         let cluster = own.as_ref().unwrap_or(whole);
         let policy = CallerPolicy::new(&self.caller, cluster, audit::is_proven(&self.head));
@@ -278,6 +280,7 @@ impl Asked {
                 caller: &self.actor,
                 policy: &policy,
                 given,
+                room,
             },
         );
         if matches!(&answer, Answer::Done(response) if response.status == 403) {
@@ -316,6 +319,7 @@ async fn lead_once(
     replies: &mut Vec<Result<Reply, String>>,
 ) -> Response {
     let mut given = None;
+    let mut room: Option<RoomAnswer> = None;
     let is_change = asked.method == routes::Method::Post;
     let mut turn = match is_change {
         true => Some(master.mirror.turn().await),
@@ -325,13 +329,14 @@ async fn lead_once(
         if !master.mirror.is_ready(master).await {
             return without_leader(master, asked).await;
         }
-        if given.is_none() {
-            bring_up_to_date(&master.mirror, asked, is_change).await;
+        if given.is_none() && room.is_none() {
+            bring_up_to_date(master, asked, is_change).await;
         }
         let (mirror, own) = (master.mirror.clone(), asked.clone());
+        let known = (given.clone(), room.clone());
         // A filter over all tasks takes some milliseconds.
         let answering = tokio::task::spawn_blocking(move || {
-            mirror.read(|cluster| own.answer(cluster, given.as_ref()))
+            mirror.read(|cluster| own.answer(cluster, known.0.as_ref(), known.1.as_ref()))
         });
         let need = match answering.await {
             Err(_) => return ending(),
@@ -353,22 +358,17 @@ async fn lead_once(
             Need::Sandboxes(sought) => {
                 Given::Recalled(sandboxes::recall(&master.mirror, &asked.caller, &sought).await)
             }
-            Need::Act(act) => {
-                let (master, asked, turn) = (master.clone(), asked.clone(), turn.take());
-                // It goes on if the client leaves: half a change is worse than all of it.
-                let acting = tokio::spawn(async move {
-                    let done = acts::carry_out(&master, &asked, &act).await;
-                    drop(turn);
-                    done
-                });
-                let ended = |_| Err(String::from("This master is ending. Try again."));
-                Given::Acted(acting.await.unwrap_or_else(ended))
-            }
+            Need::Act(act) => Given::Acted(act_to_the_end(master, asked, act, turn.take()).await),
             Need::Calls(calls) => {
                 // A slow scheduler must not hold up changes of the cluster.
                 drop(turn.take());
                 replies.extend(schedulers::call(&master.mirror, asked, calls).await);
                 Given::Replies(replies.clone())
+            }
+            Need::Room(question) => {
+                drop(turn.take());
+                room = Some(room::answer(master, &asked.caller, question).await);
+                continue;
             }
             Need::Why(question) => {
                 Given::Why(questions::why(master, &asked.caller, &question).await)
@@ -379,14 +379,32 @@ async fn lead_once(
     ending()
 }
 
+/// It goes on if the client leaves: half a change is worse than all of it.
+async fn act_to_the_end(
+    master: &MasterHttp,
+    asked: &Asked,
+    act: Act,
+    turn: impl Send + 'static,
+) -> Result<String, String> {
+    let (master, asked) = (master.clone(), asked.clone());
+    let acting = tokio::spawn(async move {
+        let done = acts::carry_out(&master, &asked, &act).await;
+        drop(turn);
+        done
+    });
+    let ended = |_| Err(String::from("This master is ending. Try again."));
+    acting.await.unwrap_or_else(ended)
+}
+
 /// Updates what the answer to `asked` reads.
-async fn bring_up_to_date(mirror: &Mirror, asked: &Asked, is_change: bool) {
+async fn bring_up_to_date(master: &MasterHttp, asked: &Asked, is_change: bool) {
+    let mirror = &master.mirror;
     match is_change {
         true => mirror.catch_up().await,
         false => mirror.refresh().await,
     }
     if OVERVIEWS.contains(&asked.head.uri.path().trim_end_matches('/')) {
-        reserve::refresh(mirror).await;
+        reserve::refresh(master).await;
     }
 }
 
@@ -405,7 +423,7 @@ async fn without_leader(master: &MasterHttp, asked: &Asked) -> Response {
         let error = serde_json::json!({ "error": "No master leads.", "next": next });
         return (StatusCode::SERVICE_UNAVAILABLE, axum::Json(error)).into_response();
     }
-    match asked.answer(&cluster, None) {
+    match asked.answer(&cluster, None, None) {
         Answer::Done(response) => sent(response),
         Answer::Needs(_) => (
             StatusCode::SERVICE_UNAVAILABLE,

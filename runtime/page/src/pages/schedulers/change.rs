@@ -99,6 +99,9 @@ pub fn change(context: &Context<'_>) -> Result<Answer, Refusal> {
                 }));
             }
         };
+        if let Some(need) = preview.add_room(context) {
+            return Ok(need);
+        }
         Ok(Answer::Done(match problem {
             _ if !context.is_json => form(&links, &change, status, preview, problem),
             Some(error) => json(status, &serde_json::json!({ "error": error })),

@@ -54,7 +54,16 @@ fn define(context: &Context<'_>, api: Api, thing: &str) -> Result<Answer, Refusa
             }
             Api::Chronos => Editor::of(api, schedulers::job(to, name)?.definition),
         };
-        let (planned, problem) = match is_sent.then(|| check(context, to, api, &editor)) {
+        let mut checked = is_sent.then(|| check(context, to, api, &editor));
+        if let Some(Ok((_, planned))) = &mut checked {
+            if let Some(need) = planned.preview.add_room(context) {
+                return Ok(need);
+            }
+            let hints = std::mem::take(&mut planned.hints);
+            let warnings = planned.warning.take().into_iter().chain(hints);
+            planned.preview.effects.splice(0..0, warnings);
+        }
+        let (planned, problem) = match checked {
             None => Default::default(),
             Some(Ok((change, mut planned))) if form.get("step") == "review" => {
                 planned.preview.page = change::page(&links, &change, planned.only_adds);
@@ -98,9 +107,6 @@ fn check(
         Api::Chronos => Change::PutJob { definition },
     };
     change.allowed(context)?;
-    let mut planned = change.plan(to, true)?.planned;
-    let hints = std::mem::take(&mut planned.hints);
-    let warnings = planned.warning.take().into_iter().chain(hints);
-    planned.preview.effects.splice(0..0, warnings);
+    let planned = change.plan(to, true)?.planned;
     Ok((change, planned))
 }
