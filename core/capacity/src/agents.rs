@@ -15,6 +15,7 @@ use tepui_core::rng::Rng;
 use tepui_core::time::{Now, Time};
 use tepui_export::{AgentState, Export, Framework};
 use tepui_services::Task;
+use tepui_workload::reservation_key;
 
 #[derive(Debug)]
 pub struct Agents<'a> {
@@ -24,6 +25,8 @@ pub struct Agents<'a> {
     /// The open agents, those with the most free CPUs first.
     pub by_room: Vec<usize>,
     pub usage: Usage,
+    /// Whether some resources are reserved for a role, and not for one instance.
+    pub has_reservations: bool,
     /// What is left of the bound on the work.
     pub steps: Cell<u64>,
     /// For the choice of ports.
@@ -62,6 +65,7 @@ impl<'a> Agents<'a> {
             all: all.collect::<Result<_, _>>()?,
             by_room: Vec::new(),
             usage: Usage::default(),
+            has_reservations: false,
             steps: Cell::new(STEPS_DEFAULT),
             rng: Rng::from_seed(0, "capacity"),
             used: BTreeMap::new(),
@@ -123,6 +127,9 @@ impl<'a> Agents<'a> {
                 subtract(&mut host.free, used);
             }
         }
+        let mut items = self.all.iter().flat_map(|host| &host.total);
+        self.has_reservations =
+            items.any(|one| one.kind.reserved_role().is_some() && reservation_key(one).is_none());
         self.usage = Usage::of(self.export, &self.all);
         let open = (0..self.all.len()).filter(|index| self.all[*index].is_open);
         self.by_room = open.collect();

@@ -249,7 +249,9 @@ impl Work {
                 Gap::HiddenQuota(role) => *role == self.role.top(),
                 // A flag may restrict apps to reserved resources, or to unreserved ones.
                 Gap::SchedulerSettings(name) => {
-                    *name == self.name.scheduler && self.needs.accepted_roles.is_empty()
+                    *name == self.name.scheduler
+                        && agents.has_reservations
+                        && self.needs.accepted_roles.is_empty()
                 }
                 // They matter only for lost load, for one app, and for missing secrets.
                 Gap::HiddenApps

@@ -25,7 +25,7 @@ pub use framework::{Framework, FrameworkState, OfferHistory, PastOffer};
 pub use others::{Event, EventKind, Limit, Machine, Master, Offer, Release, Role, Window};
 pub use sandboxes::Sandbox;
 pub use task::{Describe, Family, Port, Status, Task, TaskState};
-pub(crate) use task::{app_of, flat_app_of, job_of};
+pub(crate) use task::{app_of, job_of};
 pub use tasks::{Tally, Tasks};
 
 #[cfg(test)]

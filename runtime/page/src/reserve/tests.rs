@@ -21,7 +21,7 @@ fn plain(id: &str, cpus: u32) -> App {
     keeping(0, app(id, 1, cpus.into()))
 }
 
-fn keeping(percent: u64, mut app: App) -> App {
+fn keeping(percent: u32, mut app: App) -> App {
     app.upgrade.minimum_health_capacity = Ratio::percent(percent);
     app
 }

@@ -198,7 +198,7 @@ async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
     };
     // A refusal needs no leader, and no copy of the cluster.
     if is_asset || !asked.caller.may(Action::ViewCluster, &Object::CLUSTER) {
-        return match asked.answer(&Cluster::default(), None) {
+        return match asked.answer(&Cluster::default(), None, None) {
             Answer::Done(response) => sent(response),
             Answer::Needs(_) => ending(),
         };

@@ -9,6 +9,7 @@ mod generate;
 mod grow;
 mod mend;
 mod outputs;
+mod own_apps;
 mod rearrange;
 mod replay;
 mod session;

@@ -7,7 +7,7 @@ use tepui_plan::input::Unmodelled;
 use tepui_what_if::Losses;
 
 /// The exit status if the planner cannot tell.
-const EXIT_CANNOT_TELL: u8 = 7;
+pub(super) const EXIT_CANNOT_TELL: u8 = 7;
 
 /// The most rules that the first line names. A note has all of them.
 const RULES_MAX: usize = 2;

@@ -2,9 +2,10 @@
 
 use super::mend::{Mend, Run};
 use super::outputs::Outputs;
+use super::own_apps::{Any, Outcome};
 use super::session::{self, Done, Session};
 use super::source::{Filled, Filling, Source, doubts};
-use super::verdict::Evidence;
+use super::verdict::{Evidence, Verdict};
 use crate::report::what_if::{Futures, sentences, tables};
 use crate::report::{Headline, Step, words::first_of};
 use crate::yaml::read_changes;
@@ -108,6 +109,13 @@ pub(super) struct WhatIf {
 }
 
 impl WhatIf {
+    fn any(&self) -> Any<'_> {
+        Any {
+            field: self.lose_any.as_deref(),
+            times: self.times,
+        }
+    }
+
     fn changes(&self) -> Result<Changes, PlanError> {
         let mut changes = Changes {
             lose: self.lose.clone(),
@@ -190,12 +198,11 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
     let survives = answers.iter().all(|answer| answer.survives);
     let unsure = with_unsure(snapshot, &futures, arguments.lose_any.as_deref());
     let mut doubt = check_unsure(&unsure, &simulator, survives, seeds, &settings)?;
-    if let left_out @ 1.. = futures.len().saturating_sub(answers.len()) {
-        let losses = by_number(&left_out, "loss was", "losses were");
-        doubt += &format!(" The budget ended before {left_out} more {losses} simulated.");
-        let were = by_number(&left_out, "was", "were");
-        how += &format!("; {left_out} of them {were} not simulated");
-    }
+    note_left_out(
+        futures.len().saturating_sub(answers.len()),
+        &mut doubt,
+        &mut how,
+    );
     let mut runs: Vec<Run<'_>> = changes.into_iter().zip(&answers).collect();
     let best_cases = best_cases(&simulator, &runs)?;
     let futures = Futures {
@@ -222,9 +229,12 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
             .next
             .push(lose_more(arguments, losses.as_ref(), session)),
     }
+    let asked = (&arguments.changes()?, arguments.any());
+    let outcome = Outcome::of(&given, asked, &evidence, &mut headline)?;
+    let survives = outcome.verdict != Verdict::DoesNotSurvive;
     let json = || {
         vec![json!({
-            "outcome": evidence.verdict(),
+            "outcome": outcome.verdict,
             "survives": survives,
             "losses": losses.as_ref().map(coverage),
             "policy": filled.policy.to_string(),
@@ -242,7 +252,16 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
         json: &json,
         details: &|| show(&futures),
     })?;
-    Ok(evidence.status(status))
+    Ok(outcome.status(&evidence, status))
+}
+
+fn note_left_out(left_out: usize, doubt: &mut String, how: &mut String) {
+    if left_out > 0 {
+        let losses = by_number(&left_out, "loss was", "losses were");
+        *doubt += &format!(" The budget ended before {left_out} more {losses} simulated.");
+        let were = by_number(&left_out, "was", "were");
+        *how += &format!("; {left_out} of them {were} not simulated");
+    }
 }
 
 fn usual_steps(snapshot: &Snapshot, seeds: Option<&RangeInclusive<u64>>) -> u64 {

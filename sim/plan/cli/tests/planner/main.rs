@@ -16,6 +16,7 @@ mod lists;
 mod occupied;
 mod openb;
 mod optimum;
+mod own_apps;
 mod pages;
 mod places;
 mod planning;

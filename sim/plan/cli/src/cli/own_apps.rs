@@ -1,0 +1,226 @@
+//! The verdict of `what-if` about Tepui's own apps, from the calculation of their scheduler.
+
+use super::verdict::{EXIT_CANNOT_TELL, Evidence, Verdict};
+use crate::report::Headline;
+use crate::report::words::{count, first_of};
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+use tepui_capacity::{Capacity, Doubt, Outage, STEPS_DEFAULT, Shortfall};
+use tepui_core::ids::AgentId;
+use tepui_plan::PlanError;
+use tepui_plan::cluster::Machine;
+use tepui_plan::input::{Exported, Given};
+use tepui_what_if::Changes;
+
+/// The bound on the work for all losses together.
+const STEPS_MAX: u64 = 4 * STEPS_DEFAULT;
+/// The most apps that the first line names.
+const NAMED_MAX: usize = 3;
+
+/// What the losses do to the apps.
+struct OwnApps {
+    /// The loss that leaves the most instances waiting.
+    worst: Option<(String, Vec<Shortfall>)>,
+    failed: usize,
+    /// The first loss without a verdict.
+    doubt: Option<(String, Doubt)>,
+    /// Such as `any one host`.
+    name: String,
+    /// Whether no other framework has tasks, so that the simulation adds nothing.
+    decides: bool,
+}
+
+/// `--lose-any` and `--times`.
+#[derive(Clone, Copy)]
+pub(super) struct Any<'a> {
+    pub(super) field: Option<&'a str>,
+    pub(super) times: usize,
+}
+
+/// The verdict of the simulation and of the scheduler's calculation together.
+pub(super) struct Outcome {
+    pub(super) verdict: Verdict,
+    is_in_doubt: bool,
+}
+
+impl Outcome {
+    /// Also corrects the headline.
+    pub(super) fn of(
+        given: &Given,
+        (changes, any): (&Changes, Any<'_>),
+        evidence: &Evidence<'_>,
+        headline: &mut Headline,
+    ) -> Result<Outcome, PlanError> {
+        let mut outcome = Outcome {
+            verdict: evidence.verdict(),
+            is_in_doubt: false,
+        };
+        if let Some(own) = OwnApps::judge(given, changes, any)? {
+            outcome.verdict = own.amend(headline, outcome.verdict);
+            outcome.is_in_doubt = own.is_in_doubt(evidence.wants_sample && !evidence.is_strict);
+        }
+        Ok(outcome)
+    }
+
+    /// See [`Evidence::status`].
+    pub(super) fn status(&self, evidence: &Evidence<'_>, usual: ExitCode) -> ExitCode {
+        match self.verdict {
+            Verdict::CannotTell if self.is_in_doubt => ExitCode::from(EXIT_CANNOT_TELL),
+            Verdict::CannotTell => evidence.status(usual),
+            Verdict::Survives | Verdict::DoesNotSurvive => usual,
+        }
+    }
+}
+
+impl OwnApps {
+    /// `None` without an export, or if more than losses changes the cluster that it describes.
+    fn judge(given: &Given, changes: &Changes, any: Any<'_>) -> Result<Option<OwnApps>, PlanError> {
+        let losses = Changes {
+            lose: changes.lose.clone(),
+            ..Changes::default()
+        };
+        let Some(Exported { export, .. }) = &given.export else {
+            return Ok(None);
+        };
+        let loses_nothing = changes.lose.is_empty() && any.field.is_none();
+        if *changes != losses || !given.arrivals.is_empty() || loses_nothing {
+            return Ok(None);
+        }
+        let capacity = Capacity::of(export);
+        let mut capacity = capacity.map_err(|why| PlanError::Mismatch(why.to_string()))?;
+        capacity.set_steps(STEPS_MAX);
+        let machines = &given.snapshot.machines;
+        let always = changes.lost(machines)?;
+        let named = Vec::from_iter(changes.lose.iter().map(ToString::to_string));
+        let mut frameworks = export.frameworks.iter();
+        let mut own = OwnApps {
+            worst: None,
+            failed: 0,
+            doubt: None,
+            name: match any.field {
+                Some(field) if any.times == 1 => format!("any one {field}"),
+                Some(field) => format!("any {} of {field}", any.times),
+                None => named.join(" and "),
+            },
+            decides: frameworks.all(|one| one.apps().is_some() || one.tasks.is_empty()),
+        };
+        let domains = any.field.map_or(Vec::new(), |one| domains(machines, one));
+        let times = any.field.map_or(0, |_| any.times.min(domains.len()));
+        let mut chosen = Vec::from_iter(0..times);
+        loop {
+            let lost = chosen
+                .iter()
+                .flat_map(|one| &domains[*one].1)
+                .chain(&always);
+            let lost = lost.filter_map(|one| AgentId::new(&machines[*one].name).ok());
+            let verdict = capacity.outage(&Vec::from_iter(lost), Outage::Loss);
+            let names = chosen.iter().map(|one| domains[*one].0.clone());
+            let name = Vec::from_iter(names.chain(named.clone())).join(" and ");
+            own.add(name, verdict);
+            if !next_combination(&mut chosen, domains.len()) {
+                return Ok(Some(own));
+            }
+            if capacity.is_spent() {
+                own.doubt.get_or_insert((own.name.clone(), Doubt::TooLarge));
+                return Ok(Some(own));
+            }
+        }
+    }
+
+    fn add(&mut self, loss: String, verdict: tepui_capacity::Verdict) {
+        let missing = |all: &[Shortfall]| all.iter().map(|one| one.missing).sum::<usize>();
+        match verdict {
+            tepui_capacity::Verdict::Fits => {}
+            tepui_capacity::Verdict::CannotTell(doubt) => {
+                self.doubt.get_or_insert((loss, doubt));
+            }
+            tepui_capacity::Verdict::DoesNotFit(shortfalls) => {
+                self.failed += 1;
+                let worst = self.worst.as_ref();
+                if worst.is_none_or(|(_, worst)| missing(&shortfalls) > missing(worst)) {
+                    self.worst = Some((loss, shortfalls));
+                }
+            }
+        }
+    }
+
+    /// Corrects the answer of the simulation, and returns the verdict of both.
+    fn amend(&self, headline: &mut Headline, simulated: Verdict) -> Verdict {
+        let has_failed = simulated == Verdict::DoesNotSurvive;
+        let verdict = if let Some((loss, shortfalls)) = &self.worst {
+            headline.verdict = self.failure(loss, shortfalls);
+            Verdict::DoesNotSurvive
+        } else if has_failed && !self.decides {
+            return simulated;
+        } else if let Some((loss, doubt)) = &self.doubt {
+            headline.verdict = format!("Cannot tell whether the apps survive {loss}. {doubt}");
+            Verdict::CannotTell
+        } else if self.decides && simulated != Verdict::Survives {
+            headline.verdict = format!("The cluster survives the loss of {}.", self.name);
+            Verdict::Survives
+        } else {
+            return simulated;
+        };
+        if has_failed != (verdict == Verdict::DoesNotSurvive) {
+            headline.next.clear();
+            let note = "the verdict follows the scheduler's own rules. The simulation below only \
+                        approximates them, and has another result.";
+            headline.notes.push(note.to_owned());
+        }
+        verdict
+    }
+
+    /// Whether a loss has no verdict for another reason than a sample that the user has asked for.
+    fn is_in_doubt(&self, wants_sample: bool) -> bool {
+        match &self.doubt {
+            Some((_, Doubt::TooLarge)) => !wants_sample,
+            Some(_) => true,
+            None => false,
+        }
+    }
+
+    fn failure(&self, loss: &str, shortfalls: &[Shortfall]) -> String {
+        let apps = shortfalls.iter().map(|one| {
+            let left = one.wanted - one.missing;
+            format!("{} has {left} of {} instances", one.name, one.wanted)
+        });
+        let apps = Vec::from_iter(apps);
+        let apps = first_of(&apps, NAMED_MAX, |more| {
+            format!(", and {more} more lack some")
+        });
+        let first = &shortfalls[0];
+        let mut text = format!(
+            "The cluster does not survive the loss of {loss}: {apps}. {}: {}",
+            first.name, first.why
+        );
+        if self.failed > 1 {
+            text += &format!(" This is the worst of {} such losses.", count(self.failed));
+        }
+        text
+    }
+}
+
+/// Each value of a field, as in `rack=r1`, with its machines.
+fn domains(machines: &[Machine], field: &str) -> Vec<(String, Vec<usize>)> {
+    let mut by_value: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+    for (index, machine) in machines.iter().enumerate() {
+        if let Some(value) = machine.value(field) {
+            let name = format!("{field}={value}");
+            by_value.entry(name).or_default().push(index);
+        }
+    }
+    by_value.into_iter().collect()
+}
+
+/// Advances an ascending choice of numbers below `count`. Returns false after the last one.
+fn next_combination(chosen: &mut [usize], count: usize) -> bool {
+    let length = chosen.len();
+    let Some(at) = (0..length).rfind(|at| chosen[*at] < count - length + at) else {
+        return false;
+    };
+    chosen[at] += 1;
+    for next in at + 1..length {
+        chosen[next] = chosen[next - 1] + 1;
+    }
+    true
+}
