@@ -12,6 +12,7 @@ mod export;
 mod invariants;
 mod lasting;
 mod load;
+mod placement;
 mod pods;
 mod read;
 mod requests;
