@@ -257,7 +257,8 @@ impl Work {
                 Gap::HiddenApps
                 | Gap::HiddenJobs
                 | Gap::HiddenDeployment(_)
-                | Gap::HiddenSecrets => false,
+                | Gap::HiddenSecrets
+                | Gap::NotRecorded(_) => false,
             };
             if matters {
                 self.doubt_if_fits = Some(Doubt::Gap(gap.clone()));

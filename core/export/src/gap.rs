@@ -23,6 +23,8 @@ pub enum Gap {
     SchedulerSettings(String),
     /// The export was made from what 0.2.0 shows of a cluster, and not from its state.
     Described,
+    /// The scheduler with this name is not in the recording from which the export was made.
+    NotRecorded(String),
 }
 
 impl fmt::Display for Gap {
@@ -41,6 +43,10 @@ impl fmt::Display for Gap {
             Gap::SchedulerSettings(name) => write!(
                 f,
                 "The scheduler {name} has not stored its flags, so their defaults are used."
+            ),
+            Gap::NotRecorded(name) => write!(
+                f,
+                "The scheduler {name} was not recorded, so its tasks count only as load."
             ),
             Gap::Described => f.write_str(
                 "A copy of 0.2.0 lacks flags, secrets, the health of instances, open deployments, \

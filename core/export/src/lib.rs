@@ -22,7 +22,7 @@ mod hide;
 mod take;
 
 pub use gap::Gap;
-pub use take::{APPS_PREFIX, Everything, JOBS_PREFIX, Source, Viewer, without_program};
+pub use take::{APPS_PREFIX, Everything, JOBS_PREFIX, Recorded, Source, Viewer, without_program};
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;

@@ -3,22 +3,24 @@
 use crate::{
     Agent, AgentState, Apps, Executor, Export, Framework, Gap, Scheduler, Task, entries_of,
 };
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::access::{Action, Object, Secret};
+use tepui_core::ids::FrameworkId;
 use tepui_core::master::MasterNode;
 use tepui_core::master::leading::{self, AgentPart, FrameworkPart, Snapshot, TaskPart};
 use tepui_core::model::{AgentInfo, FrameworkInfo, TaskInfo};
 use tepui_core::registry::{OperatorState, SchedulerRecord, SchedulerRecords};
 use tepui_core::resources::{Resources, Role};
 use tepui_core::rng::Rng;
-use tepui_core::scheduler::replicated::Replicated;
+use tepui_core::scheduler::replicated::{Entries, Replicated};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_core::wire::DecodeError;
 use tepui_jobs::{Job, Jobs};
-use tepui_services::{Config, PathId, export};
+use tepui_services::{Config, PathId, Services, export};
 use tepui_workload::SecretVersions;
 
 /// How the name begins under which `tepui service` stores its entries.
@@ -63,6 +65,17 @@ pub struct Source {
     operator: OperatorState,
     schedulers: SchedulerRecords,
     secrets: Arc<BTreeMap<String, Secret>>,
+    /// `Some` if the master is replayed, and so has only placeholders for the schedulers' entries.
+    recorded: Option<BTreeMap<FrameworkId, Recorded>>,
+}
+
+/// The state of a scheduler's leader in a flight recording.
+#[derive(Clone, Debug)]
+pub enum Recorded {
+    /// Of `tepui service`.
+    Apps(Box<Services>),
+    /// Of `tepui cron`.
+    Jobs(Box<Jobs>),
 }
 
 impl Source {
@@ -76,7 +89,15 @@ impl Source {
             operator: registry.operator().clone(),
             schedulers: registry.schedulers().clone(),
             secrets: Arc::clone(&registry.access().secrets),
+            recorded: None,
         })
+    }
+
+    /// For a master that is replayed: takes the state of schedulers from their own recordings.
+    #[must_use]
+    pub fn with_recorded(mut self, schedulers: BTreeMap<FrameworkId, Recorded>) -> Source {
+        self.recorded = Some(schedulers);
+        self
     }
 
     /// The export at the time `now`.
@@ -96,11 +117,13 @@ impl Source {
             let id = part.info.id.as_ref();
             let mut records = self.schedulers.iter();
             let record = records.find(|(_, one)| Some(&one.term().framework_id) == id);
-            let scheduler = match record {
-                Some((name, record)) if viewer.sees_framework(&part.info) => {
-                    export.scheduler(name, record, &part.info, viewer)?
+            let record = record.filter(|_| viewer.sees_framework(&part.info));
+            let scheduler = match (record, &self.recorded) {
+                (Some((name, record)), None) => export.stored(name, record, &part.info, viewer)?,
+                (Some(_), Some(recorded)) => {
+                    export.recorded(id.and_then(|id| recorded.get(id)), &part.info, viewer)
                 }
-                _ => None,
+                (None, _) => None,
             };
             let has_apps = matches!(scheduler, Some(Scheduler::Apps(_)));
             let tasks = part.tasks.iter().filter(|_| !has_apps);
@@ -159,7 +182,7 @@ impl Export {
     }
 
     /// The entries of apps are not redacted yet.
-    fn scheduler(
+    fn stored(
         &mut self,
         name: &str,
         record: &SchedulerRecord,
@@ -169,13 +192,11 @@ impl Export {
         if name.starts_with(APPS_PREFIX) {
             let entries = entries_of(record.entries());
             let stored = export::stored_settings(&entries, record.term().number);
-            let mut config = stored.unwrap_or_else(|| {
+            let config = stored.unwrap_or_else(|| {
                 (self.gaps).insert(Gap::SchedulerSettings(framework.name.clone()));
                 default_settings(framework)
             });
-            config.framework = config.framework.as_ref().map(bare);
-            config.env_prefix.clear();
-            return Ok(Some(Scheduler::Apps(Arc::new(Apps::new(config, entries)))));
+            return Ok(Some(apps(config, entries)));
         }
         if !name.starts_with(JOBS_PREFIX) {
             return Ok(None);
@@ -186,6 +207,26 @@ impl Export {
         };
         let (config, entries) = (tepui_jobs::Config::default(), entries_of(record.entries()));
         let all = Jobs::restore(&config, now, 1, Rng::from_seed(0, "reader"), &entries)?;
+        Ok(Some(self.jobs(&all, viewer)))
+    }
+
+    fn recorded(
+        &mut self,
+        state: Option<&Recorded>,
+        framework: &FrameworkInfo,
+        viewer: &dyn Viewer,
+    ) -> Option<Scheduler> {
+        match state {
+            Some(Recorded::Apps(all)) => Some(apps(all.config().clone(), all.entries())),
+            Some(Recorded::Jobs(all)) => Some(self.jobs(all, viewer)),
+            None => {
+                self.gaps.insert(Gap::NotRecorded(framework.name.clone()));
+                None
+            }
+        }
+    }
+
+    fn jobs(&mut self, all: &Jobs, viewer: &dyn Viewer) -> Scheduler {
         let mut jobs = Vec::new();
         for job in all.jobs().map(|status| status.job()) {
             if viewer.may(Action::ViewJobs, &Object::job(job.name.as_str())) {
@@ -194,7 +235,7 @@ impl Export {
                 self.gaps.insert(Gap::HiddenJobs);
             }
         }
-        Ok(Some(Scheduler::Jobs(jobs)))
+        Scheduler::Jobs(jobs)
     }
 
     fn redact(&mut self) -> Result<(), DecodeError> {
@@ -239,6 +280,12 @@ impl Export {
         self.secrets = SecretVersions::new(current).with_history(history);
         Ok(())
     }
+}
+
+fn apps(mut config: Config, entries: Entries) -> Scheduler {
+    config.framework = config.framework.as_ref().map(bare);
+    config.env_prefix.clear();
+    Scheduler::Apps(Arc::new(Apps::new(config, entries)))
 }
 
 /// A scheduler subscribes with its own role first, and adds those of groups later.

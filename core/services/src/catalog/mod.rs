@@ -119,6 +119,21 @@ impl Catalog {
         Ok(catalog)
     }
 
+    /// See [`crate::Services::entries`].
+    pub fn store_all(&self, writes: &mut Writes) {
+        for (id, listed) in &self.apps {
+            writes.put(key(APP, id), wire::encode(&listed.versions));
+        }
+        for (id, info) in &self.groups {
+            writes.put(key(GROUP, id), wire::encode(info));
+        }
+        for ((id, version), _) in self.archive.references() {
+            if let Some(definition) = self.archive.get(id, version) {
+                writes.put(Archive::key(id, version), wire::encode(&definition));
+            }
+        }
+    }
+
     /// The version of the last change.
     pub fn version(&self) -> Version {
         let root = self.groups.get("/");

@@ -64,6 +64,24 @@ struct Record {
     enforced_before: EnforcedBefore,
 }
 
+impl Record {
+    fn of(plan: &Deployment, groups_before: GroupsBefore, enforced: EnforcedBefore) -> Record {
+        let versions = |app: &AppDifference| {
+            let before = app.before.as_ref().map(|before| before.version);
+            let after = app.after.as_ref().map(|after| after.version);
+            (app.id.clone(), before, after)
+        };
+        Record {
+            version: plan.version,
+            steps: plan.steps.clone(),
+            apps: plan.apps.iter().map(versions).collect(),
+            groups_before,
+            is_rollback: false,
+            enforced_before: enforced,
+        }
+    }
+}
+
 /// The apps of a stored deployment.
 pub fn apps_of_record(bytes: &[u8]) -> Result<Vec<PathId>, DecodeError> {
     let record: Record = wire::decode(bytes)?;
@@ -180,22 +198,25 @@ impl Deployments {
         archive: &mut Archive,
         writes: &mut Writes,
     ) {
-        let versions = |app: &AppDifference| {
-            let before = app.before.as_ref().map(|before| before.version);
-            let after = app.after.as_ref().map(|after| after.version);
-            (app.id.clone(), before, after)
-        };
-        let record = Record {
-            version: plan.version,
-            steps: plan.steps.clone(),
-            apps: plan.apps.iter().map(versions).collect(),
-            groups_before,
-            is_rollback: false,
-            enforced_before,
-        };
+        let record = Record::of(&plan, groups_before, enforced_before);
         writes.put(key(DEPLOYMENT, &plan.id), wire::encode(&record));
         let groups = (record.groups_before, record.enforced_before);
         self.insert(plan, groups, 0, archive);
+    }
+
+    /// See [`crate::Services::entries`].
+    pub fn store_all(&self, writes: &mut Writes) {
+        for (id, running) in &self.running {
+            let (groups, enforced) = (&running.groups_before, &running.enforced_before);
+            let record = Record::of(&running.plan, groups.clone(), enforced.clone());
+            writes.put(key(DEPLOYMENT, id), wire::encode(&record));
+            if running.step > 0 {
+                writes.put(key(STEP, id), wire::encode(&running.step));
+            }
+            if running.brakes != Brakes::default() {
+                writes.put(key(BRAKES, id), wire::encode(&running.brakes));
+            }
+        }
     }
 
     /// Returns whether the brakes have changed.

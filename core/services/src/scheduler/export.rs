@@ -3,7 +3,7 @@
 use super::{Services, Turn};
 use crate::catalog::Archive;
 use crate::service::Service;
-use crate::{Config, PathId, keys};
+use crate::{Config, PathId, Writes, keys};
 use alloc::string::String;
 use alloc::vec::Vec;
 use tepui_core::rng::Rng;
@@ -26,6 +26,30 @@ impl Services {
             wall: at,
         };
         Services::restore(config, now, 1, Rng::from_seed(0, "reader"), entries)
+    }
+
+    /// The settings.
+    #[must_use]
+    pub fn config(&self) -> &Config {
+        &self.shared.config
+    }
+
+    /// The entries that an export needs, written again from this state. A flight recording has the
+    /// state, but only placeholders for the entries.
+    #[must_use]
+    pub fn entries(&self) -> Entries {
+        let mut writes = Writes::default();
+        self.catalog.store_all(&mut writes);
+        self.deployments.store_all(&mut writes);
+        for service in self.services.values() {
+            service.store_all(&mut writes);
+        }
+        self.store_all_data(&mut writes);
+        self.roles.store_all(&mut writes);
+        let written = writes.writes.into_iter();
+        written
+            .filter_map(|(key, value)| Some((key, value?)))
+            .collect()
     }
 
     /// Whether tasks of an app have failed, and none has run for long since.

@@ -47,6 +47,13 @@ impl Roles {
         })
     }
 
+    /// See [`Services::entries`].
+    pub fn store_all(&self, writes: &mut Writes) {
+        if !self.all.is_empty() {
+            writes.put(ROLES.into(), wire::encode(&self.all));
+        }
+    }
+
     /// Call this after each subscription.
     pub fn announce(&mut self) {
         self.is_outdated = !self.all.is_empty();

@@ -45,7 +45,7 @@ impl Service {
         has_looked && open + self.vacancies.len() == 0 && self.delay_left(cx.now).is_zero()
     }
 
-    fn vacancy_key(&self, agent_id: &AgentId) -> String {
+    pub(super) fn vacancy_key(&self, agent_id: &AgentId) -> String {
         format!("{VACANCY}{}@{agent_id}", self.id)
     }
 

@@ -91,6 +91,16 @@ impl Hosts {
         self.silent.contains(agent_id)
     }
 
+    /// See [`crate::Services::entries`].
+    pub fn store_all(&self, writes: &mut Writes) {
+        for (agent_id, absence) in &self.absent {
+            writes.put(key(ABSENT, agent_id), wire::encode(absence));
+        }
+        for (volume, copies) in &self.copies {
+            writes.put(key(COPIES, volume), wire::encode(copies));
+        }
+    }
+
     /// Returns whether this is news.
     pub fn set_absent(&mut self, agent_id: &AgentId, absence: Absence, step: &mut Writes) -> bool {
         self.silent.remove(agent_id);

@@ -187,6 +187,23 @@ impl TaskRecord<'_> {
 
 impl Service {
     pub fn store(&self, cx: &mut Context<'_>) {
+        self.store_record(cx.step);
+    }
+
+    /// See [`crate::Services::entries`].
+    pub fn store_all(&self, writes: &mut Writes) {
+        self.store_record(writes);
+        for task in self.tasks.all().values() {
+            store_task(task, writes);
+        }
+        self.store_reservations(writes);
+        for agent_id in self.vacancies.keys() {
+            let record = wire::encode(&(&self.id, agent_id));
+            writes.put(self.vacancy_key(agent_id), record);
+        }
+    }
+
+    fn store_record(&self, writes: &mut Writes) {
         let record = ServiceRecord {
             active: self.active.as_ref().map(|active| active.version),
             delay: self.delay,
@@ -200,7 +217,7 @@ impl Service {
             unapproved: self.unapproved.as_ref().map(UnapprovedRecord::of),
             secret_state: self.secret_state.clone(),
         };
-        cx.step.put(key(SERVICE, &self.id), wire::encode(&record));
+        writes.put(key(SERVICE, &self.id), wire::encode(&record));
     }
 }
 

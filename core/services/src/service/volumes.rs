@@ -100,6 +100,13 @@ impl Reservations {
 }
 
 impl Service {
+    pub(super) fn store_reservations(&self, writes: &mut crate::Writes) {
+        for (name, reservation) in &self.reservations.all {
+            let record = wire::encode(&(&self.id, reservation));
+            writes.put(key(RESERVATION, name), record);
+        }
+    }
+
     fn store_reservation(&self, name: &str, cx: &mut Context<'_>) {
         if let Some(reservation) = self.reservations.all.get(name) {
             let record = wire::encode(&(&self.id, reservation));

@@ -129,6 +129,7 @@ impl Bench {
                 None => self.entries.remove(&key),
             };
         }
+        self.check_export();
         for call in step.calls {
             match call {
                 Call::Accept { operations, .. } => {
@@ -146,6 +147,26 @@ impl Bench {
             }
         }
         result
+    }
+
+    /// The entries that are written again from the state are those that an export of the stored
+    /// ones has.
+    fn check_export(&self) {
+        // Some tests have many tasks.
+        if self.entries.len() > 200 {
+            return;
+        }
+        let exported = |entries: &Entries| {
+            let mut entries = crate::export::select(entries, &|_| true).unwrap().entries;
+            crate::export::redact(&mut entries, &self.config).unwrap();
+            entries.retain(|key, _| {
+                key != "group:/"
+                    && key != keys::ROLES
+                    && key != tepui_core::scheduler::replicated::RESCUED
+            });
+            Vec::from_iter(entries.into_keys())
+        };
+        assert_eq!(exported(&self.services.entries()), exported(&self.entries));
     }
 
     fn apply(&mut self, operation: OfferOperation) {

@@ -49,10 +49,11 @@ pub fn find(cluster: &Cluster, change: &Change, runs: usize) -> Vec<String> {
             Gap::HiddenDeployment(id) if change.orders.after.contains_key(id.as_str()) => {
                 doubts.push(gap.to_string());
             }
+            Gap::NotRecorded(_) if change.removes_hosts() => doubts.push(gap.to_string()),
             Gap::HiddenApps => doubts.extend(after().filter_map(|app| new_port(cluster, app))),
             Gap::Described => doubts.extend(after().filter_map(|app| of_old_copy(cluster, app))),
             Gap::HiddenQuota(_) | Gap::HiddenDeployment(_) | Gap::HiddenJobs => {}
-            Gap::HiddenSecrets | Gap::SchedulerSettings(_) => {}
+            Gap::HiddenSecrets | Gap::SchedulerSettings(_) | Gap::NotRecorded(_) => {}
         }
     }
     doubts.extend(unlisted_secrets(cluster, change));

@@ -1,5 +1,6 @@
 //! Passes the recorded inputs of a segment to its state, and compares the effects.
 
+use crate::copy::Part;
 use crate::incident::Segment;
 use crate::nodes::{Query, Replayed};
 use crate::observe::Observed;
@@ -47,6 +48,7 @@ pub struct Decided {
     pub messages: VecDeque<(i64, String)>,
     pub observed: Observed,
     pub state: Vec<String>,
+    pub part: Option<Part>,
 }
 
 /// The beginning of the debug form of a value. The rest is not even formatted.
@@ -110,6 +112,9 @@ pub fn decide<M: Replayed>(segment: &Segment, order: Order<'_>) -> Result<Decide
     let is_sound = replay.decided.difference.is_none() && replay.decided.panic.is_none();
     if let (Some(query), Some(now), true) = (order.query, replay.now, is_sound) {
         replay.decided.state = replay.machine.describe(now, query);
+        if query.saves {
+            replay.decided.part = replay.machine.part();
+        }
     }
     Ok(replay.decided)
 }

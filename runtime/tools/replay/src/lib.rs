@@ -1,6 +1,7 @@
 //! `tepui sim gather` and `tepui sim replay`: the flight recordings of a real cluster in one file,
 //! and its decisions made again.
 
+mod copy;
 mod decide;
 mod gather;
 mod incident;

@@ -1,5 +1,6 @@
 //! How each kind of node is replayed, and how its state is described.
 
+use crate::copy::Part;
 use crate::decide::{Decided, Order, decide};
 use crate::incident::Segment;
 use crate::observe::{self, Observed};
@@ -28,6 +29,8 @@ pub struct Query {
     pub wanted: Option<Wanted>,
     /// Lists the tasks whose ids contain this.
     pub task: Option<String>,
+    /// Whether a copy of the cluster is saved.
+    pub saves: bool,
 }
 
 impl Query {
@@ -48,6 +51,11 @@ pub trait Replayed:
 
     /// Collects what the page shows of a step. `self` is the state after that step.
     fn observe(&self, _at: i64, _effects: &[Self::Effect], _into: &mut Observed) {}
+
+    /// What the node contributes to a copy of the cluster, if it leads.
+    fn part(&self) -> Option<Part> {
+        None
+    }
 
     /// The state, and why something waits.
     fn describe(&self, now: Now, query: &Query) -> Vec<String>;
@@ -80,6 +88,11 @@ fn by_state(states: &mut dyn Iterator<Item = TaskState>) -> String {
 impl Replayed for MasterNode {
     fn prepare(&mut self) {
         tepui_recorder::read_through_tape(self);
+    }
+
+    fn part(&self) -> Option<Part> {
+        let source = tepui_export::Source::of(self)?;
+        Some(Part::Master(self.leading()?.ballot(), Box::new(source)))
     }
 
     fn is_routine(input: &master::Input) -> bool {

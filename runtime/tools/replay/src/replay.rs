@@ -1,5 +1,6 @@
 //! `tepui sim replay`.
 
+use crate::copy::{self, Part};
 use crate::decide::{Finding, Order};
 use crate::incident::{Incident, Segment};
 use crate::nodes::{Query, decide_any};
@@ -51,6 +52,9 @@ pub struct Flags {
     /// With --at: list the tasks whose ids contain this text.
     #[arg(long, value_name = "TEXT", requires = "at")]
     task: Option<String>,
+    /// With --at: save a copy of the cluster at that moment, for `tepui rehearse --from`.
+    #[arg(long, value_name = "COPY", requires = "at")]
+    save: Option<PathBuf>,
     /// Only this node, such as master-2. May be repeated.
     #[arg(long, value_name = "NAME")]
     node: Vec<String>,
@@ -83,6 +87,7 @@ impl Flags {
             at,
             wanted: self.needs.as_ref().map(Wanted::like),
             task: self.task.clone(),
+            saves: self.save.is_some(),
         }
     }
 }
@@ -119,6 +124,7 @@ struct Total {
     builds: Vec<String>,
     messages: Vec<(String, i64, String)>,
     observed: Observed,
+    parts: Vec<Part>,
 }
 
 impl Total {
@@ -143,6 +149,7 @@ impl Total {
             self.findings
                 .extend(found.map(|found| (differs, node.clone(), found)));
         }
+        self.parts.extend(decided.part);
         self.observed.append(decided.observed);
         let messages = decided.messages.into_iter();
         self.messages
@@ -205,7 +212,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         query: query.as_ref(),
         shown: flags.html.as_ref().map(|_| (from, until)),
     };
-    let (total, mut lines) = decide_all(&incident, order);
+    let (mut total, mut lines) = decide_all(&incident, order);
     let (answer, code) = total.answer();
     say(&answer);
     if let Some((.., found)) = total.findings.first() {
@@ -214,11 +221,18 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
             .iter()
             .for_each(|line| say(&format!("  {line}")));
     }
-    match query {
+    match &query {
         Some(query) => say(&format!("At {}:", utc(query.at))),
         None => lines = incident.contents(),
     }
     lines.iter().for_each(|line| say(line));
+    if let Some((path, query)) = flags.save.as_ref().zip(query) {
+        let saved = copy::save(std::mem::take(&mut total.parts), query.at, path);
+        saved
+            .map_err(Failure::usage)?
+            .iter()
+            .for_each(|line| say(line));
+    }
     if let Some(path) = &flags.html {
         let story = story(flags, &incident, total, (from, until));
         let filter = Filter {

@@ -1,5 +1,6 @@
 //! How the schedulers of apps and jobs are replayed, and how their states are described.
 
+use crate::copy::Part;
 use crate::nodes::{Query, Replayed};
 use crate::observe::{self, Observed};
 use tepui_core::message::replicated::ToInstance;
@@ -7,6 +8,7 @@ use tepui_core::message::scheduler::ToScheduler;
 use tepui_core::scheduler::replicated::{Effect, Input, Replicated, ReplicatedNode};
 use tepui_core::time::Now;
 use tepui_core::words::counted;
+use tepui_export::Recorded;
 use tepui_jobs::Jobs;
 use tepui_services::{Output, PathId, Request, Services};
 
@@ -31,7 +33,23 @@ fn standing<L: Replicated>(node: &ReplicatedNode<L>) -> Vec<String> {
     }]
 }
 
+fn part<L: Replicated + Clone>(
+    node: &ReplicatedNode<L>,
+    recorded: fn(Box<L>) -> Recorded,
+) -> Option<Part> {
+    let state = recorded(Box::new(node.logic()?.clone()));
+    Some(Part::Scheduler(
+        node.framework_id()?.clone(),
+        node.term()?,
+        state,
+    ))
+}
+
 impl Replayed for ReplicatedNode<Services> {
+    fn part(&self) -> Option<Part> {
+        part(self, Recorded::Apps)
+    }
+
     fn is_routine(input: &Input<Request>) -> bool {
         is_routine(input)
     }
@@ -77,6 +95,10 @@ impl Replayed for ReplicatedNode<Services> {
 }
 
 impl Replayed for ReplicatedNode<Jobs> {
+    fn part(&self) -> Option<Part> {
+        part(self, Recorded::Jobs)
+    }
+
     fn is_routine(input: &Self::Input) -> bool {
         is_routine(input)
     }

@@ -50,6 +50,12 @@ struct Location {
 }
 
 impl Deletions {
+    pub(super) fn store_all(&self, writes: &mut crate::Writes) {
+        for (name, order) in &self.orders {
+            writes.put(keys::key(DELETION, name), wire::encode(order));
+        }
+    }
+
     pub(super) fn restore(
         now: Now,
         entries: &Entries,

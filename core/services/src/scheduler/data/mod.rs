@@ -28,8 +28,10 @@ mod views;
 pub(super) use kept::{KeptVolumes, restore as restore_kept};
 
 use super::{Services, Turn};
+use crate::Writes;
 use crate::api::{Error, Retention};
 use crate::definition::PathId;
+use crate::keys::{AUTHORS, KEPT, STRAY, key};
 use crate::service::{DataHold, Hosts, Service, Shared};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -42,7 +44,7 @@ use tepui_core::ids::AgentId;
 use tepui_core::model::Offer;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::{Now, Time, Wall};
-use tepui_core::wire::DecodeError;
+use tepui_core::wire::{self, DecodeError};
 use tepui_workload::{Agent, OfferedReservation};
 
 /// For how long a spare is kept, and a replaced volume at least.
@@ -127,6 +129,22 @@ fn of_app<'a, V>(
 }
 
 impl Services {
+    /// See [`Services::entries`].
+    pub(super) fn store_all_data(&self, writes: &mut Writes) {
+        for (name, kept) in &self.kept {
+            writes.put(key(KEPT, name), wire::encode(kept));
+        }
+        for (name, stray) in &self.data.strays {
+            writes.put(key(STRAY, name), wire::encode(stray));
+        }
+        for (id, authors) in &self.data.authors {
+            writes.put(key(AUTHORS, id), wire::encode(authors));
+        }
+        self.data.deletions.store_all(writes);
+        self.store_search(writes);
+        self.shared.hosts.store_all(writes);
+    }
+
     /// The agent of a volume that belongs to an app.
     pub(super) fn attached_agent(&self, key: &str) -> Option<&Arc<Agent>> {
         self.services.get(&PathId::of_volume(key)?)?.agent_of(key)

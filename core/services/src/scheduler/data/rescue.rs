@@ -95,7 +95,7 @@ impl Services {
             return;
         }
         turn.step.delete(RESCUED.into());
-        self.store_search(turn);
+        self.store_search(turn.step);
         let mut attached: Vec<(PathId, Arc<str>)> = Vec::new();
         for (id, service) in &self.services {
             attached.extend((service.reservations()).map(|(key, _)| (id.clone(), Arc::clone(key))));
@@ -117,9 +117,9 @@ impl Services {
         }
     }
 
-    fn store_search(&self, turn: &mut Turn<'_>) {
+    pub(super) fn store_search(&self, writes: &mut crate::Writes) {
         if let Some(search) = &self.data.search.last {
-            turn.step.put(SEARCH.into(), wire::encode(search));
+            writes.put(SEARCH.into(), wire::encode(search));
         }
     }
 
@@ -145,7 +145,7 @@ impl Services {
         if let Some(search) = &mut self.data.search.last {
             search.is_over = true;
         }
-        self.store_search(turn);
+        self.store_search(turn.step);
         self.touched.extend(self.services.keys().cloned());
     }
 
