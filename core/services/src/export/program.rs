@@ -9,7 +9,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::Serialize;
 use tepui_core::wire;
-use tepui_workload::{Container, Network, VolumeSource};
+use tepui_workload::{Container, Network, Port, VolumeSource};
 
 /// The labels that the scheduler reads.
 const LABELS_KEPT: [&str; 3] = [
@@ -42,6 +42,24 @@ impl Program {
             check.command = Some("check".into());
         }
         self.replace(&mut check.path, "/");
+    }
+
+    fn take_executor(&mut self, executor: &mut String) {
+        if !matches!(executor.as_str(), "" | "//cmd") {
+            self.take(executor);
+            executor.push_str("/executor");
+        }
+    }
+
+    fn take_labels(&mut self, network: &mut Network, ports: &mut [Port]) {
+        if let Network::Named(networks) = network {
+            for network in networks {
+                self.take(&mut network.labels);
+            }
+        }
+        for port in ports {
+            self.take(&mut port.labels);
+        }
     }
 
     fn take_of_container(&mut self, container: &mut Container) {
@@ -162,21 +180,11 @@ impl App {
         program.take(user);
         program.take(env);
         program.take(fetch);
-        if !matches!(executor.as_str(), "" | "//cmd") {
-            program.take(executor);
-            executor.push_str("/executor");
-        }
+        program.take_executor(executor);
         if let Some(container) = container {
             program.take_of_container(container);
         }
-        if let Network::Named(networks) = network {
-            for network in networks {
-                program.take(&mut network.labels);
-            }
-        }
-        for port in ports {
-            program.take(&mut port.labels);
-        }
+        program.take_labels(network, ports);
         for check in health_checks.iter_mut().chain(check) {
             program.take_of_check(check);
         }

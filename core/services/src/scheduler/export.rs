@@ -12,7 +12,7 @@ use tepui_core::time::{Now, Time, Wall};
 use tepui_core::wire::{self, DecodeError};
 
 impl Services {
-    /// The state in which a new leader would begin at the time `at`, for a reader without a cluster.
+    /// The state in which a new leader would begin at the time `at`.
     ///
     /// # Errors
     /// If the entries are invalid.

@@ -33,7 +33,7 @@ fn scalar(name: &str, amount: Scalar, role: Option<&Role>) -> Resource {
     Resource::new(kind, resources::Value::Scalar(amount))
 }
 
-/// The amounts of a list in Mesos' full form that any task can use, each with whether it is a volume.
+/// The amounts in Mesos' full form that any task can use, each with whether it is a volume.
 fn full_amounts(list: &Value) -> Result<Vec<(&str, Scalar, bool)>, String> {
     let mut all = Vec::new();
     for item in items(list) {

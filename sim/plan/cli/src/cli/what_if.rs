@@ -198,11 +198,8 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
     let survives = answers.iter().all(|answer| answer.survives);
     let unsure = with_unsure(snapshot, &futures, arguments.lose_any.as_deref());
     let mut doubt = check_unsure(&unsure, &simulator, survives, seeds, &settings)?;
-    note_left_out(
-        futures.len().saturating_sub(answers.len()),
-        &mut doubt,
-        &mut how,
-    );
+    let left_out = futures.len().saturating_sub(answers.len());
+    note_left_out(left_out, &mut doubt, &mut how);
     let mut runs: Vec<Run<'_>> = changes.into_iter().zip(&answers).collect();
     let best_cases = best_cases(&simulator, &runs)?;
     let futures = Futures {
