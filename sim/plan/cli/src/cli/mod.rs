@@ -9,11 +9,13 @@ mod generate;
 mod grow;
 mod mend;
 mod outputs;
+mod own_apps;
 mod rearrange;
 mod replay;
 mod session;
 mod source;
 mod steps;
+mod verdict;
 mod what_if;
 
 use args::{Arguments, Command};
