@@ -39,7 +39,6 @@ pub struct Arguments {
 
 /// What to do.
 #[derive(Debug, Subcommand)]
-#[expect(clippy::large_enum_variant, reason = "there is one value in a process")]
 pub enum Command {
     /// Run scenarios and report the results.
     Run(Box<RunArguments>),

@@ -313,7 +313,7 @@ impl Replicated for Services {
 
     fn grows_state(request: &Request) -> bool {
         match request {
-            Request::Change { change, .. } => matches!(
+            Request::Change { change, .. } | Request::Guarded { change, .. } => matches!(
                 change,
                 Change::Apps { .. }
                     | Change::Group { .. }

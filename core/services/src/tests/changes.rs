@@ -169,3 +169,15 @@ fn tasks_that_are_killed_to_scale_are_not_replaced_while_a_dependency_scales() {
     bench.change(Change::KillAndScale(Selection::Tasks(tasks.into())));
     assert_eq!(bench.offer(), []);
 }
+
+#[test]
+fn the_limit_of_the_stored_state_holds_for_callers_with_few_rights_too() {
+    use tepui_core::scheduler::replicated::Replicated;
+    let request = Request::Guarded {
+        change: put(&app("/web", 1)),
+        force: false,
+        dry_run: false,
+        rights: Arc::default(),
+    };
+    assert!(Services::grows_state(&request));
+}

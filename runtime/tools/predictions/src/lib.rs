@@ -76,7 +76,9 @@ impl Results {
         let mut rng = Rng::from_seed(seed, "predictions");
         let cluster = Cluster::draw(&mut rng);
         let before = Moment::after(&cluster, None, seed).map_err(failed)?;
-        let export = before.export();
+        let mut export = before.export();
+        // A simulated scheduler gets its secrets from the scenario, and not from the master.
+        export.secrets = cluster.empty.secrets.clone();
         write("copy.json", tepui_export::file::write(&export).to_string())?;
         let agents = export.agents.values();
         let answering = agents.filter(|agent| agent.state == AgentState::Connected);

@@ -109,6 +109,12 @@ impl Moment {
         export.expect("this release has written the entries")
     }
 
+    fn has_drained(&self, host: &str) -> bool {
+        let export = self.export();
+        let mut marks = export.operator.marks.iter();
+        marks.any(|(id, mark)| mark.drain.is_some() && export.agents[id].info.hostname == host)
+    }
+
     fn gauge(&self, id: &PathId) -> Option<&Gauge> {
         self.outcome.gauges.get(&format!("serving {id}"))
     }
@@ -165,6 +171,11 @@ pub fn of(cluster: &Cluster, before: &Moment, change: &Change, seed: u64) -> Res
             .collect()
     };
     let (old_views, (services, now)) = (views(before), after.scheduler());
+    if let Change::Drain { host, .. } = change
+        && !after.has_drained(host)
+    {
+        return Ok(Truth::NotDone(format!("the moves from {host} wait")));
+    }
     let mut outage = None;
     for (id, view) in views(&after) {
         let (app, served) = (&view.definition.app, before.serving(&id));

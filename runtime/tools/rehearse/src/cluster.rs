@@ -1,6 +1,7 @@
 //! The export of a cluster, with the indices that a rehearsal needs.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use tepui_core::ids::AgentId;
 use tepui_core::resources::Role;
 use tepui_definitions::{Condition, existing_instances};
@@ -26,6 +27,8 @@ pub struct Service {
     pub serving: u32,
     /// Whether some of its instances fail their checks, or keep ending.
     pub is_failing: bool,
+    /// The longest time for which one of its instances has run without serving.
+    pub starting_for: Duration,
     /// Whether it does nothing unless it is changed, or loses a host.
     pub is_steady: bool,
 }
@@ -171,10 +174,16 @@ impl Cluster {
         let mut apps = BTreeMap::new();
         for view in services.apps(&PathId::root()) {
             let (mut homes, mut serving, mut is_unhealthy) = (Vec::new(), 0, false);
+            let mut starting_for = Duration::ZERO;
             for one in view.tasks.keys().filter_map(|id| existing.get(id)) {
                 homes.extend(self.machine_of(&one.task.agent.id));
-                if one.condition == Condition::Serving {
-                    serving += 1;
+                match (one.condition, one.task.started_at) {
+                    (Condition::Serving, _) => serving += 1,
+                    (Condition::Starting, Some(started)) => {
+                        let age = self.export.taken_at.saturating_since(started);
+                        starting_for = starting_for.max(age);
+                    }
+                    (Condition::Starting | Condition::Failing, _) => {}
                 }
                 is_unhealthy |= one.task.health.iter().any(|one| one.alive == Some(false));
             }
@@ -186,6 +195,7 @@ impl Cluster {
                 && !homes.iter().any(|machine| self.is_leaving(*machine));
             let service = Service {
                 is_failing: is_unhealthy || (!is_complete && services.has_launch_delay(&app.id)),
+                starting_for,
                 is_steady,
                 serving: serving as u32,
                 homes,

@@ -70,8 +70,10 @@ fn failing(change: &Change, service: &Service) -> Option<String> {
     let is_restarted = change.orders.restart.iter().any(|other| other == id);
     let starts_none = change.orders.after.get(id).is_some_and(is_shrunk) && !is_restarted;
     let starts_current = !change.orders.new_versions.contains(id) && !starts_none;
-    (service.is_failing && starts_current).then(|| {
-        format!("Instances of {id} fail now, so further ones may too: see `tepui why {id}`.")
+    // Failed checks do not count during the grace period, so only the time shows them.
+    let is_late = service.starting_for > change.programs.healthy_after[1];
+    ((service.is_failing || is_late) && starts_current).then(|| {
+        format!("Instances of {id} do not serve now, so further ones may not: see `tepui why {id}`.")
     })
 }
 
