@@ -23,7 +23,8 @@ use tepui_services::{
     UpgradeStrategy,
 };
 use tepui_workload::{
-    Constraint, Container, DiskKind, PersistentVolume, SecretVersions, Volume, VolumeSource,
+    Constraint, Container, ContainerKind, DiskKind, PersistentVolume, SecretVersions, Volume,
+    VolumeSource,
 };
 
 /// Longer than any wait of the scheduler for better offers.
@@ -93,6 +94,7 @@ pub fn with_volume(app: App, size_mib: u64) -> App {
     };
     App {
         container: Some(Container {
+            kind: ContainerKind::Mesos,
             volumes: Vec::from([volume]),
             ..Container::default()
         }),
@@ -390,7 +392,9 @@ impl Cluster {
             };
             (id.clone(), agent)
         };
-        let apps = Apps::new(self.config.clone(), self.entries.clone());
+        let mut entries = self.entries.clone();
+        tepui_services::export::redact(&mut entries, &self.config).expect("valid");
+        let apps = Apps::new(self.config.clone(), entries);
         let framework = Framework {
             info: Arc::new(FrameworkInfo {
                 id: Some(framework_id()),

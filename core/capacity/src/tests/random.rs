@@ -43,7 +43,7 @@ fn version(rng: &mut Rng, number: usize, kind: u64) -> App {
 fn case(seed: u64) -> Option<(Verdict, bool)> {
     let rng = &mut Rng::from_seed(seed, "case");
     let cpus: Vec<u32> = (0..2 + rng.below(4))
-        .map(|_| pick(rng, &[2, 3, 4]))
+        .map(|_| pick(rng, &[2, 2, 3, 4]))
         .collect();
     let mut cluster = Cluster::new(&cpus);
     let kinds: Vec<u64> = (0..4).map(|_| rng.below(5)).collect();

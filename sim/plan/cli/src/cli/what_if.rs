@@ -225,9 +225,7 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
             headline.notes.extend(mend.notes());
             headline.next = mend.steps(input, filling, &session.outputs);
         }
-        None => headline
-            .next
-            .push(lose_more(arguments, losses.as_ref(), session)),
+        None => headline.next = vec![lose_more(arguments, losses.as_ref(), session)],
     }
     let asked = (&arguments.changes()?, arguments.any());
     let outcome = Outcome::of(&given, asked, &evidence, &mut headline)?;

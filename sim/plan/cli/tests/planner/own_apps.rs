@@ -87,7 +87,8 @@ fn a_port_that_two_apps_need_pins_both() {
 #[test]
 fn a_master_without_an_export_has_no_rules_of_apps() {
     let export = file::write(&site(&[4, 4]).export()).to_string();
-    let state = r#"{"slaves": [{"id": "a", "hostname": "a", "active": true, "resources": {"cpus": 2}}],
+    let state = r#"{"slaves": [{"id": "a", "hostname": "a", "active": true,
+        "resources": {"cpus": 2}}],
         "roles": [], "frameworks": [{"name": "marathon", "tasks": [{"name": "db", "slave_id": "a",
         "id": "db.6ba7b810-9dad-11d1-80b4-00c04fd430c8", "state": "TASK_RUNNING",
         "resources": {"cpus": 1}}]}]}"#;
