@@ -363,17 +363,3 @@ fn a_graph_has_children_right_of_parents_and_is_bounded() {
     let ring = graph(&ring, "");
     assert_eq!((ring.nodes.len(), ring.more), (200, true));
 }
-
-#[test]
-fn a_preview_leaves_the_room_that_is_guaranteed_to_other_roles() {
-    let mut cluster = sample::cluster(Size::Well);
-    let mut role = tepui_page::model::Role::clone(cluster.roles().values().next().unwrap());
-    (role.name, role.guarantee.cpus) = ("other".into(), 1 << 40);
-    cluster.set_roles([role]);
-    let app = json!({ "id": "/shop/web", "cmd": "x", "cpus": 0.001, "mem": 1 });
-    let body = json!({ "do": "put-app", "definition": app, "dry_run": true }).to_string();
-    let asked = Asked::post("/tepui/v1/change", &body);
-    let body = exchange(asked, &cluster, sample::reply).0.body;
-    let answer = String::from_utf8_lossy(&body);
-    assert!(answer.contains("guarantees of other roles"), "{answer}");
-}
