@@ -180,7 +180,8 @@ impl Cluster {
                 match (one.condition, one.task.started_at) {
                     (Condition::Serving, _) => serving += 1,
                     (Condition::Starting, Some(started)) => {
-                        let age = self.export.taken_at.saturating_since(started);
+                        let millis = self.export.taken_at.0.saturating_sub(started.0);
+                        let age = Duration::from_millis(millis.try_into().unwrap_or(0));
                         starting_for = starting_for.max(age);
                     }
                     (Condition::Starting | Condition::Failing, _) => {}

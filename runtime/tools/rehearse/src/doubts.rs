@@ -73,7 +73,9 @@ fn failing(change: &Change, service: &Service) -> Option<String> {
     // Failed checks do not count during the grace period, so only the time shows them.
     let is_late = service.starting_for > change.programs.healthy_after[1];
     ((service.is_failing || is_late) && starts_current).then(|| {
-        format!("Instances of {id} do not serve now, so further ones may not: see `tepui why {id}`.")
+        format!(
+            "Instances of {id} do not serve now, so further ones may not: see `tepui why {id}`."
+        )
     })
 }
 
