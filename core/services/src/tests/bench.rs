@@ -157,8 +157,8 @@ impl Bench {
             return;
         }
         let exported = |entries: &Entries| {
-            let mut entries = crate::export::select(entries, &|_| true).unwrap().entries;
-            crate::export::redact(&mut entries, &self.config).unwrap();
+            let mut entries = export::select(entries, &|_| true).unwrap().entries;
+            export::redact(&mut entries, &self.config).unwrap();
             entries.retain(|key, _| {
                 key != "group:/"
                     && key != keys::ROLES

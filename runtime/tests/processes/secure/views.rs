@@ -166,7 +166,7 @@ fn the_export_is_filtered(teams: &Teams) {
         let tasks = export.frameworks.iter().flat_map(|one| &one.tasks);
         let used = tasks.map(|task| &task.resources);
         let used = used.chain(export.agents.values().map(|agent| &agent.load));
-        let cpus: i64 = used.map(|all| all.scalar("cpus").milli() as i64).sum();
+        let cpus: i64 = used.map(|all| all.scalar("cpus").milli()).sum();
         let bytes = tepui_core::wire::encode(&export);
         (String::from_utf8_lossy(&bytes).into_owned(), cpus)
     };

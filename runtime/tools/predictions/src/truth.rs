@@ -130,7 +130,7 @@ impl Moment {
         let mut named = Vec::new();
         match &change {
             tepui_services::Change::Apps { apps, .. } => {
-                named.extend(apps.iter().map(|a| a.0.clone()))
+                named.extend(apps.iter().map(|a| a.0.clone()));
             }
             tepui_services::Change::Restart(id) => named.push(id.clone()),
             _ => {}

@@ -67,7 +67,7 @@ pub(super) struct Records {
 
 #[cfg(test)]
 pub fn trace(tracer: &mut tepui_schema::Tracer) {
-    tracer.trace::<kept::Kept>(crate::keys::KEPT);
+    tracer.trace::<kept::Kept>(KEPT);
 }
 
 #[cfg(test)]
