@@ -7,6 +7,7 @@
 mod apps;
 mod change;
 mod cluster;
+mod report;
 mod tools;
 mod truth;
 
@@ -19,7 +20,7 @@ use tepui_export::AgentState;
 use tools::Prediction;
 use truth::{Moment, Truth};
 
-/// The runs of a rehearsal. If they all go well and the change does not, it gets its default number.
+/// The runs of a rehearsal. If they go well and the change does not, it gets its default number.
 pub const RUNS: u64 = 4;
 const RUNS_DEFAULT: u64 = 1000;
 
@@ -110,6 +111,40 @@ impl Results {
         }
         let score = self.scores.entry("rehearse").or_default();
         score.add(rehearsed.0, went_well, line(&rehearsed.1));
+
+        // The other tools promise only room: not health, nor that instances serve meanwhile.
+        if cluster.failing.is_some() || truth == Truth::Locked {
+            return Ok(());
+        }
+        let had_room = matches!(truth, Truth::Well | Truth::Outage(_));
+        let (prediction, answer) = tools::preview(&export, &change);
+        let score = self.scores.entry("previews").or_default();
+        score.add(prediction, had_room, line(&answer));
+        if let Change::Lose(host) = &change {
+            let prediction = tools::what_if(folder, host);
+            let score = self.scores.entry("plan what-if").or_default();
+            score.add(prediction, had_room, line(&format!("{prediction:?}")));
+        }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Results;
+
+    #[test]
+    fn no_tool_says_wrongly_that_a_change_fits() {
+        let (folder, mut results) = (tempfile::tempdir().unwrap(), Results::default());
+        for seed in 1..=100 {
+            results.add(seed, folder.path()).unwrap();
+        }
+        assert_eq!(results.scores.len(), 3);
+        for (tool, score) in &results.scores {
+            assert_eq!(score.false_fits, [""; 0], "{tool}");
+            assert!(score.false_alarms.len() <= 2, "{tool}: {score:#?}");
+            assert!(score.no_verdict.len() <= 4, "{tool}: {score:#?}");
+        }
+        assert!(results.scores["rehearse"].wrong >= 25, "{results:#?}");
     }
 }

@@ -15,11 +15,14 @@ struct Flags {
     /// Leaves the files of the last seed in this directory.
     #[arg(long)]
     keep: Option<PathBuf>,
+    /// Writes the counts to this Markdown file.
+    #[arg(long)]
+    report: Option<PathBuf>,
 }
 
-fn main() -> ExitCode {
+fn main() -> std::io::Result<ExitCode> {
     let flags = Flags::parse();
-    let temporary = tempfile::tempdir().expect("there is a temporary directory");
+    let temporary = tempfile::tempdir()?;
     let folder = flags.keep.as_deref().unwrap_or(temporary.path());
     let (mut results, mut is_sound) = (Results::default(), true);
     for seed in flags.first..=flags.last {
@@ -27,7 +30,11 @@ fn main() -> ExitCode {
             eprintln!("{why}");
             is_sound = false;
         }
+        if seed % 100 == 0 {
+            eprintln!("Seed {seed} of {} is done.", flags.last);
+        }
     }
+    // The planner writes its answers to standard output, so these lines go elsewhere.
     for (tool, score) in &results.scores {
         let lists = [
             ("false fits", &score.false_fits),
@@ -35,19 +42,22 @@ fn main() -> ExitCode {
             ("no verdict", &score.no_verdict),
         ];
         for (name, lines) in lists {
-            lines
-                .iter()
-                .for_each(|line| eprintln!("{tool}, {name}: {line}"));
+            for line in lines {
+                eprintln!("{tool}, {name}: {line}");
+            }
         }
         let counts = lists.map(|(name, lines)| format!("{name} {}", lines.len()));
         let (cases, wrong, counts) = (score.cases, score.wrong, counts.join(", "));
         eprintln!("{tool}: {cases} cases, {wrong} went wrong; {counts}");
         is_sound &= score.false_fits.is_empty();
     }
-    eprintln!("Went wrong with: {:?}", results.wrong_with);
-    if is_sound {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
+    if let Some(path) = &flags.report {
+        let (first, last) = (flags.first, flags.last);
+        let command = format!("cargo run -p tepui-predictions -- {first} {last} --report FILE");
+        std::fs::write(path, results.report(&command))?;
     }
+    Ok(match is_sound {
+        true => ExitCode::SUCCESS,
+        false => ExitCode::FAILURE,
+    })
 }

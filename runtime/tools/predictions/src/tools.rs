@@ -3,9 +3,13 @@
 use crate::change::Change;
 use crate::truth::WITHIN_S;
 use clap::Parser;
+use std::ffi::OsString;
 use std::path::Path;
+use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use tepui_capacity::{Capacity, Outage, Verdict};
+use tepui_export::Export;
 
 /// What a tool says about a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,5 +68,50 @@ pub fn rehearse(folder: &Path, change: &Change, runs: u64) -> (Prediction, Strin
         Ok(_) => (Prediction::NoVerdict, answer),
         Err(failure) if failure.code == 2 => (Prediction::Wrong, failure.message),
         Err(failure) => (Prediction::NoVerdict, failure.message),
+    }
+}
+
+/// Asks the calculation behind `--dry-run`, the previews and the reserve of `tepui status`.
+pub fn preview(export: &Export, change: &Change) -> (Prediction, String) {
+    let mut capacity = Capacity::of(export).expect("the master has made it");
+    let agents = export.agents.iter();
+    let agents = agents.filter(|(_, agent)| Some(&*agent.info.hostname) == change.host());
+    let agents = Vec::from_iter(agents.map(|(id, _)| id.clone()));
+    let verdict = match (change, change.request()) {
+        (_, Some(request)) => {
+            let mut frameworks = export.frameworks.iter();
+            let apps = frameworks.find(|one| one.apps().is_some());
+            let id = apps.and_then(|one| one.info.id.as_ref());
+            match capacity.predict(id.expect("it has subscribed"), &request, false) {
+                Ok(prediction) => prediction.verdict,
+                Err(why) => return (Prediction::Wrong, why.to_string()),
+            }
+        }
+        (Change::Drain { starts_first, .. }, _) if *starts_first => {
+            capacity.outage(&agents, Outage::StartFirst)
+        }
+        (Change::Drain { .. }, _) => capacity.outage(&agents, Outage::Drain),
+        _ => capacity.outage(&agents, Outage::Loss),
+    };
+    let prediction = match verdict {
+        Verdict::Fits => Prediction::Fits,
+        Verdict::DoesNotFit(_) => Prediction::Wrong,
+        Verdict::CannotTell(_) => Prediction::NoVerdict,
+    };
+    (prediction, format!("{verdict:?}"))
+}
+
+/// Runs `tepui plan what-if` on `copy.json` in `folder`. It prints its answer itself.
+pub fn what_if(folder: &Path, host: &str) -> Prediction {
+    let words = [
+        "what-if".to_owned(),
+        format!("--state={}", folder.join("copy.json").display()),
+        format!("--lose=host={host}"),
+    ];
+    let no_master = |_: &str, _: &str| Err("there is no master".to_owned());
+    match tepui_plan_cli::cli::run(words.map(OsString::from), &no_master) {
+        code if code == ExitCode::SUCCESS => Prediction::Fits,
+        code if code == ExitCode::from(2) => Prediction::Wrong,
+        _ => Prediction::NoVerdict,
     }
 }

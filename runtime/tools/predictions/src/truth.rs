@@ -61,8 +61,9 @@ pub fn scenario(cluster: &Cluster, change: Option<&Change>) -> Value {
         "name": format!("{}marathon", tepui_export::APPS_PREFIX),
         "schedulers": 1, "definitions": cluster.first, "behave": behave,
     }});
+    let copy = tepui_export::file::write(&cluster.empty);
     json!({
-        "cluster": { "masters": 1, "agents": agents, "copy": tepui_export::file::write(&cluster.empty) },
+        "cluster": { "masters": 1, "agents": agents, "copy": copy },
         "workload": Value::from_iter([apps].into_iter().chain(cluster.others.clone())),
         "faults": steps,
         "liveness": { "heal": false, "after": format!("{}s", end_s + 1), "within": "1s" },
