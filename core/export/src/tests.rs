@@ -8,7 +8,8 @@ use tepui_schema::Tracer;
 
 #[test]
 fn the_schema_only_grows() {
-    let mut tracer = Tracer::default();
+    // The order of agents is stored as its name, so each text must be one.
+    let mut tracer = Tracer::json("random");
     tracer.trace::<Export>("export");
     let schema = tracer.schema(Some(wire::VERSION));
     schema.pin(env!("CARGO_MANIFEST_DIR"));

@@ -54,6 +54,8 @@ pub fn replay(nodes: &mut Nodes, release: &Path, name: &str) {
     // With this default, a release accepted heads of up to twice the size. The limit is exact now.
     let limit = |bytes: u32| format!("--max_request_head_bytes VALUE default: {bytes}");
     let recording = recording.replace(&limit(256 << 10), &limit(512 << 10));
+    // With this default, a release said "survives" after trying only some of the losses.
+    let recording = recording.replace("--draws VALUE default: 10", "--draws VALUE");
     probe::run(nodes, &probe::parse(&recording));
 }
 

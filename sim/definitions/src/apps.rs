@@ -144,8 +144,8 @@ pub(crate) fn logic(
 
 fn script(scenario: &Scenario, entry: &Apps, folder: &Path) -> Result<AppScript, String> {
     let copy = Copy::of(scenario)?;
-    let config = match copy.as_ref().and_then(Copy::apps) {
-        Some(apps) => apps.config.clone(),
+    let config = match copy.as_ref().and_then(Copy::config) {
+        Some(config) => config,
         None => Config {
             role: Role::new(&entry.role).map_err(|why| format!("role: {why}"))?,
             ..Config::default()

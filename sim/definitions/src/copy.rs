@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tepui_core::ids::{AgentId, ExecutorId};
 use tepui_core::model::{CommandInfo, ExecutorInfo, TaskInfo};
 use tepui_export::{AgentState, Apps, Export, Framework, file};
-use tepui_services::{PathId, Services, Task};
+use tepui_services::{Config, PathId, Services, Task};
 use tepui_sim::run::{InitialAgent, InitialContainer, InitialScheduler, InitialState};
 use tepui_sim::scenario::{Scenario, Workload};
 use tepui_sim_schedulers::own::{Condition, Existing, ExistingInstances};
@@ -40,6 +40,17 @@ impl Copy {
 
     pub fn apps(&self) -> Option<&Apps> {
         self.export.frameworks.first()?.apps()
+    }
+
+    /// The settings of the scheduler. A secure master takes the principal from the scheduler's
+    /// certificate, and a simulated scheduler has none.
+    pub fn config(&self) -> Option<Config> {
+        let mut config = self.apps()?.config.clone();
+        let subscribed = &self.export.frameworks.first()?.info;
+        if let Some(framework) = &mut config.framework {
+            framework.principal.clone_from(&subscribed.principal);
+        }
+        Some(config)
     }
 
     /// The ids of all apps.

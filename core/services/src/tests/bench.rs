@@ -152,8 +152,9 @@ impl Bench {
     /// The entries that are written again from the state are those that an export of the stored
     /// ones has.
     fn check_export(&self) {
-        // Some tests have many tasks.
-        if self.entries.len() > 200 {
+        // Some tests have many tasks, and one removes the definitions to which entries refer.
+        let is_definition = |key: &String| key.starts_with(keys::DEFINITION);
+        if self.entries.len() > 200 || !self.entries.keys().any(is_definition) {
             return;
         }
         let exported = |entries: &Entries| {

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-/// These have no messages for operators, or name the hidden flags of Mesos.
-const SKIPPED: [&str; 6] = [
+/// These have no messages for operators, or name hidden flags.
+const SKIPPED: [&str; 7] = [
     "fuzz",
     "mesos_flags.rs",
+    "real-cluster/src/apps.rs",
     "target",
     "testkit",
     "tests",

@@ -4,6 +4,9 @@ use super::pages::{file, run, says};
 use crate::support::cluster::Cluster;
 use serde_json::json;
 
+/// The scheduler waits for no uptime, so only a program that serves at once causes no outage.
+const AT_ONCE: &str = "--healthy-after=0s";
+
 #[test]
 fn a_rehearsal_changes_nothing_and_its_verdicts_come_true() {
     let site = Cluster::start(1, 1);
@@ -43,7 +46,7 @@ fn a_rehearsal_changes_nothing_and_its_verdicts_come_true() {
     );
     let copy = site.path("copy.json");
     let save = format!("--save={}", copy.display());
-    let (code, out, errors) = run(&site, &["rehearse", &path, &save, "--runs=2"]);
+    let (code, out, errors) = run(&site, &["rehearse", &path, &save, "--runs=2", AT_ONCE]);
     assert_eq!(code, 1, "{out}{errors}");
     assert!(out.contains("minimumHealthCapacity to 0.5"), "{out}");
     assert!(!std::fs::read_to_string(copy).unwrap().contains("password"));
@@ -55,7 +58,10 @@ fn a_rehearsal_changes_nothing_and_its_verdicts_come_true() {
     says(&site, &["rollback", "shop", "--yes"]);
 
     app["upgradeStrategy"] = json!({ "minimumHealthCapacity": 0.5 });
-    let good = says(&site, &["rehearse", &file(&site, &app), "--runs=2"]);
+    let good = says(
+        &site,
+        &["rehearse", &file(&site, &app), "--runs=2", AT_ONCE],
+    );
     assert!(
         good.starts_with("Fits. At least 1 of 2 instances"),
         "{good}"

@@ -178,6 +178,16 @@ fn the_export_is_filtered(teams: &Teams) {
         assert!(!own.contains(hidden), "{hidden} is shown: {own:?}");
     }
     assert_eq!(used_by_all, used, "hidden work remains as load");
+    let copy = tempfile::NamedTempFile::new().unwrap();
+    let document = teams.shop.get(teams.cluster.master(), tepui_export::PATH);
+    std::fs::write(&copy, document.text()).unwrap();
+    let answer = |change: &str| {
+        let mut rehearse = crate::support::tepui();
+        rehearse.args(["rehearse", "--runs=1", change, "--from"]);
+        String::from_utf8(rehearse.arg(copy.path()).output().unwrap().stdout).unwrap()
+    };
+    let restarted = answer("--restart=/shop/web");
+    assert!(restarted.starts_with("Fits."), "{restarted}");
 }
 
 fn acls_filter_by_user(teams: &Teams) {

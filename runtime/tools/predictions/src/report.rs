@@ -29,7 +29,7 @@ impl Results {
              status`, without these commands.\n\
              - `plan what-if` is the command, for the changes that lose a host.\n\
              - The last two promise only room. They are not asked if checks fail, or if an open \
-             deployment refuses the change.\n\n\
+             deployment or a maintenance refuses the change.\n\n\
              | the changes that went wrong had | changes |\n|---|---:|\n"
         );
         for (feature, count) in &self.wrong_with {

@@ -29,7 +29,7 @@ pub enum Truth {
     Well,
     /// The scheduler has refused it as invalid.
     Invalid,
-    /// The scheduler has refused it because of an open deployment.
+    /// It was refused because of an open deployment, or of the maintenance of a drained host.
     Locked,
     /// It is not done, or its deployment has failed. With the scheduler's reason.
     NotDone(String),
@@ -110,6 +110,14 @@ impl Moment {
         export.expect("this release has written the entries")
     }
 
+    fn is_in_maintenance(&self, host: &str) -> bool {
+        let export = self.export();
+        let mut infos = export.agents.values().map(|agent| &agent.info);
+        infos.any(|info| {
+            info.hostname == host && export.operator.machine_of(host, &info.ip).is_some()
+        })
+    }
+
     fn has_drained(&self, host: &str) -> bool {
         let export = self.export();
         let mut marks = export.operator.marks.iter();
@@ -165,6 +173,11 @@ pub fn of(cluster: &Cluster, before: &Moment, change: &Change, seed: u64) -> Res
         Some(Ok(changed)) => changed,
         None => Vec::new(),
     };
+    if let Change::Drain { host, .. } = change
+        && before.is_in_maintenance(host)
+    {
+        return Ok(Truth::Locked);
+    }
     let after = Moment::after(cluster, Some(change), seed)?;
     let views = |moment: &Moment| -> BTreeMap<PathId, AppView> {
         let all = moment.scheduler().0.apps(&PathId::root()).into_iter();

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tepui_core::ids::AgentId;
+use tepui_core::model::TaskState;
 use tepui_core::resources::Role;
+use tepui_core::time::Wall;
 use tepui_definitions::{Condition, existing_instances};
 use tepui_export::{Agent, AgentState, Export, Framework, Scheduler};
 use tepui_jobs::Job;
@@ -17,6 +19,9 @@ const AGENTS_MAX: usize = 5_000;
 
 /// Jobs of further sizes and constraints are not examined, because each visits all agents.
 const JOB_KINDS_MAX: usize = 1000;
+
+/// For this long after the crash of a task, its version counts as failing.
+const FAILURE_MEMORY: Duration = Duration::from_secs(60);
 
 /// An app of the cluster.
 pub struct Service {
@@ -160,6 +165,20 @@ impl Cluster {
             || (operator.machine_of(&agent.info.hostname, &agent.info.ip)).is_some()
     }
 
+    fn age(&self, at: Wall) -> Duration {
+        let millis = self.export.taken_at.0.saturating_sub(at.0);
+        Duration::from_millis(millis.try_into().unwrap_or(0))
+    }
+
+    /// A program that keeps crashing can run at the moment of the copy.
+    fn has_just_failed(&self, view: &AppView) -> bool {
+        view.last_failure.as_ref().is_some_and(|failure| {
+            failure.state == TaskState::Failed
+                && failure.version >= view.definition.version
+                && self.age(failure.at) < FAILURE_MEMORY
+        })
+    }
+
     fn add_apps(&mut self) {
         let Some(services) = &self.services else {
             return;
@@ -180,9 +199,7 @@ impl Cluster {
                 match (one.condition, one.task.started_at) {
                     (Condition::Serving, _) => serving += 1,
                     (Condition::Starting, Some(started)) => {
-                        let millis = self.export.taken_at.0.saturating_sub(started.0);
-                        let age = Duration::from_millis(millis.try_into().unwrap_or(0));
-                        starting_for = starting_for.max(age);
+                        starting_for = starting_for.max(self.age(started));
                     }
                     (Condition::Starting | Condition::Failing, _) => {}
                 }
@@ -195,7 +212,9 @@ impl Cluster {
                 && !unattached.contains(&app.id)
                 && !homes.iter().any(|machine| self.is_leaving(*machine));
             let service = Service {
-                is_failing: is_unhealthy || (!is_complete && services.has_launch_delay(&app.id)),
+                is_failing: is_unhealthy
+                    || self.has_just_failed(&view)
+                    || (!is_complete && services.has_launch_delay(&app.id)),
                 starting_for,
                 is_steady,
                 serving: serving as u32,

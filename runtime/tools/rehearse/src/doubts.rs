@@ -3,10 +3,14 @@
 use crate::change::Change;
 use crate::cluster::{Cluster, Service};
 use std::collections::BTreeSet;
+use tepui_core::ids::TaskId;
 use tepui_core::resources::Role;
-use tepui_export::{Export, Gap};
+use tepui_export::{Export, Gap, Task};
+use tepui_formats::TaskIdParts;
 use tepui_services::App;
 use tepui_workload::DiskKind;
+
+const UUID_LENGTH: usize = 36;
 
 /// Whether a secret that an export does not list does not exist.
 pub fn lists_all_secrets(export: &Export) -> bool {
@@ -49,18 +53,57 @@ pub fn find(cluster: &Cluster, change: &Change, runs: usize) -> Vec<String> {
             Gap::HiddenDeployment(id) if change.orders.after.contains_key(id.as_str()) => {
                 doubts.push(gap.to_string());
             }
-            Gap::NotRecorded(_) if change.removes_hosts() => doubts.push(gap.to_string()),
             Gap::HiddenApps => doubts.extend(after().filter_map(|app| new_port(cluster, app))),
             Gap::Described => doubts.extend(after().filter_map(|app| of_old_copy(cluster, app))),
             Gap::HiddenQuota(_) | Gap::HiddenDeployment(_) | Gap::HiddenJobs => {}
             Gap::HiddenSecrets | Gap::SchedulerSettings(_) | Gap::NotRecorded(_) => {}
         }
     }
+    let is_removed = |machine: usize| seeds().any(|seed| change.removes(machine, seed));
+    doubts.extend(unknown_apps(cluster, &is_removed));
+    doubts.extend(job_after_upgrade(cluster, change));
     doubts.extend(unlisted_secrets(cluster, change));
     for service in concerned {
         doubts.extend(failing(change, service));
     }
     doubts
+}
+
+/// Apps that lose an instance, but are not simulated.
+fn unknown_apps(cluster: &Cluster, is_removed: &dyn Fn(usize) -> bool) -> Option<String> {
+    let export = &cluster.export;
+    let is_hit = |task: &Task| {
+        is_instance(&task.id) && cluster.machine_of(&task.agent_id).is_some_and(is_removed)
+    };
+    let mut others = export
+        .frameworks
+        .iter()
+        .filter(|one| one.scheduler.is_none());
+    if let Some(other) = others.find(|one| one.tasks.iter().any(is_hit)) {
+        let name = &other.info.name;
+        return Some(format!(
+            "Apps of the scheduler {name} lose instances, and are not simulated."
+        ));
+    }
+    let mut removed = (0..cluster.machines.len()).filter(|machine| is_removed(*machine));
+    let has_load = removed.any(|machine| !cluster.agent(machine).load.is_empty());
+    (has_load && export.gaps.contains(&Gap::HiddenApps))
+        .then(|| "Apps that you may not see can lose instances, and are not simulated.".into())
+}
+
+/// Whether an id has the form that a scheduler of apps gives it.
+fn is_instance(id: &TaskId) -> bool {
+    TaskIdParts::parse(id.as_str()).is_some_and(|parts| parts.uuid.len() == UUID_LENGTH)
+}
+
+/// `tepui run` posts the job when the apps are done. Here it could find room in between.
+fn job_after_upgrade(cluster: &Cluster, change: &Change) -> Option<String> {
+    change.orders.job.as_ref()?;
+    let mut versions = change.orders.new_versions.iter();
+    let id = versions.find(|id| cluster.serving(id) > 0)?;
+    Some(format!(
+        "The job was tried during the upgrade of {id}, not after it: rehearse it afterwards."
+    ))
 }
 
 /// The simulated programs work, but the real ones of this version may not.
@@ -74,7 +117,7 @@ fn failing(change: &Change, service: &Service) -> Option<String> {
     let is_late = service.starting_for > change.programs.healthy_after[1];
     ((service.is_failing || is_late) && starts_current).then(|| {
         format!(
-            "Instances of {id} do not serve now, so further ones may not: see `tepui why {id}`."
+            "Instances of {id} fail or do not serve, so further ones may too: see `tepui why {id}`."
         )
     })
 }

@@ -212,6 +212,9 @@ impl Stage<'_> {
         let settings = &self.cluster.export.settings;
         let wait = if !change.losses.is_empty() {
             settings.agent_timeout() + settings.agent_ping_timeout * 2
+        } else if !change.orders.after.is_empty() {
+            // The new instances of the same file take their room first.
+            Duration::from_secs(10)
         } else if change.removes_hosts() {
             Duration::from_secs(1)
         } else {

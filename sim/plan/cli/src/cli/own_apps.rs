@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 use tepui_capacity::{Capacity, Doubt, Outage, STEPS_DEFAULT, Shortfall};
 use tepui_core::ids::AgentId;
+use tepui_export::Gap;
 use tepui_plan::PlanError;
 use tepui_plan::cluster::Machine;
 use tepui_plan::input::{Exported, Given};
@@ -58,6 +59,17 @@ impl Outcome {
         if let Some(own) = OwnApps::judge(given, changes, any)? {
             outcome.verdict = own.amend(headline, outcome.verdict);
             outcome.is_in_doubt = own.is_in_doubt(evidence.wants_sample && !evidence.is_strict);
+        }
+        let gaps = given.export.iter().flat_map(|one| &one.export.gaps);
+        let mut unknown = gaps.filter(|gap| matches!(gap, Gap::NotRecorded(_) | Gap::HiddenApps));
+        let loses = !changes.lose.is_empty() || any.field.is_some();
+        if let Some(gap) = unknown.next()
+            && loses
+            && outcome.verdict != Verdict::DoesNotSurvive
+        {
+            headline.verdict = format!("Cannot tell. {gap}");
+            outcome.verdict = Verdict::CannotTell;
+            outcome.is_in_doubt = true;
         }
         Ok(outcome)
     }

@@ -40,6 +40,14 @@ fn a_loss_names_the_apps_that_wait() {
 }
 
 #[test]
+fn apps_that_a_copy_lacks_leave_no_verdict() {
+    let mut export = site(&[4, 4, 4]).export();
+    let gap = tepui_export::Gap::NotRecorded("second".into());
+    export.gaps.insert(gap);
+    says(&export, "what-if --lose host=host1", 7, "Cannot tell.");
+}
+
+#[test]
 fn the_scheduler_decides_where_the_planner_is_stricter() {
     let mut cluster = Cluster::new(&[4, 4]);
     cluster.start_on(
