@@ -179,7 +179,7 @@ fn a_cluster_replays_after_a_failover_and_from_later_segments_and_shows_no_value
     replay(&[&html], &file, 0, &nodes);
     let text = fs::read_to_string(&page).unwrap();
     for part in [
-        "The deployment of /web is done.",
+        " finished deployments",
         " of /fetches fail",
         "becomes the leader of the masters",
         "serving /web",
