@@ -69,3 +69,20 @@ fn a_rehearsal_changes_nothing_and_its_verdicts_come_true() {
     says(&site, &["run", &file(&site, &app), "--yes"]);
     assert_ne!(tasks(), before);
 }
+
+#[test]
+fn a_program_that_has_just_crashed_leaves_no_verdict() {
+    let site = Cluster::start(1, 1);
+    let service = site.service(&["--task_min_uptime=0"]);
+    let master = &site.masters[0].api;
+    master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
+    let app = json!({ "id": "once", "cmd": "sleep 3; exit 1", "cpus": 0.1, "mem": 32 });
+    service.api.post("/v2/apps", &app).expect(201);
+    service.api.until("/v2/apps/once", "it runs again", |all| {
+        let app = &all["app"];
+        app["lastTaskFailure"].is_object() && app["tasksRunning"] == 1
+    });
+    let words = ["rehearse", "--scale=/once=2", "--force", "--runs=1"];
+    let (code, out, errors) = run(&site, &words);
+    assert_eq!(code, 7, "{out}{errors}");
+}

@@ -177,6 +177,18 @@ pub fn obstacle(cluster: &Cluster, change: &Change) -> Option<String> {
              both commands."
         ));
     }
+    let mut drained = change
+        .drain
+        .machines
+        .iter()
+        .map(|one| &cluster.agent(*one).info);
+    let operator = &cluster.export.operator;
+    if let Some(info) = drained.find(|one| operator.machine_of(&one.hostname, &one.ip).is_some()) {
+        let host = &info.hostname;
+        return Some(format!(
+            "is refused, because a maintenance of {host} is planned: see `tepui maintenance`."
+        ));
+    }
     let job = change.orders.job.as_ref()?;
     let why = cluster.export.secrets.why_waiting(job.secrets.names());
     let why = why.filter(|_| lists_all_secrets(&cluster.export))?;

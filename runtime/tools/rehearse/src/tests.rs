@@ -1,5 +1,7 @@
 //! Rehearsals on saved copies.
 
+mod doubts;
+
 use crate::{Flags, copy, rehearse};
 use clap::Parser;
 use serde_json::{Value, json};
@@ -269,17 +271,6 @@ fn a_copy_of_the_previous_release_can_be_saved_again_and_says_what_it_lacks() {
         "env": { "S": { "secret": "s" } } });
     folder.write("secret.json", &app);
     folder.expect("@secret.json", 7, &["Cannot tell.", "the secret db"]);
-}
-
-#[test]
-fn losses_that_were_not_tried_leave_no_verdict() {
-    let folder = Folder::with(|copy| {
-        with_room(copy);
-        copy["jobs"]["items"] = json!([]);
-    });
-    let parts = ["Cannot tell. Only the 2 of 4 losses"];
-    folder.expect("--lose-any host", 7, &parts);
-    folder.expect("--lose-any host --runs 4", 0, &["Fits."]);
 }
 
 #[test]
