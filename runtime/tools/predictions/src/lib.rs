@@ -64,6 +64,21 @@ impl Score {
 }
 
 impl Results {
+    /// Adds the results of other seeds.
+    pub fn merge(&mut self, other: Results) {
+        for (tool, more) in other.scores {
+            let score = self.scores.entry(tool).or_default();
+            score.cases += more.cases;
+            score.wrong += more.wrong;
+            score.false_fits.extend(more.false_fits);
+            score.false_alarms.extend(more.false_alarms);
+            score.no_verdict.extend(more.no_verdict);
+        }
+        for (feature, count) in other.wrong_with {
+            *self.wrong_with.entry(feature).or_default() += count;
+        }
+    }
+
     /// Adds the case of a seed. Its files are written to `folder`: `copy.json`, `app.json`, and the
     /// scenario `truth.yaml`.
     ///

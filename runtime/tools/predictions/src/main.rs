@@ -20,13 +20,13 @@ struct Flags {
     report: Option<PathBuf>,
 }
 
-fn main() -> std::io::Result<ExitCode> {
-    let flags = Flags::parse();
+/// Also returns whether all cases could be run.
+fn run(seeds: impl Iterator<Item = u64>, flags: &Flags) -> std::io::Result<(Results, bool)> {
     let temporary = tempfile::tempdir()?;
-    let folder = flags.keep.as_deref().unwrap_or(temporary.path());
     let (mut results, mut is_sound) = (Results::default(), true);
-    for seed in flags.first..=flags.last {
-        if let Err(why) = results.add(seed, folder) {
+    for seed in seeds {
+        let kept = flags.keep.as_deref().filter(|_| seed == flags.last);
+        if let Err(why) = results.add(seed, kept.unwrap_or(temporary.path())) {
             eprintln!("{why}");
             is_sound = false;
         }
@@ -34,6 +34,23 @@ fn main() -> std::io::Result<ExitCode> {
             eprintln!("Seed {seed} of {} is done.", flags.last);
         }
     }
+    Ok((results, is_sound))
+}
+
+fn main() -> std::io::Result<ExitCode> {
+    let flags = &Flags::parse();
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let (mut results, mut is_sound) = (Results::default(), true);
+    std::thread::scope(|scope| {
+        let seeds = |core| (flags.first..=flags.last).skip(core).step_by(cores);
+        let start = |core| scope.spawn(move || run(seeds(core), flags));
+        for thread in Vec::from_iter((0..cores).map(start)) {
+            let (more, is_whole) = thread.join().expect("a case has panicked")?;
+            results.merge(more);
+            is_sound &= is_whole;
+        }
+        std::io::Result::Ok(())
+    })?;
     // The planner writes its answers to standard output, so these lines go elsewhere.
     for (tool, score) in &results.scores {
         let lists = [
