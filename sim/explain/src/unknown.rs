@@ -45,6 +45,9 @@ pub fn for_masters(terms: &[Range<u64>], agents: &[(u64, u64)], end: u64) -> Vec
         let since = agents_returned(term.start, agents);
         if since < term.end {
             informed.push(since..term.end);
+        } else if terms.iter().all(|other| other.start <= term.start) {
+            // The last leader never had the counts, however soon the recording ends.
+            informed.push(end..end);
         }
     }
     between(&informed, end)
@@ -113,6 +116,12 @@ mod tests {
             gaps.iter()
                 .map(|gap| (gap.start / SECOND, gap.end / SECOND)),
         )
+    }
+
+    #[test]
+    fn a_failover_just_before_the_end_is_unknown() {
+        let gaps = unknown(&[(0, 98), (99, 100)], &[(0, 4), (99, 0)]);
+        assert_eq!(gaps, [(98, 100)]);
     }
 
     #[test]
