@@ -37,9 +37,9 @@ pub struct Work {
     pub additions: Vec<(Reservation, Needs)>,
     /// Why no task can start, wherever there is room.
     pub why_blocked: Option<String>,
-    /// Why the answer is open even if there is room.
+    /// If set, "fits" becomes "cannot tell" for this reason.
     pub doubt_if_fits: Option<Doubt>,
-    /// Why the answer is open even if there is none.
+    /// If set, "does not fit" becomes "cannot tell" for this reason.
     pub doubt_if_not: Option<Doubt>,
     pub is_changing: bool,
     pub is_on_every_agent: bool,

@@ -226,7 +226,7 @@ impl Run<'_> {
         Some(agents.filter_map(|(node, id)| Some((node, id?))).collect())
     }
 
-    /// Sends a request for each of [`Self::registered_agents`]. Returns `false` if there are none.
+    /// Sends a request for each of [`Self::registered_agents`]. Returns whether it sent any.
     fn order_for(
         &mut self,
         target: &Target,

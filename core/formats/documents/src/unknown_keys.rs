@@ -8,7 +8,7 @@ use serde_json::Value;
 /// At most this many keys are named.
 const NAMED: usize = 10;
 
-/// A sentence about the keys of a definition that have no effect. `None` if there are none.
+/// Returns a warning that names the unknown keys of a definition, if it has any.
 #[must_use]
 pub fn unknown_keys(kind: Kind, definition: &Value) -> Option<String> {
     let thing = match kind {

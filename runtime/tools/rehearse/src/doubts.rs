@@ -3,14 +3,11 @@
 use crate::change::Change;
 use crate::cluster::{Cluster, Service};
 use std::collections::BTreeSet;
-use tepui_core::ids::TaskId;
 use tepui_core::resources::Role;
 use tepui_export::{Export, Gap, Task};
 use tepui_formats::TaskIdParts;
 use tepui_services::App;
 use tepui_workload::DiskKind;
-
-const UUID_LENGTH: usize = 36;
 
 /// Whether a secret that an export does not list does not exist.
 pub fn lists_all_secrets(export: &Export) -> bool {
@@ -73,7 +70,8 @@ pub fn find(cluster: &Cluster, change: &Change, runs: usize) -> Vec<String> {
 fn unknown_apps(cluster: &Cluster, is_removed: &dyn Fn(usize) -> bool) -> Option<String> {
     let export = &cluster.export;
     let is_hit = |task: &Task| {
-        is_instance(&task.id) && cluster.machine_of(&task.agent_id).is_some_and(is_removed)
+        TaskIdParts::is_of_app(task.id.as_str())
+            && cluster.machine_of(&task.agent_id).is_some_and(is_removed)
     };
     let mut others = export
         .frameworks
@@ -89,11 +87,6 @@ fn unknown_apps(cluster: &Cluster, is_removed: &dyn Fn(usize) -> bool) -> Option
     let has_load = removed.any(|machine| !cluster.agent(machine).load.is_empty());
     (has_load && export.gaps.contains(&Gap::HiddenApps))
         .then(|| "Apps that you may not see can lose instances, and are not simulated.".into())
-}
-
-/// Whether an id has the form that a scheduler of apps gives it.
-fn is_instance(id: &TaskId) -> bool {
-    TaskIdParts::parse(id.as_str()).is_some_and(|parts| parts.uuid.len() == UUID_LENGTH)
 }
 
 /// `tepui run` posts the job when the apps are done. Here it could find room in between.

@@ -47,9 +47,6 @@ impl Platform {
 /// The rule in [`Unmodelled`] for apps without a definition.
 pub const UNKNOWN_RULES: &str = "the unknown constraints, ports and volumes of apps";
 
-/// The id of each instance of an app has a UUID.
-const UUID_LENGTH: usize = 36;
-
 /// Rules of the input that the planner does not obey: for each, the number of tasks by application.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Unmodelled(pub BTreeMap<String, BTreeMap<String, usize>>);
@@ -140,8 +137,7 @@ impl Given {
     /// Notes that a master's pages do not have the rules of the apps among the running tasks.
     pub fn note_unknown_apps(&mut self) {
         for task in self.snapshot.tasks() {
-            let instance = tepui_formats::TaskIdParts::parse(&task.name);
-            if instance.is_some_and(|parts| parts.uuid.len() == UUID_LENGTH) {
+            if tepui_formats::TaskIdParts::is_of_app(&task.name) {
                 self.unmodelled.add(UNKNOWN_RULES, &task.application, 1);
             }
         }
