@@ -53,8 +53,23 @@ impl Service {
         self.delay.is_some()
     }
 
-    /// What is left of the back-off.
+    /// What is left of the back-off for the tasks that are launched next.
     pub(super) fn delay_left(&self, now: Now) -> Duration {
+        if self.is_held() && !self.is_refilling && self.is_previous_delayed(now) {
+            return Duration::ZERO;
+        }
+        self.whole_delay_left(now)
+    }
+
+    /// Whether a back-off is running that a task of an earlier version has caused.
+    pub(super) fn is_previous_delayed(&self, now: Now) -> bool {
+        let Some((failure, config)) = self.last_failure.as_ref().zip(self.config()) else {
+            return false;
+        };
+        failure.version < config && !self.whole_delay_left(now).is_zero()
+    }
+
+    fn whole_delay_left(&self, now: Now) -> Duration {
         let left = self.delay.map(|delay| delay.end.since(now.mono));
         left.unwrap_or_default()
     }

@@ -9,6 +9,7 @@ use super::{Context, Service};
 use crate::api::{ActionKind, KillCause};
 use crate::definition::{App, Definition};
 use alloc::sync::Arc;
+use tepui_core::time::Now;
 
 pub(super) fn is_new(class: Class) -> bool {
     class.is_instance() && !class.is_outdated && !class.must_move
@@ -46,7 +47,7 @@ impl Service {
             self.kill_replaced_while_held(app, min_healthy, cx);
             self.kill_surplus_while_held(app, min_healthy, cx);
         }
-        self.count_missing_while_held(app, min_healthy);
+        self.count_missing_while_held(app, min_healthy, cx.now);
     }
 
     /// How many tasks the new version should have.
@@ -112,7 +113,7 @@ impl Service {
         self.kill_some(surplus.min(spare), is_new, how, cx);
     }
 
-    fn count_missing_while_held(&mut self, app: &App, min_healthy: usize) {
+    fn count_missing_while_held(&mut self, app: &App, min_healthy: usize, now: Now) {
         let wanted = self.wanted();
         let capacity = app.upgrade.capacity(wanted);
         let (goal, new) = (self.new_goal(), self.tasks.count(is_new));
@@ -133,6 +134,10 @@ impl Service {
         if self.ends_abandoned(app) && self.tasks.count(is_abandoned) > 0 {
             room_for_lost = room_for_lost.saturating_sub(missing_canaries);
             self.is_refilling &= room_for_lost > 0;
+        }
+        // A previous version that crashes at once would otherwise take every launch.
+        if missing_canaries.min(room) > 0 && !self.is_paused() && self.is_previous_delayed(now) {
+            self.is_refilling = false;
         }
         self.missing = if self.is_refilling {
             lost.min(room_for_lost)

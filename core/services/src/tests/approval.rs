@@ -190,3 +190,17 @@ fn a_lost_task_and_the_canary_start_on_the_same_offer() {
     assert_eq!(bench.offer().len(), 2);
     assert_eq!(versions(&bench), "1112");
 }
+
+#[test]
+fn a_canary_starts_while_the_crashing_previous_version_is_delayed() {
+    let mut bench = Bench::new();
+    bench.deploy(&web(1, "1"));
+    bench.change(put(&web(1, "2")));
+    let crashed = bench.task_ids("/shop/web").remove(0);
+    bench.report(&crashed, TaskState::Failed);
+    assert_eq!(bench.offer().len(), 1);
+    assert_eq!(versions(&bench), "112");
+    bench.wait(Duration::from_secs(2));
+    bench.offer();
+    assert_eq!(versions(&bench), "1112");
+}
