@@ -1,8 +1,8 @@
 //! The agents of an export, with what is free on each.
 
 use crate::quota::Usage;
-use crate::{Error, STEPS_DEFAULT};
-use alloc::collections::BTreeMap;
+use crate::{Error, STEPS_DEFAULT, UsedNetworks};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cell::Cell;
@@ -14,8 +14,8 @@ use tepui_core::resources::{Resource, Resources, Role};
 use tepui_core::rng::Rng;
 use tepui_core::time::{Now, Time};
 use tepui_export::{AgentState, Export, Framework};
-use tepui_services::Task;
-use tepui_workload::reservation_key;
+use tepui_services::{PathId, Services, Task};
+use tepui_workload::{is_maintenance_due, reservation_key};
 
 #[derive(Debug)]
 pub struct Agents<'a> {
@@ -24,9 +24,18 @@ pub struct Agents<'a> {
     pub all: Vec<Host<'a>>,
     /// The open agents, those with the most free CPUs first.
     pub by_room: Vec<usize>,
+    /// How many agents are not unreachable, and how many of these do not answer.
+    pub admitted: usize,
+    pub silent: usize,
     pub usage: Usage,
     /// Whether some resources are reserved for a role, and not for one instance.
     pub has_reservations: bool,
+    pub networks: UsedNetworks,
+    /// The keys of the volumes whose data is missing.
+    pub missing_volumes: BTreeSet<Arc<str>>,
+    /// The ids of the apps with a volume that their scheduler has not found yet.
+    pub with_unknown_volumes: BTreeSet<PathId>,
+    known_volumes: BTreeSet<Arc<str>>,
     /// What is left of the bound on the work.
     pub steps: Cell<u64>,
     /// For the choice of ports.
@@ -51,6 +60,8 @@ pub struct Host<'a> {
     pub is_open: bool,
     /// Whether its tasks are being killed.
     pub is_draining: bool,
+    /// Whether apps move their tasks away, because its maintenance is due.
+    pub is_evacuated: bool,
     is_remote: bool,
     /// Without a framework, a role and resources.
     blank: Offer,
@@ -60,12 +71,21 @@ impl<'a> Agents<'a> {
     pub fn of(export: &'a Export) -> Result<Agents<'a>, Error> {
         let all = export.agents.iter();
         let all = all.map(|(id, agent)| Host::of(export, id, agent));
+        let states = export.agents.values().map(|agent| agent.state);
+        let admitted = states.filter(|state| !matches!(state, AgentState::Unreachable(_)));
+        let silent = admitted.clone().filter(|one| *one == AgentState::Silent);
         let mut agents = Agents {
             export,
             all: all.collect::<Result<_, _>>()?,
             by_room: Vec::new(),
+            admitted: admitted.count(),
+            silent: silent.count(),
             usage: Usage::default(),
             has_reservations: false,
+            networks: UsedNetworks::default(),
+            missing_volumes: BTreeSet::new(),
+            with_unknown_volumes: BTreeSet::new(),
+            known_volumes: BTreeSet::new(),
             steps: Cell::new(STEPS_DEFAULT),
             rng: Rng::from_seed(0, "capacity"),
             used: BTreeMap::new(),
@@ -114,8 +134,27 @@ impl<'a> Agents<'a> {
         }
     }
 
+    /// Call this before [`Self::sort`].
+    pub fn add_known_volumes(&mut self, services: &Services) {
+        let known = &mut self.known_volumes;
+        known.extend(services.volumes().into_iter().map(|one| one.key));
+        known.extend(services.strays().into_iter().map(|one| one.key));
+        known.extend(
+            services
+                .pending_deletions()
+                .iter()
+                .map(|one| Arc::clone(&one.key)),
+        );
+    }
+
     /// Computes what is free.
     pub fn sort(&mut self) {
+        let kept = self.all.iter().flat_map(|host| &host.exported.kept);
+        let keys = kept
+            .filter(|item| item.kind.volume().is_some())
+            .filter_map(reservation_key);
+        let unknown = keys.filter(|key| !self.known_volumes.contains(*key));
+        self.with_unknown_volumes = unknown.filter_map(|key| PathId::of_volume(key)).collect();
         for (agent, resources) in self.used.values().flat_map(BTreeMap::values) {
             self.all[*agent].used.push(resources.clone());
         }
@@ -187,7 +226,6 @@ impl<'a> Host<'a> {
             executor_ids: Vec::new(),
             unavailability: machine.map(|machine| machine.unavailability),
         };
-        let regions = export.settings.region.as_ref().zip(info.domain.as_ref());
         let total = exported.total()?;
         Ok(Host {
             id,
@@ -199,7 +237,9 @@ impl<'a> Host<'a> {
             foreign: Vec::new(),
             is_open: exported.state == AgentState::Connected && mark.is_none() && !is_down,
             is_draining: is_down || mark.is_some_and(|mark| mark.drain.is_some()),
-            is_remote: regions.is_some_and(|(ours, domain)| domain.region != *ours),
+            is_evacuated: machine
+                .is_some_and(|one| is_maintenance_due(one.unavailability, export.taken_at)),
+            is_remote: export.is_remote(exported),
             blank,
         })
     }

@@ -1,8 +1,9 @@
 //! Answers from an [`Export`] whether a change fits, and whether apps survive an outage of agents.
 //!
 //! Tasks are placed by the schedulers' own [`Pool`](tepui_workload::Pool), on offers that are made
-//! from the export. No time is simulated: a new task serves at once, and canaries are promoted.
-//! Work that the export does not show as waiting, such as the next run of a job, is not expected.
+//! from the export. No time is simulated: a new task serves at once, and a change's canaries
+//! are promoted. Work that the export does not show as waiting, such as the next run of a job, is
+//! not expected.
 //!
 //! Where apps compete, the result may depend on who gets an offer first. Then the answer is
 //! [`Verdict::Fits`] only if that is proven for any order, or if all orders were tried.
@@ -13,6 +14,7 @@
 //! | `orders` | tries their orders, and reaches the verdict |
 //! | `proof` | shows that there is room in any order |
 //! | `work`, `progress` | the rules of one app, and its kills and launches in one order |
+//! | `jobs`, `networks` | the agents that jobs can use, and the networks that are known to exist |
 //! | `agents`, `room`, `quota` | what is free before and during one order, and what is offered |
 #![no_std]
 
@@ -22,6 +24,8 @@ extern crate std;
 
 mod agents;
 mod change;
+mod jobs;
+mod networks;
 mod orders;
 mod outage;
 mod progress;
@@ -34,13 +38,16 @@ mod verdict;
 mod work;
 
 pub use change::Prediction;
+pub use jobs::{JOB_KINDS_MAX, JobAgents, job_agents};
+pub use networks::UsedNetworks;
 pub use outage::Outage;
-pub use verdict::{Doubt, Error, Name, Shortfall, Verdict};
+pub use verdict::{Cause, Doubt, Error, Name, Shortfall, Verdict};
 
 use agents::Agents;
 use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 use alloc::vec::Vec;
+use core::cell::OnceCell;
 use progress::Progress;
 use room::{Arrival, Room};
 use tepui_core::ids::FrameworkId;
@@ -64,6 +71,9 @@ pub struct Capacity<'a> {
     advancing: Vec<Progress>,
     /// The apps that wait for room, and take it first when some becomes free.
     stuck: Vec<Progress>,
+    /// The apps of [`Capacity::assume`], in the order of their steps.
+    earlier: Vec<Progress>,
+    jobs: OnceCell<Vec<JobAgents<'a>>>,
 }
 
 impl<'a> Capacity<'a> {
@@ -79,7 +89,7 @@ impl<'a> Capacity<'a> {
             let Some((apps, id)) = framework.apps().zip(framework.info.id.as_ref()) else {
                 continue;
             };
-            let mut services = apps.restore(export.taken_at)?;
+            let services = apps.restore(export.taken_at)?;
             for view in services.apps(&PathId::root()) {
                 let Some(placement) = services.placement(&view.definition.app.id) else {
                     continue;
@@ -87,13 +97,17 @@ impl<'a> Capacity<'a> {
                 for task in &placement.ending {
                     agents.release(id, &task.id);
                 }
-                placements.push((framework, placement));
+                placements.push((framework, id, placement));
             }
+            agents.networks.add(&services);
+            agents.add_known_volumes(&services);
+            agents.missing_volumes.extend(apps.missing_volumes()?);
             schedulers.insert(id.clone(), services);
         }
         agents.sort();
-        let apps = placements.into_iter();
-        let apps = apps.map(|(framework, app)| Rc::new(Work::of_app(&agents, framework, app)));
+        let apps = placements.into_iter().map(|(framework, id, placement)| {
+            Rc::new(Work::of_app(&agents, framework, &schedulers[id], placement))
+        });
         let mut capacity = Capacity {
             apps: apps.collect(),
             instances: alloc::vec![Vec::new(); agents.all.len()],
@@ -101,6 +115,8 @@ impl<'a> Capacity<'a> {
             schedulers,
             advancing: Vec::new(),
             stuck: Vec::new(),
+            earlier: Vec::new(),
+            jobs: OnceCell::new(),
         };
         capacity.index_apps();
         Ok(capacity)
@@ -111,7 +127,8 @@ impl<'a> Capacity<'a> {
             for (index, instance) in work.instances.iter().enumerate() {
                 self.instances[instance.agent].push((app, index));
             }
-            let progress = Progress::new(work);
+            let mut progress = Progress::new(work);
+            progress.stops_at_canaries = work.canaries > 0 && !work.promotes_itself;
             if progress.is_settled() || work.why_blocked.is_some() {
                 continue;
             }
@@ -138,7 +155,7 @@ impl<'a> Capacity<'a> {
         self.agents.is_spent()
     }
 
-    /// How many instances an app has, running or starting.
+    /// How many instances an app has, running or starting. Those that keep failing do not count.
     #[must_use]
     pub fn instances(&self, scheduler: &FrameworkId, id: &PathId) -> usize {
         let mut apps = self.apps.iter();
@@ -150,7 +167,7 @@ impl<'a> Capacity<'a> {
     pub fn movable_apps(&self) -> impl Iterator<Item = (&FrameworkId, &Name)> {
         let apps = self.apps.iter().filter(|work| {
             let is_complete = work.wanted > 0 && work.instances.len() == work.wanted;
-            is_complete && !work.is_changing && !work.is_tied_to_agents()
+            is_complete && !work.is_changing && !work.is_held && !work.is_tied_to_agents()
         });
         apps.map(|work| (&work.framework_id, &work.name))
     }

@@ -15,7 +15,7 @@ const SAMPLES: u64 = 24;
 /// How many of the orders are also tried with other arrivals of offers.
 const VARIED_MAX: usize = 6;
 /// In how many random orders offers arrive one at a time.
-const SINGLY: u64 = 4;
+const SINGLY: u64 = 8;
 /// With more agents, a sample of orders is not worth its cost: it cannot show that apps fit.
 const SAMPLED_AGENTS_MAX: usize = 200;
 
@@ -202,12 +202,14 @@ impl Trial<'_, '_> {
         all
     }
 
-    /// The master divides the agents among frameworks and roles, and quotas cut offers.
+    /// The master divides the agents among frameworks and roles, quotas cut offers, and apps
+    /// that compete find their tasks lost or ended at different times.
     fn arrivals(&self) -> Vec<Arrival> {
         let export = self.question.room.agents.export;
         let clients = export.frameworks.iter().map(|one| one.info.roles.len());
         let mut arrivals = Vec::from([Arrival::Together, Arrival::Reversed]);
         if clients.sum::<usize>() > 1
+            || self.others.len() + self.question.subjects.len() > 1
             || !export.operator.quotas.is_empty()
             || export.agents.values().any(|agent| !agent.load.is_empty())
         {
@@ -256,6 +258,10 @@ impl Trial<'_, '_> {
         let subjects = subjects.map(|index| self.question.subjects[*index].begin());
         let mut subjects: Vec<Progress> = subjects.collect();
         subjects.sort_by_key(|one| one.step);
+        // Which room is freed first matters to the others, and depends on the health of tasks.
+        if matches!(order.arrival, Arrival::Singly(seed) if seed % 2 == 1) && !others.is_empty() {
+            subjects.iter_mut().for_each(Progress::reverse_kills);
+        }
         let mut result = Ok(());
         for step in subjects.chunk_by_mut(|one, next| one.step == next.step) {
             if order.is_sequential {

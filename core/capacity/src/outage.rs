@@ -5,15 +5,20 @@ use crate::orders::Question;
 use crate::progress::{Progress, waits_for};
 use crate::room::Room;
 use crate::work::{Work, needs_of};
-use crate::{Capacity, Doubt, Shortfall, Verdict};
+use crate::{Capacity, Cause, Doubt, Shortfall, Verdict, job_agents};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::rc::Rc;
+use alloc::string::String;
 use alloc::vec::Vec;
+use core::time::Duration;
 use tepui_core::ids::AgentId;
 use tepui_core::resources::{Resources, Role};
 use tepui_export::Gap;
 use tepui_workload::Needs;
+
+/// An instance that is replaced later counts as lost. A rehearsal has the same default.
+const REPLACED_WITHIN: Duration = Duration::from_secs(15 * 60);
 
 /// How agents go out of use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,9 +40,9 @@ enum Scope {
 }
 
 impl Capacity<'_> {
-    /// Whether each app gets as many instances as it had. Apps on every agent are not asked for,
-    /// and neither are the tasks of other frameworks, which only compete for room. Unknown agents
-    /// are ignored.
+    /// Whether each app gets as many instances as it had, and each job keeps an agent. Apps on
+    /// every agent are not asked for, and neither are the tasks of other frameworks, which only
+    /// compete for room. Unknown agents are ignored.
     ///
     /// While there is room, the time depends on the tasks of these agents and not on the cluster.
     #[must_use]
@@ -86,10 +91,16 @@ impl Capacity<'_> {
             if work.is_on_every_agent {
                 continue;
             }
-            if work.has_volumes() || (outage == Outage::Loss && !work.replaces_unreachable) {
-                stranded.push(not_replaced(work, lost));
-            } else {
-                question.subjects.push(replaced(work, lost, outage));
+            if work.never_passes_checks && outage != Outage::StartFirst {
+                // Nothing is lost that serves, but its replacements compete for room.
+                let mut rival = replaced(work, lost, outage);
+                rival.goal = None;
+                question.subjects.push(rival);
+                continue;
+            }
+            match self.why_not_replaced(work, lost, outage, agents.len()) {
+                Some(why) => stranded.push(not_replaced(work, lost, why)),
+                None => question.subjects.push(replaced(work, lost, outage)),
             }
         }
         if outage != Outage::StartFirst {
@@ -100,10 +111,78 @@ impl Capacity<'_> {
         }
         match scope {
             Scope::MovableApps => stranded.clear(),
-            Scope::Apps => {}
-            Scope::AllTasks => stranded.extend(self.foreign_with_volumes(&agents)),
+            Scope::Apps => stranded.extend(self.jobs_without_agents(&agents)),
+            Scope::AllTasks => {
+                stranded.extend(self.jobs_without_agents(&agents));
+                stranded.extend(self.foreign_with_volumes(&agents));
+            }
         }
         self.with_stranded(self.decide(&question), stranded)
+    }
+
+    /// `lost` are the app's instances on the `count` agents of the outage.
+    fn why_not_replaced(
+        &self,
+        work: &Work,
+        lost: &[usize],
+        outage: Outage,
+        count: usize,
+    ) -> Option<String> {
+        let host = &work.instances[lost[0]].task.agent.hostname;
+        if work.has_volumes() {
+            return Some(waits_for(host));
+        }
+        if outage != Outage::Loss || work.replaces_unhealthy {
+            return None;
+        }
+        let Some(own_delay) = work.replaces_unreachable else {
+            return Some(format!(
+                "It waits for {host}, because its unreachableStrategy is disabled."
+            ));
+        };
+        let settings = &self.agents.export.settings;
+        let mut delays = Vec::from([
+            (own_delay, "its unreachableStrategy"),
+            (settings.agent_timeout(), "--agent_ping_timeout"),
+        ]);
+        if let Some(timeout) = settings.mass_failure_timeout
+            && 2 * (count + self.agents.silent) > self.agents.admitted
+        {
+            delays.push((timeout, "--mass_failure_timeout"));
+        }
+        if let Some(limit) = settings.agent_removal_rate_limit {
+            let others = u32::try_from(count - 1).unwrap_or(u32::MAX);
+            let delay = limit.interval().saturating_mul(others);
+            delays.push((delay, "--agent_removal_rate_limit"));
+        }
+        let total = (delays.iter()).fold(Duration::ZERO, |sum, one| sum.saturating_add(one.0));
+        let (_, setting) = delays.into_iter().max()?;
+        let minutes = total.as_secs().div_ceil(60);
+        (total > REPLACED_WITHIN)
+            .then(|| format!("It waits up to {minutes} minutes for {host}, because of {setting}."))
+    }
+
+    fn jobs_without_agents(&self, lost: &BTreeSet<usize>) -> Vec<Shortfall> {
+        let is_lost = |id: &&AgentId| self.agents.index(id).is_some_and(|one| lost.contains(&one));
+        let jobs = self.jobs.get_or_init(|| job_agents(self.agents.export));
+        let mut all = Vec::new();
+        for one in jobs {
+            if !one.agents.is_empty() && one.agents.iter().all(is_lost) {
+                let name = one.job.name.as_str();
+                let work = Work::new(one.framework, name, Role::any(), Needs::default(), 1);
+                all.push(Shortfall {
+                    name: work.name,
+                    framework_id: work.framework_id,
+                    wanted: 1,
+                    missing: 1,
+                    old: 0,
+                    cause: Cause::Job,
+                    why: "No other agent has the size and the attributes that this job needs."
+                        .into(),
+                });
+            }
+        }
+        all
     }
 
     fn with_stranded(&self, verdict: Verdict, mut stranded: Vec<Shortfall>) -> Verdict {
@@ -137,7 +216,7 @@ impl Capacity<'_> {
                     wanted: 1,
                     missing: 1,
                     old: 0,
-                    is_tied: true,
+                    cause: Cause::Host,
                     why: waits_for(&host.agent.hostname),
                 });
             }
@@ -188,19 +267,14 @@ fn replaced(work: &Rc<Work>, lost: &[usize], outage: Outage) -> Progress {
     progress
 }
 
-fn not_replaced(work: &Work, lost: &[usize]) -> Shortfall {
-    let host = &work.instances[lost[0]].task.agent.hostname;
+fn not_replaced(work: &Work, lost: &[usize], why: String) -> Shortfall {
     Shortfall {
         name: work.name.clone(),
         framework_id: work.framework_id.clone(),
         wanted: work.instances.len(),
         missing: lost.len(),
         old: 0,
-        is_tied: true,
-        why: if work.has_volumes() {
-            waits_for(host)
-        } else {
-            format!("It waits for {host}, because its unreachableStrategy is disabled.")
-        },
+        cause: Cause::Host,
+        why,
     }
 }

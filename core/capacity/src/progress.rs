@@ -1,9 +1,9 @@
 //! The kills and launches of one app in one order of placements. They follow the scheduler's rules
 //! for the case that each task starts and ends at once.
 
-use crate::Shortfall;
 use crate::room::{Arrival, Room};
 use crate::work::{Instance, Work};
+use crate::{Cause, Shortfall};
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
 use alloc::rc::Rc;
@@ -26,6 +26,8 @@ pub struct Progress {
     pub goal: Option<usize>,
     /// Whether old instances count towards the goal. Otherwise all must be replaced.
     pub accepts_old: bool,
+    /// Whether its canaries are not promoted. The goal is reached once they have started.
+    pub stops_at_canaries: bool,
     /// The instances that stay, and the new ones.
     pub kept: usize,
     min_healthy: usize,
@@ -45,12 +47,15 @@ impl Progress {
     pub fn new(work: &Rc<Work>) -> Progress {
         let kept = work.instances.len() - work.old.len();
         let staying = (0..work.instances.len()).filter(|index| !work.instances[*index].is_old);
-        let surplus: Vec<usize> = staying.take(kept.saturating_sub(work.wanted)).collect();
+        // Until an upgrade is approved, its new tasks run beside the old ones.
+        let most = if work.is_held { kept } else { work.wanted };
+        let surplus: Vec<usize> = staying.take(kept.saturating_sub(most)).collect();
         Progress {
             work: Rc::clone(work),
             step: 0,
             goal: None,
             accepts_old: false,
+            stops_at_canaries: false,
             kept: kept - surplus.len(),
             min_healthy: work.limits.min_healthy,
             old: work.old.iter().copied().collect(),
@@ -97,6 +102,10 @@ impl Progress {
         }
     }
 
+    pub fn reverse_kills(&mut self) {
+        self.old.make_contiguous().reverse();
+    }
+
     /// A copy for one order. Call [`Self::end`] on it before the next one begins.
     pub fn begin(&self) -> Progress {
         for index in &self.ended {
@@ -127,7 +136,7 @@ impl Progress {
 
     /// Whether old instances stay until the canaries serve.
     fn awaits_canaries(&self) -> bool {
-        self.kept < self.work.canaries
+        self.stops_at_canaries || self.kept < self.work.canaries
     }
 
     /// Kills what may be killed now. Returns whether there was any.
@@ -170,6 +179,7 @@ impl Progress {
         } else {
             self.work.wanted
         };
+        let goal = self.work.paused_at.map_or(goal, |most| most.min(goal));
         (goal.saturating_sub(self.kept)).min(limit.saturating_sub(existing))
     }
 
@@ -217,6 +227,9 @@ impl Progress {
     }
 
     pub fn has_failed(&self) -> bool {
+        if self.stops_at_canaries {
+            return self.goal.is_some() && self.kept < self.work.canaries;
+        }
         let owes_kills = !self.accepts_old && !self.old.is_empty();
         (self.goal).is_some_and(|goal| self.reached() < goal || owes_kills)
     }
@@ -229,8 +242,22 @@ impl Progress {
             wanted,
             missing: wanted.saturating_sub(self.reached()),
             old: self.old.len(),
-            is_tied: !self.idle.is_empty() || !self.additions.is_empty() || self.is_pinned(room),
+            cause: self.cause(room),
             why: self.why(room),
+        }
+    }
+
+    fn is_stopped_by_pause(&self) -> bool {
+        self.work.paused_at.is_some_and(|most| self.kept >= most)
+    }
+
+    fn cause(&self, room: &Room<'_>) -> Cause {
+        if self.work.why_blocked.is_some() || self.is_stopped_by_pause() {
+            Cause::Blocked
+        } else if !self.idle.is_empty() || !self.additions.is_empty() || self.is_pinned(room) {
+            Cause::Host
+        } else {
+            Cause::Room
         }
     }
 
@@ -249,15 +276,24 @@ impl Progress {
         if let Some(why) = &self.work.why_blocked {
             return why.clone();
         }
+        if self.is_stopped_by_pause() {
+            let id = &self.work.name.id;
+            return format!("Its deployment is paused: run `tepui resume {id}`.");
+        }
+        if let Some(host) = &self.work.closed_host {
+            return format!("Its instance on {host} would end, and that agent takes no new tasks.");
+        }
         if let Some((reservation, _)) = self.additions.first() {
             let host = &reservation.agent.hostname;
             return format!("It waits for more room on {host}, which has its volume.");
         }
-        let Some(Reservation { agent, .. }) = self.idle.front() else {
+        let Some(Reservation { agent, key }) = self.idle.front() else {
             return room.explain(&self.work);
         };
         let host = &agent.hostname;
-        if !self.work.census.borrow().matches(agent) {
+        if room.agents.missing_volumes.contains(key) {
+            format!("The data of its persistent volume on {host} is missing: see `tepui volumes`.")
+        } else if !self.work.census.borrow().matches(agent) {
             format!("Its persistent volume is on {host}, which its constraints rule out.")
         } else if room.is_offered(agent) {
             format!("It waits for room on {host}, which has its persistent volume.")

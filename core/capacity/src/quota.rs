@@ -156,7 +156,7 @@ impl Usage {
     }
 }
 
-fn plain(amounts: &Quantities) -> Resources {
+pub fn plain(amounts: &Quantities) -> Resources {
     let items = amounts.iter().filter(|(_, milli)| *milli > 0);
     let items = items.map(|(name, milli)| {
         let scalar = Scalar::from_milli(milli).unwrap_or(Scalar::MAX);

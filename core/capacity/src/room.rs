@@ -288,6 +288,7 @@ impl<'a> Room<'a> {
         let has_volumes = (self.pool_with(work, reservation))
             .is_some_and(|(_, pool)| pool.has_volumes(key, &agent.id, &work.needs));
         if !has_volumes
+            || self.agents.missing_volumes.contains(key)
             || !work.census.borrow().matches(agent)
             || !self.resize(work, reservation, &work.needs)
         {
@@ -333,9 +334,10 @@ impl<'a> Room<'a> {
         }
         if self.usage.holds_back(allowance.as_ref(), &work.amounts()) {
             let role = &work.role;
+            // The scheduler's reason would only say that the offers are too small.
             why = format!(
-                "The quota of role {role}, or the guarantees of other roles, leave too little. \
-                 {why}"
+                "The quota of role {role}, or the guarantees of other roles, leave too little: see \
+                 `tepui quota`."
             );
         }
         why

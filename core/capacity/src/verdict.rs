@@ -52,10 +52,23 @@ pub struct Shortfall {
     pub missing: usize,
     /// How many old instances are not replaced, and keep running.
     pub old: usize,
-    /// Whether spare room on other hosts would not help, as for an instance with a volume.
-    pub is_tied: bool,
+    /// The kind of the reason.
+    pub cause: Cause,
     /// The reason in whole sentences, as the scheduler gives it.
     pub why: String,
+}
+
+/// Why instances do not start. Only [`Cause::Room`] is cured by more room.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// No agent has room.
+    Room,
+    /// They need one particular host, or wait for one that does not answer.
+    Host,
+    /// They would start or serve nowhere: a secret is missing, or their version keeps failing.
+    Blocked,
+    /// No agent is left on which this job can run.
+    Job,
 }
 
 /// Why there is no verdict.
@@ -79,6 +92,14 @@ pub enum Doubt {
     KeptVolumes(Name),
     /// Tasks that the export does not list would compete for little room.
     HiddenLoad,
+    /// Some instances of the app fail, and others do not.
+    Failures(Name),
+    /// After a rescue, the scheduler still searches for newer volumes of the app.
+    Rescued(Name),
+    /// An agent has a volume of the app that its scheduler has not found yet.
+    UnknownVolume(Name),
+    /// The app needs this named network, in which no task runs yet.
+    UnusedNetwork(Name, String),
 }
 
 /// In whole sentences.
@@ -114,9 +135,27 @@ impl fmt::Display for Doubt {
                 "{} has no room unless the volumes of removed apps are deleted.",
                 name.id
             ),
-            Doubt::HiddenLoad => {
-                f.write_str("Tasks that you may not see would compete for little room.")
-            }
+            Doubt::Failures(Name { id, .. }) => write!(
+                f,
+                "Instances of {id} fail or do not serve, so further ones may too: see `tepui why \
+                 {id}`."
+            ),
+            Doubt::Rescued(name) => write!(
+                f,
+                "The masters were rescued, and the search for newer volumes of {name} is not over."
+            ),
+            Doubt::UnknownVolume(name) => write!(
+                f,
+                "An agent has a volume of {name} that is not listed yet. You may have to choose \
+                 its data."
+            ),
+            Doubt::UnusedNetwork(name, network) => write!(
+                f,
+                "{name} needs the network {network}. No task uses it yet, so agents may lack it."
+            ),
+            Doubt::HiddenLoad => f.write_str(
+                "Work that waits, or that you may not see, would compete for little room.",
+            ),
         }
     }
 }

@@ -1,19 +1,26 @@
 //! The rules by which the tasks of one app, job or other framework are placed.
 
 use crate::agents::Agents;
+use crate::progress::waits_for;
 use crate::room::Room;
 use crate::{Doubt, Name};
+use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cell::RefCell;
+use core::time::Duration;
 use tepui_core::allocator::Accepts;
 use tepui_core::ids::FrameworkId;
 use tepui_core::resources::{Quantities, Resources, Role, Scalar};
+use tepui_core::time::Wall;
 use tepui_export::{AgentState, Framework, Gap};
-use tepui_services::placement::{AppPlacement, Reservation, UpgradeLimits};
-use tepui_services::{Task, UnreachableStrategy};
+use tepui_services::placement::{self, AppPlacement, Reliability, Reservation, UpgradeLimits};
+use tepui_services::{App, HealthCheck, Services, Task, UnreachableStrategy};
 use tepui_workload::{Census, Constraint, Demand, Needs, Operator};
+
+/// Failed checks do not count during their grace period, so only the time shows them.
+const SERVES_WITHIN_MS: i64 = 10_000;
 
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent properties")]
@@ -29,6 +36,7 @@ pub struct Work {
     pub wanted: usize,
     pub limits: UpgradeLimits,
     pub canaries: usize,
+    pub promotes_itself: bool,
     /// In the order in which they are killed.
     pub instances: Vec<Instance>,
     /// The indices of the instances that are to be replaced.
@@ -42,9 +50,19 @@ pub struct Work {
     /// If set, "does not fit" becomes "cannot tell" for this reason.
     pub doubt_if_not: Option<Doubt>,
     pub is_changing: bool,
+    /// Whether its upgrade waits for a person, so that new tasks are of the previous version.
+    pub is_held: bool,
+    /// See [`AppPlacement::paused_at`].
+    pub paused_at: Option<usize>,
+    /// Whether it has instances, and all have run for long without passing their checks.
+    pub never_passes_checks: bool,
     pub is_on_every_agent: bool,
-    /// Whether a task on an unreachable agent is replaced.
-    pub replaces_unreachable: bool,
+    /// For such an app: a host that is not offered, and has an instance to replace.
+    pub closed_host: Option<String>,
+    /// How long after its agent is marked unreachable a task is replaced. `None` means never.
+    pub replaces_unreachable: Option<Duration>,
+    /// Whether the scheduler's own health checks replace a task on a silent agent anyway.
+    pub replaces_unhealthy: bool,
     pub has_groups: bool,
     pub is_one_per_host: bool,
     /// Whether the place of one instance decides how many others fit.
@@ -81,6 +99,7 @@ impl Work {
                 ..UpgradeLimits::default()
             },
             canaries: 0,
+            promotes_itself: false,
             instances: Vec::new(),
             old: Vec::new(),
             idle: Vec::new(),
@@ -90,15 +109,25 @@ impl Work {
                 .then(|| Doubt::Disconnected(info.name.clone())),
             doubt_if_not: None,
             is_changing: false,
+            is_held: false,
+            paused_at: None,
+            never_passes_checks: false,
             is_on_every_agent: false,
-            replaces_unreachable: true,
+            closed_host: None,
+            replaces_unreachable: Some(Duration::ZERO),
+            replaces_unhealthy: false,
             has_groups: false,
             is_one_per_host: false,
             depends_on_first_choice: false,
         }
     }
 
-    pub fn of_app(agents: &Agents<'_>, framework: &Framework, placement: AppPlacement) -> Work {
+    pub fn of_app(
+        agents: &Agents<'_>,
+        framework: &Framework,
+        services: &Services,
+        placement: AppPlacement,
+    ) -> Work {
         // No `..` here: each rule of the scheduler must be obeyed.
         let AppPlacement {
             definition,
@@ -112,42 +141,84 @@ impl Work {
             idle,
             additions,
             is_changing,
+            is_held,
+            paused_at,
             why_no_data,
+            is_searching,
             may_reclaim,
         } = placement;
-        let app = &*definition.app;
+        let app = &definition.app;
         let mut work = Work {
             census: RefCell::new(census),
             limits: UpgradeLimits::of(app, wanted),
             canaries,
+            promotes_itself: app.rollout.auto_promote.is_some(),
             idle,
             additions,
             why_blocked: why_no_data,
             is_changing,
+            is_held,
+            paused_at,
             is_on_every_agent: app.every_agent && app.instances > 0,
-            replaces_unreachable: app.unreachable != UnreachableStrategy::Disabled,
+            replaces_unreachable: match app.unreachable {
+                UnreachableStrategy::Enabled { inactive_after, .. } => Some(inactive_after),
+                UnreachableStrategy::Disabled => None,
+            },
+            replaces_unhealthy: app.health_checks.iter().any(kills_from_scheduler),
             ..Work::new(framework, app.id.as_str(), role, needs, wanted)
         };
         work.note_constraints(&app.constraints);
+        let export = agents.export;
+        let reliability = services.reliability(app, export.taken_at, &|id| export.answers(id));
         for instance in instances {
-            work.add_instance(agents, instance);
+            work.add_instance(agents, instance, app, reliability);
         }
+        work.note_reliability(reliability, export.taken_at);
         if work.is_on_every_agent {
             work.want_every_agent(agents);
         }
-        if is_changing {
+        // Whether the deployment goes on or is undone, only the size of tasks would matter.
+        let mut instances = work.instances.iter();
+        if is_changing && instances.any(|one| differs_in_size(&one.task.definition.app, app)) {
             work.doubt_if_fits = Some(Doubt::OpenDeployment(work.name.clone()));
+        }
+        if is_searching {
+            work.doubt_if_fits = Some(Doubt::Rescued(work.name.clone()));
         }
         if may_reclaim && (work.has_volumes() || !work.needs.disk.is_zero()) {
             work.doubt_if_not = Some(Doubt::KeptVolumes(work.name.clone()));
         }
+        work.note_unknown(agents, services, app);
+        work
+    }
+
+    /// Notes what an app needs besides room, and what the export does not show of that.
+    fn note_unknown(&mut self, agents: &Agents<'_>, services: &Services, app: &App) {
+        if self.has_volumes() {
+            // A volume on which the new version has run stays with that version.
+            if self.is_held {
+                self.doubt_if_fits = Some(Doubt::OpenDeployment(self.name.clone()));
+            }
+            if agents.with_unknown_volumes.contains(&app.id) {
+                self.doubt_if_fits = Some(Doubt::UnknownVolume(self.name.clone()));
+            }
+            // Also after a scaling down, the scheduler may keep that instance and stop another.
+            let view = services.app(&app.id);
+            let mut tasks = view.iter().flat_map(|view| view.tasks.values());
+            if let Some(task) = tasks.find(|task| !agents.export.answers(&task.agent.id)) {
+                let host = task.agent.hostname.clone();
+                self.doubt_if_fits = Some(Doubt::SilentHost(self.name.clone(), host));
+            }
+        }
+        if let Some(doubt) = agents.networks.doubt(app) {
+            self.doubt_if_fits = Some(doubt);
+        }
         let hidden = Gap::HiddenDeployment(app.id.clone());
         if agents.export.gaps.contains(&hidden) {
-            work.doubt_if_fits = Some(Doubt::Gap(hidden));
+            self.doubt_if_fits = Some(Doubt::Gap(hidden));
         }
-        work.note_secrets(agents, app.secret_names());
-        work.note_gaps(agents);
-        work
+        self.note_secrets(agents, app.secret_names());
+        self.note_gaps(agents);
     }
 
     pub fn note_constraints(&mut self, constraints: &[Constraint]) {
@@ -169,27 +240,66 @@ impl Work {
         self.depends_on_first_choice |= limited_fields > 1;
     }
 
-    fn add_instance(&mut self, agents: &Agents<'_>, of: tepui_services::placement::Instance) {
+    fn note_reliability(&mut self, reliability: Reliability, now: Wall) {
+        let mut all = self.instances.iter();
+        self.never_passes_checks =
+            !self.instances.is_empty() && all.all(|one| is_late(&one.task, now));
+        let id = &self.name.id;
+        match reliability {
+            Reliability::Works => {}
+            Reliability::Mixed => self.doubt_if_fits = Some(Doubt::Failures(self.name.clone())),
+            Reliability::Fails => {
+                let why = format!("The tasks of this version keep failing: see `tepui why {id}`.");
+                self.why_blocked.get_or_insert(why);
+            }
+        }
+    }
+
+    /// `app` is the version of new tasks. An instance that fails keeps its resources, but does not
+    /// count.
+    fn add_instance(
+        &mut self,
+        agents: &Agents<'_>,
+        of: placement::Instance,
+        app: &App,
+        reliability: Reliability,
+    ) {
         let task = of.task;
+        let is_like_new = || app.same_tasks(&task.definition.app);
+        let fails = reliability == Reliability::Fails && is_like_new();
         let index = agents.index(&task.agent.id);
         let host = index.map(|index| &agents.all[index]);
         let is_reachable =
             host.is_some_and(|host| !matches!(host.exported.state, AgentState::Unreachable(_)));
         let is_silent = host.is_some_and(|host| host.exported.state == AgentState::Silent);
-        let stays_lost = !is_reachable && !self.replaces_unreachable && !self.has_volumes();
+        let stays_lost =
+            !is_reachable && self.replaces_unreachable.is_none() && !self.has_volumes();
+        if is_late(&task, agents.export.taken_at) && is_reachable && !fails && is_like_new() {
+            self.doubt_if_fits = Some(Doubt::Failures(self.name.clone()));
+        }
+        let lacks_data =
+            (task.reservation.as_ref()).is_some_and(|key| agents.missing_volumes.contains(key));
+        let is_usable = is_reachable && !fails && !(lacks_data && task.started_at.is_none());
+        if !is_reachable && self.has_volumes() && of.is_old {
+            // Its old task cannot end, so the upgrade cannot either.
+            self.why_blocked = Some(waits_for(&task.agent.hostname));
+        }
         if is_silent || stays_lost {
             let host = task.agent.hostname.to_string();
             self.doubt_if_fits = Some(Doubt::SilentHost(self.name.clone(), host));
         }
         match index {
-            Some(agent) if is_reachable && !agents.all[agent].is_draining => {
-                if of.is_old {
+            Some(agent) if is_usable && !agents.all[agent].is_draining => {
+                // A new leader learns of a maintenance only from the master.
+                let is_old =
+                    of.is_old || (agents.all[agent].is_evacuated && !self.is_tied_to_agents());
+                if is_old {
                     self.old.push(self.instances.len());
                 }
                 self.instances.push(Instance {
                     task,
                     agent,
-                    is_old: of.is_old,
+                    is_old,
                     is_counted: of.is_counted,
                 });
             }
@@ -223,7 +333,12 @@ impl Work {
         let demand = Demand::new(&nothing, offers.len());
         let vacant = Room::new(agents).choose(offers, self, &demand).len();
         self.census = RefCell::new(before);
-        self.wanted = (self.instances.len() - self.old.len() + vacant).max(1);
+        // An upgrade stops the task on such an agent too, and then waits for an offer from it.
+        let old = self.old.iter().map(|index| &self.instances[*index]);
+        let closed =
+            Vec::from_iter(old.filter(|one| !agents.export.takes_tasks(&one.task.agent.id)));
+        self.closed_host = closed.first().map(|one| one.task.agent.hostname.clone());
+        self.wanted = (self.instances.len() - self.old.len() + vacant + closed.len()).max(1);
         // Each task is replaced in its place, so the upgrade strategy needs no room.
         self.canaries = 0;
         self.limits = UpgradeLimits {
@@ -296,6 +411,21 @@ impl Work {
         }
         amounts
     }
+}
+
+fn is_late(task: &Task, now: Wall) -> bool {
+    let has_passed = task.is_ready && task.health.iter().all(|one| one.first_success.is_some());
+    !has_passed && (task.started_at).is_some_and(|start| now.0 - start.0 > SERVES_WITHIN_MS)
+}
+
+fn kills_from_scheduler(check: &HealthCheck) -> bool {
+    !check.protocol.is_by_agent() && check.max_consecutive_failures > 0
+}
+
+fn differs_in_size(old: &Arc<App>, new: &Arc<App>) -> bool {
+    !Arc::ptr_eq(old, new)
+        && (old.constraints != new.constraints
+            || placement::needs_by_default(old) != placement::needs_by_default(new))
 }
 
 /// What a task of another framework is assumed to need when it starts again.

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `take` | makes an export of a master, for a [`Viewer`] |
 //! | `hide` | turns apps, tasks and roles into anonymous load |
+//! | `waiting` | sums up what that work still waits for |
 //! | `file` | the format of a saved copy |
 #![no_std]
 
@@ -20,6 +21,7 @@ pub mod file;
 mod gap;
 mod hide;
 mod take;
+mod waiting;
 
 pub use gap::Gap;
 pub use take::{APPS_PREFIX, Everything, JOBS_PREFIX, Recorded, Source, Viewer, without_program};
@@ -32,15 +34,16 @@ use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, ExecutorId, TaskId};
 use tepui_core::master::leading;
 use tepui_core::message::replicated::Value;
-use tepui_core::model::{AgentInfo, FrameworkInfo, TaskState};
+use tepui_core::model::{AgentInfo, FrameworkInfo, MachineMode, TaskState};
 use tepui_core::registry::OperatorState;
-use tepui_core::resources::{ConversionError, Resources};
-use tepui_core::scheduler::replicated::Entries;
-use tepui_core::time::Wall;
+use tepui_core::resources::{ConversionError, Quantities, Resources};
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::replicated::{Entries, Replicated};
+use tepui_core::time::{Now, Time, Wall};
 use tepui_core::wire::DecodeError;
-use tepui_jobs::Job;
-use tepui_services::Services;
-use tepui_workload::SecretVersions;
+use tepui_jobs::{DefaultSize, Job, Post, Request};
+use tepui_services::{PathId, Services};
+use tepui_workload::{SecretVersions, is_maintenance_due};
 
 /// The path at which the leading master serves an export, as a [file].
 pub const PATH: &str = "/export";
@@ -62,6 +65,10 @@ pub struct Export {
     pub frameworks: Vec<Framework>,
     /// The names and versions of secrets.
     pub secrets: SecretVersions,
+    /// What waits for room without being listed: queued runs of jobs, the missing instances of
+    /// apps that are only load, the successors of tasks that are moved, and other frameworks that
+    /// want offers.
+    pub waiting: Quantities,
     /// What the export lacks.
     pub gaps: BTreeSet<Gap>,
 }
@@ -142,8 +149,17 @@ pub struct Executor {
 pub enum Scheduler {
     /// `tepui service`.
     Apps(Arc<Apps>),
-    /// `tepui cron`, with the definitions of its jobs. See [`without_program`].
-    Jobs(Vec<Job>),
+    /// `tepui cron`.
+    Jobs(Jobs),
+}
+
+/// The scheduler of jobs.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Jobs {
+    /// See [`without_program`].
+    pub definitions: Vec<Job>,
+    /// From its flags; `None` if it has not stored them.
+    pub default_size: Option<DefaultSize>,
 }
 
 /// The scheduler of apps.
@@ -171,6 +187,19 @@ impl Apps {
         entries_of(&self.entries)
     }
 
+    /// The ids of its apps.
+    pub fn ids(&self) -> impl Iterator<Item = PathId> {
+        (self.entries.keys()).filter_map(|key| tepui_services::export::app_of_entry(key))
+    }
+
+    /// The keys of the volumes whose data is missing on their agents.
+    ///
+    /// # Errors
+    /// If the entries are invalid.
+    pub fn missing_volumes(&self) -> Result<BTreeSet<Arc<str>>, DecodeError> {
+        tepui_services::export::missing_volumes(&self.entries())
+    }
+
     /// The scheduler as a new leader would begin at the time `at`.
     ///
     /// # Errors
@@ -183,6 +212,68 @@ impl Apps {
 fn entries_of(stored: &BTreeMap<String, Value>) -> Entries {
     let entry = |(key, value): (&String, &Value)| (key.clone(), Arc::clone(&value.0));
     stored.iter().map(entry).collect()
+}
+
+impl Jobs {
+    /// Why the scheduler would refuse `job` because of its parents. `earlier` are posted before it.
+    ///
+    /// # Errors
+    /// If a parent is missing, or the parents form a cycle.
+    pub fn check_parents(&self, job: &Job, earlier: &[Job]) -> Result<(), tepui_jobs::Error> {
+        let all = self.definitions.iter().chain(earlier).chain([job]);
+        let by_name: BTreeMap<_, _> = all.map(|one| (&one.name, one)).collect();
+        let (mut open, mut posts) = (Vec::from([job]), BTreeMap::new());
+        while let Some(next) = open.pop() {
+            if posts.insert(&next.name, Post::from(next.clone())).is_none() {
+                let parents = next.trigger.parents();
+                open.extend(parents.filter_map(|name| by_name.get(name).copied()));
+            }
+        }
+        let now = Now {
+            mono: Time::ZERO,
+            wall: Wall(0),
+        };
+        let (config, rng) = (tepui_jobs::Config::default(), Rng::from_seed(0, "reader"));
+        let empty = tepui_jobs::Jobs::restore(&config, now, 1, rng, &Entries::new());
+        let request = Request::Post(posts.into_values().collect());
+        empty.expect("it has no entries").check(&request)
+    }
+}
+
+impl Export {
+    /// Whether an agent is connected to the leader, and answers its pings.
+    #[must_use]
+    pub fn answers(&self, id: &AgentId) -> bool {
+        let state = self.agents.get(id).map(|agent| agent.state);
+        matches!(state, Some(AgentState::Connected | AgentState::Closed))
+    }
+
+    /// Whether Tepui's schedulers would start tasks on an agent that has room.
+    #[must_use]
+    pub fn takes_tasks(&self, id: &AgentId) -> bool {
+        let Some(Agent { info, state, .. }) = self.agents.get(id) else {
+            return false;
+        };
+        let machine = self.operator.machine_of(&info.hostname, &info.ip);
+        let is_in_maintenance = machine.is_some_and(|(_, machine)| {
+            machine.mode == MachineMode::Down
+                || is_maintenance_due(machine.unavailability, self.taken_at)
+        });
+        *state == AgentState::Connected
+            && !self.operator.marks.contains_key(id)
+            && !is_in_maintenance
+    }
+
+    /// Whether an agent is in another region than the leader. Few frameworks get its offers.
+    #[must_use]
+    pub fn is_remote(&self, agent: &Agent) -> bool {
+        let regions = self
+            .settings
+            .region
+            .as_ref()
+            .zip(agent.info.domain.as_ref());
+        regions.is_some_and(|(ours, domain)| domain.region != *ours)
+    }
 }
 
 impl Agent {
@@ -206,9 +297,9 @@ impl Framework {
         }
     }
 
-    /// Its jobs, if its scheduler is `tepui cron`.
+    /// Its scheduler, if that is `tepui cron`.
     #[must_use]
-    pub fn jobs(&self) -> Option<&[Job]> {
+    pub fn jobs(&self) -> Option<&Jobs> {
         match &self.scheduler {
             Some(Scheduler::Jobs(jobs)) => Some(jobs),
             Some(Scheduler::Apps(_)) | None => None,

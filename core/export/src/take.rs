@@ -19,7 +19,7 @@ use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_core::wire::DecodeError;
-use tepui_jobs::{Job, Jobs};
+use tepui_jobs::{Activity, DefaultSize, Job, Jobs};
 use tepui_services::{Config, PathId, Services, export};
 use tepui_workload::SecretVersions;
 
@@ -125,6 +125,10 @@ impl Source {
                 }
                 (None, _) => None,
             };
+            match record {
+                Some((_, record)) => export.add_waiting_moves(record, part),
+                None => export.add_waiting_framework(part),
+            }
             let has_apps = matches!(scheduler, Some(Scheduler::Apps(_)));
             let tasks = part.tasks.iter().filter(|_| !has_apps);
             let tasks = tasks.filter(|task| !viewer.sees_task(&part.info, &task.info));
@@ -136,7 +140,9 @@ impl Source {
         let visible: BTreeSet<_> = visible.map(|info| &info.id).collect();
         export.retain_tasks(&|info, task| !hidden.contains(&(info.id.as_ref(), &task.id)));
         export.retain_frameworks(&|framework| visible.contains(&framework.info.id));
-        export.retain_apps(&|id| viewer.may(Action::ViewApps, &Object::app(id.as_str())))?;
+        let sees_app = |id: &PathId| viewer.may(Action::ViewApps, &Object::app(id.as_str()));
+        export.add_waiting_apps(&|_, id| !sees_app(id))?;
+        export.retain_apps(&sees_app)?;
         export.redact()?;
         export.add_secrets(&self.secrets, viewer)?;
         export.hide_roles(viewer)?;
@@ -190,9 +196,10 @@ impl Export {
         viewer: &dyn Viewer,
     ) -> Result<Option<Scheduler>, DecodeError> {
         if name.starts_with(APPS_PREFIX) {
-            let entries = entries_of(record.entries());
+            let mut entries = entries_of(record.entries());
             let stored = export::stored_settings(&entries, record.term().number);
             let config = stored.unwrap_or_else(|| {
+                export::forget_missing_volumes(&mut entries);
                 (self.gaps).insert(Gap::SchedulerSettings(framework.name.clone()));
                 default_settings(framework)
             });
@@ -207,7 +214,8 @@ impl Export {
         };
         let (config, entries) = (tepui_jobs::Config::default(), entries_of(record.entries()));
         let all = Jobs::restore(&config, now, 1, Rng::from_seed(0, "reader"), &entries)?;
-        Ok(Some(self.jobs(&all, viewer)))
+        let size = tepui_jobs::stored_default_size(&entries, record.term().number);
+        Ok(Some(self.jobs(&all, size, framework, viewer)))
     }
 
     fn recorded(
@@ -218,7 +226,7 @@ impl Export {
     ) -> Option<Scheduler> {
         match state {
             Some(Recorded::Apps(all)) => Some(apps(all.config().clone(), all.entries())),
-            Some(Recorded::Jobs(all)) => Some(self.jobs(all, viewer)),
+            Some(Recorded::Jobs(all)) => Some(self.jobs(all, None, framework, viewer)),
             None => {
                 self.gaps.insert(Gap::NotRecorded(framework.name.clone()));
                 None
@@ -226,16 +234,32 @@ impl Export {
         }
     }
 
-    fn jobs(&mut self, all: &Jobs, viewer: &dyn Viewer) -> Scheduler {
+    fn jobs(
+        &mut self,
+        all: &Jobs,
+        default_size: Option<DefaultSize>,
+        framework: &FrameworkInfo,
+        viewer: &dyn Viewer,
+    ) -> Scheduler {
+        if default_size.is_none() {
+            (self.gaps).insert(Gap::SchedulerSettings(framework.name.clone()));
+        }
         let mut jobs = Vec::new();
-        for job in all.jobs().map(|status| status.job()) {
+        for status in all.jobs() {
+            let job = status.job();
+            if status.activity() == Activity::Queued {
+                self.add_waiting(&job.needs(), 1);
+            }
             if viewer.may(Action::ViewJobs, &Object::job(job.name.as_str())) {
                 jobs.push(without_program(job));
             } else {
                 self.gaps.insert(Gap::HiddenJobs);
             }
         }
-        Scheduler::Jobs(jobs)
+        Scheduler::Jobs(crate::Jobs {
+            definitions: jobs,
+            default_size,
+        })
     }
 
     fn redact(&mut self) -> Result<(), DecodeError> {

@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde_json::Value;
 use tepui_core::time::Wall;
-use tepui_jobs::Job;
+use tepui_jobs::{DefaultSize, Job};
 use tepui_services::{App, AppChange, Change, GroupUpdate};
 
 /// Whether a definition is that of a job: it has a name and no id.
@@ -79,6 +79,20 @@ fn add_members(group: GroupUpdate, all: &mut Vec<App>) {
 pub fn job(definition: &Value, now: Wall) -> Result<(Job, Vec<String>), chronos::Error> {
     let (job, hints) = chronos::read::definition(definition, now)?;
     Ok((job, hints.into_list()))
+}
+
+/// Reads a job as a scheduler would whose flags give this `size`, or one without such flags.
+///
+/// # Errors
+/// The first invalid field.
+pub fn job_with_size(
+    definition: &Value,
+    size: Option<DefaultSize>,
+    now: Wall,
+) -> Result<Job, chronos::Error> {
+    let defaults = size.map(chronos::read::Defaults::with_size);
+    let post = chronos::read::post(definition, &defaults.unwrap_or_default(), now)?;
+    Ok(Arc::unwrap_or_clone(post.job))
 }
 
 /// The definition of an app or a pod, without a version. [`apps`] reads it back.

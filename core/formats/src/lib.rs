@@ -18,7 +18,9 @@ mod hints;
 pub mod marathon;
 mod task_id;
 
-pub use files::{app_or_group, apps, definitions, is_job, job, write_app, write_job};
+pub use files::{
+    app_or_group, apps, definitions, is_job, job, job_with_size, write_app, write_job,
+};
 pub use hints::Hints;
 pub use task_id::TaskIdParts;
 

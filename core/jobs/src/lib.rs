@@ -34,7 +34,7 @@ mod api;
 mod schedule;
 mod scheduler;
 
-pub use api::config::Config;
+pub use api::config::{Config, DefaultSize};
 pub use api::job::{After, CatchUp, Job, JobName, OnLost, Trigger};
 pub use api::request::{Answer, Done, Error, Orphans, Output, Post, Request};
 pub use api::run::{
@@ -44,4 +44,4 @@ pub use api::status::{Activity, Counters, JobStatus, LastResult, Statistics, Tot
 pub use schedule::{
     Calendar, Schedule, ScheduleError, format_utc, parse_duration, parse_time, zone_rules_version,
 };
-pub use scheduler::{Jobs, Metrics};
+pub use scheduler::{Jobs, Metrics, stored_default_size};

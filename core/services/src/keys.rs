@@ -41,6 +41,10 @@ pub const ROLES: &str = "roles";
 pub const SEARCH: &str = "search";
 /// The version from which an app's tasks are launched, and its last failure.
 pub const SERVICE: &str = "service:";
+/// The keys of the volumes whose data is missing.
+pub const MISSING: &str = "missing";
+/// A term, and the tasks that its leader moves. Only exports read it.
+pub const MOVES: &str = "moves";
 /// A term, and the settings of its leader.
 pub const SETTINGS: &str = "settings";
 /// The current step of a deployment, unless it is the first.

@@ -36,10 +36,28 @@ pub struct AppPlacement {
     pub additions: Vec<(Reservation, Needs)>,
     /// Whether an upgrade is open, or the app waits for its step of a deployment.
     pub is_changing: bool,
+    /// Whether [`AppPlacement::definition`] is the previous version, because an upgrade waits for a
+    /// person.
+    pub is_held: bool,
+    /// If its deployment is paused: the number of instances beyond which none is launched.
+    pub paused_at: Option<usize>,
     /// Why no task starts until a person chooses the app's data.
     pub why_no_data: Option<String>,
+    /// Whether it waits for the search after a rescue, which may find such data.
+    pub is_searching: bool,
     /// Whether kept volumes may be deleted if the app waits for their disk space.
     pub may_reclaim: bool,
+}
+
+/// Whether further tasks of a version would work, as far as its tasks have shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reliability {
+    /// None has failed lately, or none has run.
+    Works,
+    /// Some crash or fail their checks, and others may not.
+    Mixed,
+    /// All crash, or fail their checks.
+    Fails,
 }
 
 /// A task that counts as an instance.

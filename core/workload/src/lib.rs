@@ -51,6 +51,6 @@ pub use kills::Kills;
 pub use messages::{check_result, ip_addresses, with_roles};
 pub use pool::{
     Demand, Fit, GROUP_PATIENCE, Needs, OfferedReservation, OfferedVolume, Placement, Pool,
-    reservation_key,
+    is_maintenance_due, reservation_key,
 };
 pub use why::{Explanation, FunnelRow, Reason, UnusedOffer, Waiting};

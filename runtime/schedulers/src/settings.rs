@@ -1,14 +1,21 @@
-//! Lets each leader of the scheduler of apps store its flags, so that the masters can export them.
+//! Lets each leader of a scheduler store its flags and its moves, so that the masters can export
+//! them.
 
-use crate::instance::{Instance, Leader};
+use crate::instance::{Hosted, Instance, Leader};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tepui_services::{Request, Services};
 
 /// The pause after a failure.
 const RETRY: Duration = Duration::from_secs(1);
+/// The pause between two looks at the moves.
+const MOVES_EVERY: Duration = Duration::from_secs(3);
 
-/// Starts a tokio task that stores the settings whenever `instance` begins to lead.
-pub fn store(instance: &Instance<Services>) {
+/// Starts a tokio task that sends the `request` for its term whenever `instance` begins to lead.
+pub fn store<L: Hosted>(
+    instance: &Instance<L>,
+    request: impl Fn(u64) -> L::Request + Send + 'static,
+) {
     let (instance, mut statuses) = (instance.clone(), instance.statuses());
     tokio::spawn(async move {
         let mut stored_in = None;
@@ -17,7 +24,7 @@ pub fn store(instance: &Instance<Services>) {
             if let Leader::This { term } = leader
                 && stored_in != Some(term)
             {
-                if instance.ask(Request::StoreSettings).await.is_err() {
+                if instance.ask(request(term)).await.is_err() {
                     tokio::time::sleep(RETRY).await;
                     continue;
                 }
@@ -26,6 +33,24 @@ pub fn store(instance: &Instance<Services>) {
             if statuses.changed().await.is_err() {
                 return;
             }
+        }
+    });
+}
+
+/// Starts a tokio task that stores the moves of tasks while `instance` leads, whenever they change.
+pub fn store_moves(instance: &Instance<Services>) {
+    let instance = instance.clone();
+    tokio::spawn(async move {
+        let mut stored = BTreeSet::new();
+        while instance.statuses().has_changed().is_ok() {
+            if instance.leads()
+                && let Ok(moving) = instance.read(|services, _| services.moving_tasks()).await
+                && moving != stored
+                && instance.ask(Request::StoreMoves).await.is_ok()
+            {
+                stored = moving;
+            }
+            tokio::time::sleep(MOVES_EVERY).await;
         }
     });
 }

@@ -1,6 +1,6 @@
 //! Prepares the workload `apps`, with its steps and its demands.
 
-use crate::copy::{Copy, existing_instances};
+use crate::copy::{Copy, defects, existing_instances, open_agents};
 use crate::sources::{self, Source};
 use crate::{START, bad, refusals, validator};
 use serde_json::Value;
@@ -11,12 +11,10 @@ use tepui_core::resources::Role;
 use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::words::counted;
 use tepui_formats::marathon;
-use tepui_services::{
-    App, AppChange, Change, Config, GroupUpdate, Mode, PathId, Request, Services,
-};
+use tepui_services::{App, AppChange, Change, Config, Mode, PathId, Request, Services};
 use tepui_sim::replicated::ReplicatedLogic;
 use tepui_sim::scenario::{AppStep, Apps, BadSetting, Behaviour, Scenario, apply, nearest};
-use tepui_sim_schedulers::own::{AppOrder, AppScript, AppSettings};
+use tepui_sim_schedulers::own::{AppOrder, AppScript, AppSettings, ExistingInstances};
 use tepui_workload::SecretVersions;
 
 /// Reads an app, a pod, a group or a list of them.
@@ -25,28 +23,6 @@ use tepui_workload::SecretVersions;
 /// Each field that Marathon's API cannot read. The scheduler's own rules are not checked.
 pub fn apps(json: &Value) -> Result<Vec<App>, String> {
     tepui_formats::apps(json).map_err(|error| error.to_string())
-}
-
-/// Calls `act` with each whole definition in a change.
-pub fn each_app(change: &mut Change, act: &mut dyn FnMut(&mut App)) {
-    fn in_group(group: &mut GroupUpdate, act: &mut dyn FnMut(&mut App)) {
-        let members = group.apps.iter_mut().chain(&mut group.pods);
-        members.flatten().for_each(&mut *act);
-        for inner in group.groups.iter_mut().flatten() {
-            in_group(inner, act);
-        }
-    }
-    match change {
-        Change::Group { group, .. } => in_group(group, act),
-        Change::Apps { apps, .. } => {
-            for (_, change) in apps {
-                if let AppChange::Replace(app) = change {
-                    act(Arc::make_mut(app));
-                }
-            }
-        }
-        _ => {}
-    }
 }
 
 /// Reads and validates the definitions of one scenario, in the order in which they are listed.
@@ -67,7 +43,7 @@ impl Reader {
         for source in sources {
             let read = marathon::read::definition(&source.json);
             let (mut change, mut hints) = read.map_err(|why| source.error(&why.to_string()))?;
-            each_app(&mut change, &mut |app| {
+            change.each_app(&mut |app| {
                 hints.extend(app.autoscale.map(|_| {
                     format!(
                         "{}: no load is simulated, so autoscale keeps its instances",
@@ -177,8 +153,12 @@ fn script(scenario: &Scenario, entry: &Apps, folder: &Path) -> Result<AppScript,
     script.secrets = SecretVersions::new(reader.secrets);
     script.hints = reader.hints;
     if let Some(Copy { export, services }) = copy {
-        let existing = services.map(|services| existing_instances(&export, &services));
-        script.existing = Some(existing.unwrap_or_default());
+        script.existing = Some(ExistingInstances::new());
+        if let Some(services) = &services {
+            script.existing = Some(existing_instances(&export, services));
+            script.defects = defects(&export, services);
+        }
+        script.open_agents = open_agents(&export);
         script.secrets = export.secrets;
     }
     Ok(script)
@@ -203,6 +183,9 @@ fn add_steps(
             let (changes, ids) = reader.read(&sources)?;
             let behave = behaviours(ids, &[&step.behave, &entry.behave]);
             (script.steps).insert(index, AppOrder::Deploy(changes, behave));
+            if step.waits {
+                script.waiting_steps.insert(index);
+            }
         }
     }
     // A step may name an app that a step further down in the file deploys earlier.
@@ -256,7 +239,7 @@ fn place(
     }
     let (mut apps, mut too_many) = (Vec::new(), None);
     for change in &mut script.first {
-        each_app(change, &mut |app| {
+        change.each_app(&mut |app| {
             let mut placed = script.placed.get(&app.id).map_or(0, Vec::len) as u32;
             // For such an app, any number above zero means one instance on each agent.
             if app.every_agent && placed > 0 {

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tepui_core::ids::{AgentId, ExecutorId};
-use tepui_core::model::{CommandInfo, ExecutorInfo, TaskInfo};
+use tepui_core::model::{CommandInfo, ExecutorInfo, FrameworkInfo, TaskInfo};
 use tepui_export::{AgentState, Apps, Export, Framework, file};
+use tepui_services::placement::Reliability;
 use tepui_services::{Config, PathId, Services, Task};
 use tepui_sim::run::{InitialAgent, InitialContainer, InitialScheduler, InitialState};
 use tepui_sim::scenario::{Scenario, Workload};
-use tepui_sim_schedulers::own::{Condition, Existing, ExistingInstances};
+use tepui_sim_schedulers::own::{Condition, Defects, Existing, ExistingInstances};
 
 /// A copy in which only the scheduler of apps has tasks. All other work is load.
 pub(crate) struct Copy {
@@ -47,9 +48,11 @@ impl Copy {
     pub fn config(&self) -> Option<Config> {
         let mut config = self.apps()?.config.clone();
         let subscribed = &self.export.frameworks.first()?.info;
-        if let Some(framework) = &mut config.framework {
-            framework.principal.clone_from(&subscribed.principal);
-        }
+        let framework = config.framework.get_or_insert_with(|| FrameworkInfo {
+            id: None,
+            ..FrameworkInfo::clone(subscribed)
+        });
+        framework.principal.clone_from(&subscribed.principal);
         Some(config)
     }
 
@@ -118,17 +121,18 @@ impl Copy {
 /// The instances of `services` that run in `export`.
 #[must_use]
 pub fn existing_instances(export: &Export, services: &Services) -> ExistingInstances {
-    let mut instances = ExistingInstances::new();
+    let (mut instances, defects) = (ExistingInstances::new(), defects(export, services));
     let frameworks = export.frameworks.iter().filter(|one| one.apps().is_some());
     for running in frameworks.flat_map(|framework| &framework.tasks) {
         let id = Task::instance_of(&running.id);
         let Some(task) = services.task(&id) else {
             continue;
         };
-        let agent = export.agents.get(&running.agent_id);
-        let condition = match agent.map(|agent| agent.state) {
-            Some(AgentState::Connected | AgentState::Closed) => Condition::of(task),
-            Some(AgentState::Silent | AgentState::Unreachable(_)) | None => Condition::Failing,
+        // A task that is about to crash may have passed a check.
+        let condition = if export.answers(&running.agent_id) && !defects.has_version_of(task) {
+            Condition::of(task)
+        } else {
+            Condition::Failing
         };
         let existing = instances.entry(id).or_insert_with(|| Existing {
             task: Arc::clone(task),
@@ -138,6 +142,37 @@ pub fn existing_instances(export: &Export, services: &Services) -> ExistingInsta
         existing.processes += 1;
     }
     instances
+}
+
+/// What makes tasks fail in `export`, and so will in a run.
+#[must_use]
+pub fn defects(export: &Export, services: &Services) -> Defects {
+    let mut defects = Defects::default();
+    for apps in export.frameworks.iter().filter_map(Framework::apps) {
+        // The scheduler was restored from the same entries.
+        (defects.missing_volumes).extend(apps.missing_volumes().unwrap_or_default());
+    }
+    for view in services.apps(&PathId::root()) {
+        for version in services.launched_versions(&view.definition.app.id) {
+            let answers = |id: &AgentId| export.answers(id);
+            if services.reliability(&version.app, export.taken_at, &answers) == Reliability::Fails {
+                let own = defects.versions.entry(version.app.id.clone()).or_default();
+                own.push(Arc::clone(&version.app));
+            }
+        }
+    }
+    defects
+}
+
+/// The agents on which the scheduler would start tasks if they had room.
+pub(crate) fn open_agents(export: &Export) -> Vec<tepui_workload::Agent> {
+    let mut open = Vec::new();
+    for (id, agent) in &export.agents {
+        if export.takes_tasks(id) && !export.is_remote(agent) {
+            open.push(tepui_workload::Agent::of_info(id, &agent.info));
+        }
+    }
+    open
 }
 
 pub(crate) fn initial_state(scenario: &Scenario) -> Result<InitialState, String> {

@@ -9,11 +9,11 @@ mod jobs;
 mod refusals;
 mod sources;
 
-pub use apps::{apps, each_app};
-pub use copy::existing_instances;
+pub use apps::apps;
+pub use copy::{defects, existing_instances};
 pub use jobs::job;
 pub use sources::{Source, behaviour, collect};
-pub use tepui_sim_schedulers::own::{Condition, refusal};
+pub use tepui_sim_schedulers::own::{Condition, Defects, refusal};
 
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Entries, Replicated};

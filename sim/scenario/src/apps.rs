@@ -118,6 +118,8 @@ pub struct Deploy {
     pub definitions: Vec<Value>,
     /// How the programs of the new version behave. Without an entry, the workload's applies.
     pub behave: BTreeMap<String, Behaviour>,
+    /// Whether its apps are deployed only when the deployments of earlier steps are done.
+    pub waits: bool,
 }
 
 /// A step for the schedulers of apps and jobs.

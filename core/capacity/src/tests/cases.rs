@@ -1,11 +1,15 @@
 //! One cause each.
 
 use super::*;
-use crate::{Doubt, Shortfall};
+use crate::{Cause, Doubt, Shortfall};
 use alloc::format;
+use core::time::Duration;
+use tepui_core::master::leading::RateLimit;
 use tepui_core::model::{AgentMark, Quota};
 use tepui_core::resources::{Resources, Role};
-use tepui_export::Gap;
+use tepui_export::{Gap, Jobs, Scheduler};
+use tepui_jobs::{Job, JobName, Trigger};
+use tepui_workload::{Container, ContainerKind, NamedNetwork, Network};
 
 #[track_caller]
 fn shortfall(verdict: Verdict) -> Shortfall {
@@ -73,7 +77,7 @@ fn an_instance_returns_only_to_its_idle_volume() {
     let agent = cluster.agent_of("/pg");
     let waits = format!("It waits for host{agent}, which has its persistent volume.");
     let short = shortfall(predict_outage(&cluster.export(), agent, Outage::Loss));
-    assert_eq!((short.is_tied, &short.why), (true, &waits));
+    assert_eq!((short.cause, &short.why), (Cause::Host, &waits));
 
     cluster.deploy(&scale("/pg", 0));
     let mut export = cluster.export();
@@ -164,4 +168,108 @@ fn a_loss_in_a_large_cluster_takes_few_steps() {
     capacity.set_steps(10);
     let verdict = capacity.outage(&lost, Outage::Loss);
     assert_eq!(verdict, Verdict::CannotTell(Doubt::TooLarge));
+}
+
+#[test]
+fn an_app_that_waits_does_not_fit_although_nothing_changes() {
+    let mut cluster = Cluster::new(&[2]);
+    assert_eq!(cluster.carry_out(&put(&[app("/web", 3, 1.0)])), Some(false));
+    let short = shortfall(predict(&cluster.export(), &scale("/web", 3)));
+    assert_eq!(short.missing, 1);
+}
+
+#[test]
+fn an_upgrade_that_waits_for_its_promotion_starts_the_previous_version() {
+    let mut cluster = Cluster::new(&[3, 2, 1]);
+    cluster.start_on(&app("/web", 2, 2.0), &[0, 1]);
+    let mut next = app("/web", 2, 0.25);
+    next.rollout.canaries = 1;
+    assert_eq!(cluster.carry_out(&put(&[next])), Some(false));
+    let export = cluster.export();
+    let mut capacity = Capacity::of(&export).expect("whole");
+    let scaled = capacity.predict(&framework_id(), &scale("/web", 4), true);
+    assert!((shortfall(scaled.expect("accepted").verdict).why).contains("2 needed"));
+    let lost = capacity.outage(&[agent_id(0), agent_id(1)], Outage::Loss);
+    assert!(shortfall(lost).why.contains("2 needed"));
+}
+
+#[test]
+fn a_loss_is_not_survived_if_the_masters_wait_for_an_hour() {
+    let mut cluster = Cluster::new(&[4, 4, 4]);
+    cluster.start_on(&app("/web", 2, 1.0), &[0, 1]);
+    let mut export = cluster.export();
+    let lose = |export: &Export, agents: &[usize]| {
+        let agents = Vec::from_iter(agents.iter().map(|number| agent_id(*number)));
+        let capacity = Capacity::of(export).expect("whole");
+        capacity.outage(&agents, Outage::Loss)
+    };
+    let hour = Duration::from_secs(3600);
+    assert_eq!(lose(&export, &[0, 1]), Verdict::Fits);
+    export.settings.mass_failure_timeout = Some(hour);
+    assert!((shortfall(lose(&export, &[0, 1])).why).contains("--mass_failure_timeout"));
+    assert_eq!(lose(&export, &[0]), Verdict::Fits);
+    export.settings.mass_failure_timeout = None;
+    export.settings.agent_removal_rate_limit = Some(RateLimit {
+        permits: 1,
+        per: hour,
+    });
+    assert!((shortfall(lose(&export, &[0, 1])).why).contains("--agent_removal_rate_limit"));
+    assert_eq!(lose(&export, &[0]), Verdict::Fits);
+}
+
+#[test]
+fn a_job_must_keep_an_agent_that_is_large_enough() {
+    let mut export = Cluster::new(&[2, 4]).export();
+    let name = JobName::new("report").expect("valid");
+    let mut job = Job::new(name, Trigger::Manual, "x");
+    (job.cpus, job.disk) = (Scalar::from_units(3), Scalar::from_units(1));
+    let mut cron = export.frameworks[0].clone();
+    cron.scheduler = Some(Scheduler::Jobs(Jobs {
+        definitions: Vec::from([job]),
+        default_size: None,
+    }));
+    export.frameworks.push(cron);
+    assert_eq!(predict_outage(&export, 0, Outage::Loss), Verdict::Fits);
+    let short = shortfall(predict_outage(&export, 1, Outage::Loss));
+    assert_eq!((short.cause, &*short.name.id), (Cause::Job, "report"));
+}
+
+#[test]
+fn a_network_without_tasks_may_not_exist() {
+    let mut cluster = Cluster::new(&[4]);
+    let in_network = |id| {
+        let named = NamedNetwork {
+            name: "back".into(),
+            ..NamedNetwork::default()
+        };
+        let container = Container {
+            kind: ContainerKind::Mesos,
+            ..Container::default()
+        };
+        put(&[App {
+            network: Network::Named(Vec::from([named])),
+            container: Some(container),
+            ..app(id, 1, 1.0)
+        }])
+    };
+    let verdict = predict(&cluster.export(), &in_network("/a"));
+    assert!(matches!(
+        verdict,
+        Verdict::CannotTell(Doubt::UnusedNetwork(..))
+    ));
+    cluster.deploy(&in_network("/a"));
+    assert_eq!(predict(&cluster.export(), &in_network("/b")), Verdict::Fits);
+}
+
+#[test]
+fn an_app_on_every_agent_cannot_be_upgraded_on_a_deactivated_one() {
+    let mut cluster = Cluster::new(&[4, 4]);
+    cluster.deploy(&put(&[App {
+        every_agent: true,
+        ..app("/daemon", 1, 1.0)
+    }]));
+    let mut export = cluster.export();
+    (export.operator.marks).insert(agent_id(1), AgentMark::default());
+    let short = shortfall(predict(&export, &Change::Restart(path("/daemon"))));
+    assert!(short.why.starts_with("Its instance on host1 would end"));
 }

@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
+use tepui_core::resources::Scalar;
 use tepui_workload::DefaultUser;
 
 /// The settings of an instance. All instances of one scheduler should have the same.
@@ -25,6 +26,17 @@ pub struct Config {
     pub jobs_max: usize,
     /// For jobs that name no user.
     pub user: DefaultUser,
+}
+
+/// The resources of a job that names none. The API fills them in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DefaultSize {
+    /// In cpus.
+    pub cpus: Scalar,
+    /// In MiB.
+    pub mem: Scalar,
+    /// In MiB.
+    pub disk: Scalar,
 }
 
 impl Default for Config {

@@ -1,5 +1,6 @@
 //! Requests, their answers, and events.
 
+use super::config::DefaultSize;
 use super::job::{Job, JobName, listed};
 use super::run::{Attempt, Record};
 use super::status::Counters;
@@ -37,6 +38,9 @@ pub enum Request {
     Progress { task_id: TaskId, elements: u64 },
     /// The masters' secrets. The driver sends them to each new leader, and after each change.
     Secrets(SecretVersions),
+    /// Stores the flags of the leader of `term`, so that the masters can export them. The driver
+    /// sends this to each new leader.
+    StoreSettings { term: u64, size: DefaultSize },
 }
 
 impl Request {

@@ -23,6 +23,7 @@ mod tests;
 mod updates;
 
 pub use reads::Metrics;
+pub use storage::stored_default_size;
 
 use crate::schedule::Zones;
 use crate::{Answer, Config, JobName, JobStatus, Output, Request, Run};

@@ -25,7 +25,7 @@ impl Jobs {
             Request::Delete { name, orphans } => self.check_delete(name, *orphans),
             Request::Run { name, arguments } => self.check_run(name, arguments),
             Request::MarkSuccess { name } | Request::Kill { name } => self.find(name).map(drop),
-            Request::KillAll | Request::Secrets(_) => Ok(()),
+            Request::KillAll | Request::Secrets(_) | Request::StoreSettings { .. } => Ok(()),
             Request::Complete { task_id, .. } => {
                 let job = self.job_of(task_id)?;
                 // The job may have stopped being asynchronous after its task finished.
@@ -127,6 +127,10 @@ impl Jobs {
                 if self.queue.wants_offers() {
                     self.pool.wake();
                 }
+                None
+            }
+            Request::StoreSettings { term, size } => {
+                storage::put_settings(term, size, step);
                 None
             }
             Request::MarkSuccess { name } => self.edit(&name, step, |edit| edit.mark_success()),

@@ -7,6 +7,7 @@
 //! | `result/NAME/NUMBER` | one record of the history |
 //! | `unwanted/TASK` | a task that must be killed |
 //! | `deleted/NAME` | the task ids that a deleted job has used |
+//! | `settings` | a term, and the [`DefaultSize`] of its leader |
 //!
 //! Names and task ids contain no `/`.
 
@@ -14,7 +15,7 @@ use super::leftovers::Unwanted;
 use super::{Jobs, Step, early, edit};
 use crate::api::status::{State, UsedIds};
 use crate::schedule::{Calendar, zone_rules_version};
-use crate::{Job, JobName, JobStatus, Output, Record};
+use crate::{DefaultSize, Job, JobName, JobStatus, Output, Record};
 use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -26,8 +27,22 @@ use tepui_core::message::replicated::cost;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::wire::{self, DecodeError};
 
+const SETTINGS: &str = "settings";
+
 pub(super) fn put_job(job: &Job, step: &mut Step) {
     put(format!("job/{}", job.name), Some(job), step);
+}
+
+pub(super) fn put_settings(term: u64, size: DefaultSize, step: &mut Step) {
+    put(SETTINGS.into(), Some(&(term, size)), step);
+}
+
+/// What the leader of `term` has stored with [`crate::Request::StoreSettings`].
+#[must_use]
+pub fn stored_default_size(entries: &Entries, term: u64) -> Option<DefaultSize> {
+    let (stored_in, size): (u64, DefaultSize) = wire::decode(entries.get(SETTINGS)?).ok()?;
+    // A leader of the previous release stores none, and leaves those of its predecessor.
+    (stored_in == term).then_some(size)
 }
 
 pub(super) fn put_state(status: &JobStatus, step: &mut Step) {

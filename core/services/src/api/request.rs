@@ -65,7 +65,8 @@ pub enum Request {
         rights: Arc<Rights>,
     },
     /// For each app, how many of its next tasks go to which agent, whatever its constraints are.
-    /// The simulator uses it to copy a running cluster. It is not stored, and no API has it.
+    /// The simulator uses it for the placed instances of a scenario, and for copies of 0.2.0. It
+    /// is not stored, and no API has it.
     Prescribe(BTreeMap<PathId, BTreeMap<AgentId, usize>>),
     /// Pauses, resumes or promotes a deployment.
     Control(DeploymentId, Control),
@@ -94,6 +95,12 @@ pub enum Request {
     /// Stores the leader's [`crate::Config`], so that the masters can export it. The driver sends
     /// this to each new leader.
     StoreSettings,
+    /// Stores the keys of all volumes whose agents report that their data is missing, so that the
+    /// masters can export them.
+    StoreMissingVolumes(BTreeSet<Arc<str>>),
+    /// Stores [`crate::Services::moving_tasks`], so that the masters can export that their
+    /// successors need room. No leader continues these moves.
+    StoreMoves,
 }
 
 /// A change of the wanted state. All of it is applied, or none.
@@ -246,4 +253,31 @@ pub enum Affected {
         /// scaled or removed, or its deployment is cancelled.
         outlines: Vec<TaskSpec>,
     },
+}
+
+impl Change {
+    /// Calls `act` with each whole definition in the change.
+    pub fn each_app(&mut self, act: &mut dyn FnMut(&mut App)) {
+        match self {
+            Change::Group { group, .. } => group.each_app(act),
+            Change::Apps { apps, .. } => {
+                for (_, change) in apps {
+                    if let AppChange::Replace(app) = change {
+                        act(Arc::make_mut(app));
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+impl GroupUpdate {
+    fn each_app(&mut self, act: &mut dyn FnMut(&mut App)) {
+        let members = self.apps.iter_mut().chain(&mut self.pods);
+        members.flatten().for_each(&mut *act);
+        for inner in self.groups.iter_mut().flatten() {
+            inner.each_app(act);
+        }
+    }
 }

@@ -51,7 +51,8 @@ fn owner(name: &str, value: &[u8]) -> Result<Owner, DecodeError> {
         keys::VACANCY => Some(Owner::App(wire::decode::<(PathId, AgentId)>(value)?.0)),
         keys::GROUP => PathId::parse(rest).ok().map(Owner::Group),
         keys::DEPLOYMENT | keys::STEP | keys::BRAKES => Some(Owner::Deployment(rest.into())),
-        keys::ABSENT | keys::ROLES | keys::SEARCH => Some(Owner::Scheduler),
+        keys::ABSENT | keys::MISSING | keys::ROLES | keys::SEARCH => Some(Owner::Scheduler),
+        keys::MOVES => Some(Owner::Nobody),
         _ if name == RESCUED => Some(Owner::Scheduler),
         keys::BALANCER | keys::CALLBACKS | keys::REVISION | keys::SETTINGS => Some(Owner::Nobody),
         _ => None,
@@ -118,6 +119,11 @@ pub fn select(entries: &Entries, keeps: &dyn Fn(&PathId) -> bool) -> Result<Sele
         });
         *value = wire::encode(&roles).into();
     }
+    if let Some(value) = selected.entries.get_mut(keys::MISSING) {
+        let mut volumes: BTreeSet<Arc<str>> = wire::decode(value)?;
+        volumes.retain(|key| PathId::of_volume(key).is_some_and(|id| keeps(&id)));
+        *value = wire::encode(&volumes).into();
+    }
     Ok(selected)
 }
 
@@ -180,4 +186,36 @@ pub fn stored_settings(entries: &Entries, term: u64) -> Option<Config> {
     let (stored_in, config): (u64, Config) = wire::decode(entries.get(keys::SETTINGS)?).ok()?;
     // A leader of the previous release stores none, and leaves those of its predecessor.
     (stored_in == term).then_some(config)
+}
+
+/// The tasks that the leader of `term` has stored with [`crate::Request::StoreMoves`]. `entry`
+/// finds the value of a key.
+#[must_use]
+pub fn stored_moves<'a>(entry: impl Fn(&str) -> Option<&'a [u8]>, term: u64) -> BTreeSet<TaskId> {
+    match entry(keys::MOVES).map(wire::decode::<(u64, BTreeSet<TaskId>)>) {
+        Some(Ok((stored_in, tasks))) if stored_in == term => tasks,
+        _ => BTreeSet::new(),
+    }
+}
+
+/// The keys that were stored with [`crate::Request::StoreMissingVolumes`].
+///
+/// # Errors
+/// If the entry is invalid.
+pub fn missing_volumes(entries: &Entries) -> Result<BTreeSet<Arc<str>>, DecodeError> {
+    match entries.get(keys::MISSING) {
+        Some(value) => wire::decode(value),
+        None => Ok(BTreeSet::new()),
+    }
+}
+
+/// Call this if [`stored_settings`] finds none: such a leader does not update that list either.
+pub fn forget_missing_volumes(entries: &mut Entries) {
+    entries.remove(keys::MISSING);
+}
+
+/// The id of the app, if `key` is that of an app's main entry.
+#[must_use]
+pub fn app_of_entry(key: &str) -> Option<PathId> {
+    PathId::parse(key.strip_prefix(keys::APP)?).ok()
 }

@@ -18,8 +18,6 @@ use tepui_core::scheduler::Event;
 const RECONCILIATION_PATIENCE: Duration = Duration::from_secs(10);
 /// How long a task's timeout is postponed while the states of tasks are missing.
 const POSTPONED: Duration = Duration::from_secs(1);
-/// Tasks move this long before a maintenance. From then on the pool places none on the agent.
-const MAINTENANCE_AHEAD_NANOS: i64 = 300_000_000_000;
 /// The master does not report that a maintenance was cancelled, but it stops asking.
 const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(10);
 const STAY_AFTER: Duration = Duration::from_secs(60);
@@ -144,13 +142,9 @@ impl Services {
     }
 
     fn on_inverse_offers(&mut self, offers: &[Arc<InverseOffer>], turn: &mut Turn<'_>) {
-        let now = turn.now.wall.0.saturating_mul(1_000_000);
         let (mut accepted, mut declined) = (Vec::new(), Vec::new());
         for offer in offers {
-            let window = offer.unavailability;
-            let end = (window.duration_nanos).map(|nanos| window.start_nanos.saturating_add(nanos));
-            let is_due = window.start_nanos.saturating_sub(MAINTENANCE_AHEAD_NANOS) <= now
-                && end.is_none_or(|end| now < end);
+            let is_due = tepui_workload::is_maintenance_due(offer.unavailability, turn.now.wall);
             let timer = Timer::Stay(offer.agent_id.clone());
             self.shared.timers.set(timer, turn.now.mono + STAY_AFTER);
             match self.evacuate(&offer.agent_id, is_due, turn) {

@@ -3,9 +3,12 @@
 use super::{Services, Turn};
 use crate::catalog::Archive;
 use crate::service::Service;
-use crate::{Config, PathId, Writes, keys};
+use crate::{Config, Writes, keys};
+use alloc::collections::BTreeSet;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
+use tepui_core::ids::TaskId;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
 use tepui_core::time::{Now, Time, Wall};
@@ -25,7 +28,12 @@ impl Services {
             mono: Time::ZERO,
             wall: at,
         };
-        Services::restore(config, now, 1, Rng::from_seed(0, "reader"), entries)
+        let mut all = Services::restore(config, now, 1, Rng::from_seed(0, "reader"), entries)?;
+        // A leader does this in its first step. Until then no upgrade looks paused or held.
+        for id in Vec::from_iter(all.services.keys().cloned()) {
+            all.guide(&id, now);
+        }
+        Ok(all)
     }
 
     /// The settings.
@@ -52,12 +60,6 @@ impl Services {
             .collect()
     }
 
-    /// Whether tasks of an app have failed, and none has run for long since.
-    #[must_use]
-    pub fn has_launch_delay(&self, id: &PathId) -> bool {
-        self.services.get(id).is_some_and(Service::has_delay)
-    }
-
     /// The keys of the definitions to which no other entry refers.
     pub(crate) fn unused_definitions(
         config: &Config,
@@ -71,8 +73,28 @@ impl Services {
         ))
     }
 
+    /// The tasks that move on request. Such moves are leases, which end with their leader.
+    #[must_use]
+    pub fn moving_tasks(&self) -> BTreeSet<TaskId> {
+        let all = self.services.values().flat_map(Service::moving_tasks);
+        all.cloned().collect()
+    }
+
+    pub(super) fn store_moves(&self, turn: &mut Turn<'_>) {
+        let moves = wire::encode(&(self.shared.term, self.moving_tasks()));
+        turn.step.put(keys::MOVES.into(), moves);
+    }
+
     pub(super) fn store_settings(&self, turn: &mut Turn<'_>) {
         let settings = wire::encode(&(self.shared.term, &self.shared.config));
         turn.step.put(keys::SETTINGS.into(), settings);
+    }
+}
+
+pub(super) fn store_missing(volumes: &BTreeSet<Arc<str>>, turn: &mut Turn<'_>) {
+    if volumes.is_empty() {
+        turn.step.delete(keys::MISSING.into());
+    } else {
+        turn.step.put(keys::MISSING.into(), wire::encode(volumes));
     }
 }

@@ -80,6 +80,8 @@ impl Services {
             Request::WipeRemoved(version) => self.wipe_removed(version, turn),
             Request::SetAside(key) => self.set_aside(&key, turn)?,
             Request::StoreSettings => self.store_settings(turn),
+            Request::StoreMoves => self.store_moves(turn),
+            Request::StoreMissingVolumes(keys) => super::export::store_missing(&keys, turn),
             Request::Prescribe(agents) => self.shared.prescribed = agents,
             Request::Secrets(versions) => self.on_secrets(versions, turn),
             Request::Probed(result) => {

@@ -113,7 +113,7 @@ impl Service {
     }
 
     /// The version from which missing tasks are launched while an upgrade is held.
-    pub(super) fn fallback(&self) -> Option<&Arc<Definition>> {
+    pub fn fallback(&self) -> Option<&Arc<Definition>> {
         if let Some(rollout) = &self.rolling {
             return rollout.plan.fallback.as_ref();
         }

@@ -48,11 +48,6 @@ pub(super) fn elapsed(then: Wall, now: Now) -> Duration {
 }
 
 impl Service {
-    /// Whether the next failure would lengthen a back-off.
-    pub fn has_delay(&self) -> bool {
-        self.delay.is_some()
-    }
-
     /// What is left of the back-off for the tasks that are launched next.
     pub(super) fn delay_left(&self, now: Now) -> Duration {
         if self.is_held() && !self.is_refilling && self.is_previous_delayed(now) {

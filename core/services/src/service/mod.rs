@@ -18,6 +18,7 @@ mod moves;
 mod placement;
 mod pod;
 mod record;
+mod reliability;
 mod resize;
 mod rollout;
 mod secret_rollback;

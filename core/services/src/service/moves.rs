@@ -37,6 +37,10 @@ impl Service {
         cx.shared.timers.set(timer, next);
     }
 
+    pub fn moving_tasks(&self) -> impl Iterator<Item = &TaskId> {
+        self.moves.keys().filter(|id| self.tasks.get(id).is_some())
+    }
+
     pub fn expire_moves(&mut self, cx: &mut Context<'_>) {
         let now = cx.now.mono;
         self.moves.retain(|task_id, one| {

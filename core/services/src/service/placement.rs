@@ -10,6 +10,19 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Service {
+    /// The version in which missing tasks start until a person promotes or resumes an upgrade.
+    pub fn version_until_approval(&self) -> Option<&Arc<Definition>> {
+        let app = &self.active.as_ref()?.app;
+        let awaits_promotion =
+            self.new_serving() >= self.canaries() && app.rollout.auto_promote.is_none();
+        let awaits_person = self.is_paused() || self.action.is_none() || awaits_promotion;
+        if self.is_held() && awaits_person && !app.every_agent {
+            self.fallback()
+        } else {
+            None
+        }
+    }
+
     /// Call this on a copy: it activates `definition` without storing anything.
     pub fn into_placement(
         mut self,
@@ -47,16 +60,8 @@ impl Service {
         }
         let additions = self.too_small().into_iter();
         let additions = additions.map(|(key, agent, more)| (Reservation { key, agent }, more));
-        let hold = self.data_hold.as_ref();
-        // A restart keeps the version, and so has no canaries.
-        let is_previous = |one: &Instance| one.is_old && !app.same_tasks(&one.task.definition.app);
-        let canaries = if instances.iter().any(is_previous) {
-            self.wanted().min(app.rollout.canaries as usize)
-        } else {
-            0
-        };
         AppPlacement {
-            canaries,
+            canaries: 0,
             definition: Arc::clone(definition),
             needs: spec::needs(definition, config),
             role: app.group_role().unwrap_or(&config.role).clone(),
@@ -67,7 +72,10 @@ impl Service {
             ending,
             additions: additions.collect(),
             is_changing: false,
-            why_no_data: (hold.and_then(|hold| hold.explain(&self.id))).map(|(_, why)| why),
+            is_held: false,
+            paused_at: None,
+            why_no_data: None,
+            is_searching: false,
             may_reclaim: false,
         }
     }

@@ -129,7 +129,7 @@ impl Service {
     }
 
     /// The number of instances beyond which a paused deployment launches none.
-    pub(super) fn paused_at(&self) -> Option<usize> {
+    pub fn paused_at(&self) -> Option<usize> {
         let plan = &self.rolling.as_ref()?.plan;
         // What the load asks for is no part of the deployment.
         if plan.is_paused && self.scaled.is_none() {

@@ -20,6 +20,8 @@ fn the_schema_only_grows() {
     tracer.trace::<BTreeMap<Role, bool>>(keys::ROLES);
     scheduler::trace_records(&mut tracer);
     tracer.trace::<(u64, Config)>(keys::SETTINGS);
+    tracer.trace::<BTreeSet<String>>(keys::MISSING);
+    tracer.trace::<(u64, BTreeSet<String>)>(keys::MOVES);
     let schema = tracer.schema(Some(wire::VERSION));
     let text = schema.to_string();
     let constants = include_str!("../keys.rs").lines();

@@ -15,6 +15,7 @@ mod volumes;
 
 pub use needs::{Demand, Needs, Placement};
 pub use resize::Fit;
+pub use supply::is_maintenance_due;
 pub use volumes::{OfferedReservation, OfferedVolume, key_of as reservation_key};
 
 use crate::{Agent, Census, Waiting};

@@ -7,7 +7,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use tepui_core::frameworks::Room;
-use tepui_core::model::Offer;
+use tepui_core::model::{Offer, Unavailability};
 use tepui_core::placement::{Capacity, Shape};
 use tepui_core::resources::{
     DiskSourceKind, Range, Ranges, Resource, ResourceKind, Resources, Role, Scalar, Value,
@@ -15,8 +15,16 @@ use tepui_core::resources::{
 use tepui_core::rng::Rng;
 use tepui_core::time::Wall;
 
-/// No tasks are started on an agent whose maintenance begins within this time.
 const MAINTENANCE_AHEAD_NANOS: i64 = 300_000_000_000;
+
+/// Whether a maintenance has begun, or begins within five minutes. Schedulers then start no tasks
+/// on the agent, and move those that run there.
+#[must_use]
+pub fn is_maintenance_due(window: Unavailability, now: Wall) -> bool {
+    let (now, start) = (now.0.saturating_mul(1_000_000), window.start_nanos);
+    let end = (window.duration_nanos).map(|nanos| start.saturating_add(nanos));
+    start.saturating_sub(MAINTENANCE_AHEAD_NANOS) <= now && end.is_none_or(|end| now < end)
+}
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Supply {
@@ -87,12 +95,7 @@ impl Supply {
     }
 
     pub(super) fn is_in_maintenance(&self, now: Wall) -> bool {
-        let now = now.0.saturating_mul(1_000_000);
-        self.offer.unavailability.as_ref().is_some_and(|window| {
-            let start = window.start_nanos;
-            let end = (window.duration_nanos).map(|nanos| start.saturating_add(nanos));
-            start.saturating_sub(MAINTENANCE_AHEAD_NANOS) <= now && end.is_none_or(|end| now < end)
-        })
+        (self.offer.unavailability).is_some_and(|window| is_maintenance_due(window, now))
     }
 
     /// The resources whose roles the task accepts. A task with volumes reserves its resources,

@@ -6,9 +6,10 @@ use crate::answer::{Answer, Context, Need};
 use crate::text::counted;
 use serde_json::Value;
 use std::sync::Arc;
-use tepui_capacity::{Capacity, Outage, Shortfall, Verdict};
+use tepui_capacity::{Capacity, Cause, Error, Outage, Shortfall, Verdict};
 use tepui_core::ids::{AgentId, FrameworkId};
-use tepui_export::Export;
+use tepui_export::{Export, Gap, Jobs};
+use tepui_jobs::Job;
 use tepui_services::{AppChange, Change, Mode, PathId};
 
 /// A request waits for the answer, so this is far less than the default.
@@ -23,10 +24,18 @@ pub enum RoomQuestion {
         id: String,
         change: AppQuestion,
     },
+    /// A group gets this definition. The apps with the ids in `replaced` get new instances.
+    Group {
+        framework_id: String,
+        definition: Value,
+        replaced: Vec<String>,
+    },
     /// One run of the job with this definition.
     Run { framework_id: String, job: Value },
     /// The tasks of the agents with these ids.
     Drain(Vec<String>),
+    /// A question about the time when these definitions have been deployed.
+    After(Vec<Value>, Box<RoomQuestion>),
 }
 
 /// How an app or a pod changes.
@@ -77,6 +86,13 @@ impl Preview {
         self.room = Some((self.effects.len(), question));
     }
 
+    /// Lets the definitions that precede this one in a file take their room first.
+    pub(crate) fn ask_after(&mut self, earlier: Vec<Value>) {
+        if let Some((place, question)) = self.room.take() {
+            self.room = Some((place, RoomQuestion::After(earlier, Box::new(question))));
+        }
+    }
+
     /// Call this before the preview is shown. Returns what the server must do first.
     pub(crate) fn add_room(&mut self, context: &Context<'_>) -> Option<Answer> {
         let (place, question) = self.room.take()?;
@@ -108,6 +124,15 @@ impl RoomQuestion {
     fn try_answer(&self, export: &Export) -> Result<RoomAnswer, Failure> {
         let mut capacity = Capacity::of(export)?;
         capacity.set_steps(STEPS_MAX);
+        self.ask(&mut capacity, export, &[])
+    }
+
+    fn ask(
+        &self,
+        capacity: &mut Capacity<'_>,
+        export: &Export,
+        earlier_jobs: &[Job],
+    ) -> Result<RoomAnswer, Failure> {
         match self {
             RoomQuestion::App {
                 framework_id,
@@ -115,22 +140,118 @@ impl RoomQuestion {
                 change,
             } => {
                 let (scheduler, id) = (FrameworkId::new(framework_id)?, PathId::parse(id)?);
-                of_app(&mut capacity, &scheduler, &id, change)
+                of_app(capacity, &scheduler, &id, change)
+            }
+            RoomQuestion::Group {
+                framework_id,
+                definition,
+                replaced,
+            } => {
+                let scheduler = FrameworkId::new(framework_id)?;
+                let replaced = replaced.iter().map(|id| PathId::parse(id));
+                let replaced = replaced.collect::<Result<Vec<_>, _>>()?;
+                let mut change = read_change(definition)?;
+                capacity.keep_programs(&scheduler, &mut change, &replaced);
+                of_change(capacity, &scheduler, &change, lacks_room_for_member)
             }
             RoomQuestion::Run { framework_id, job } => {
-                // The scheduler refuses it with a better message.
-                let Ok((job, _)) = tepui_formats::job(job, export.taken_at) else {
-                    return Ok(RoomAnswer::default());
-                };
-                let verdict = capacity.run(&FrameworkId::new(framework_id)?, &job)?;
-                let waits = |all: &[Shortfall]| {
-                    format!("Does not fit now: a run would wait. {}", all[0].why)
-                };
-                let fits = "Fits: there is room for a run now.";
-                Ok(RoomAnswer::of(verdict, fits, waits))
+                let scheduler = FrameworkId::new(framework_id)?;
+                of_run(capacity, export, &scheduler, job, earlier_jobs)
             }
-            RoomQuestion::Drain(ids) => of_drain(&capacity, export, ids),
+            RoomQuestion::Drain(ids) => of_drain(capacity, export, ids),
+            RoomQuestion::After(earlier, question) => {
+                let mut jobs = Vec::new();
+                for definition in earlier {
+                    let is_job = tepui_formats::is_job(definition);
+                    let scheduler = question.scheduler(export, is_job)?;
+                    if !is_job {
+                        let mut change = read_change(definition)?;
+                        // Only the room that it takes in the end matters.
+                        capacity.keep_programs(&scheduler, &mut change, &[]);
+                        capacity.assume(&scheduler, &change)?;
+                    } else if let Some(job) = read_job(export, &scheduler, definition) {
+                        if runs_at_once(definition) {
+                            capacity.assume_run(&scheduler, &job)?;
+                        }
+                        jobs.push(job);
+                    }
+                }
+                question.ask(capacity, export, &jobs)
+            }
         }
+    }
+
+    /// The scheduler of an earlier definition in the same file.
+    fn scheduler(&self, export: &Export, is_job: bool) -> Result<FrameworkId, Failure> {
+        match self {
+            RoomQuestion::App { framework_id, .. } | RoomQuestion::Group { framework_id, .. }
+                if !is_job =>
+            {
+                return Ok(FrameworkId::new(framework_id)?);
+            }
+            RoomQuestion::Run { framework_id, .. } if is_job => {
+                return Ok(FrameworkId::new(framework_id)?);
+            }
+            _ => {}
+        }
+        let all = export.frameworks.iter().filter(|one| match is_job {
+            true => one.jobs().is_some(),
+            false => one.apps().is_some(),
+        });
+        match &Vec::from_iter(all.filter_map(|one| one.info.id.clone()))[..] {
+            [only] => Ok(only.clone()),
+            _ => Err("the definitions before it in the file have no single scheduler".into()),
+        }
+    }
+}
+
+fn runs_at_once(job: &Value) -> bool {
+    let is_set = |key: &str| !matches!(&job[key], Value::Null | Value::Bool(false));
+    !["schedule", "parents", "manual", "disabled"]
+        .into_iter()
+        .any(is_set)
+}
+
+fn jobs_of<'a>(export: &'a Export, scheduler: &FrameworkId) -> Option<&'a Jobs> {
+    let mut frameworks = export.frameworks.iter();
+    let own = frameworks.find(|one| one.info.id.as_ref() == Some(scheduler));
+    own?.jobs()
+}
+
+fn read_job(export: &Export, scheduler: &FrameworkId, definition: &Value) -> Option<Job> {
+    let size = jobs_of(export, scheduler).and_then(|jobs| jobs.default_size);
+    tepui_formats::job_with_size(definition, size, export.taken_at).ok()
+}
+
+fn of_run(
+    capacity: &Capacity<'_>,
+    export: &Export,
+    scheduler: &FrameworkId,
+    definition: &Value,
+    earlier: &[Job],
+) -> Result<RoomAnswer, Failure> {
+    // The scheduler refuses it with a better message.
+    let Some(job) = read_job(export, scheduler, definition) else {
+        return Ok(RoomAnswer::default());
+    };
+    if let Some(jobs) = jobs_of(export, scheduler)
+        && !export.gaps.contains(&Gap::HiddenJobs)
+        && let Err(why) = jobs.check_parents(&job, earlier)
+    {
+        return Ok(RoomAnswer {
+            fits: Some(false),
+            sentence: Some(format!("The scheduler would refuse it: {why}.")),
+        });
+    }
+    let waits = |all: &[Shortfall]| format!("Does not fit now: a run would wait. {}", all[0].why);
+    let fits = "Fits: there is room for a run now.";
+    Ok(RoomAnswer::of(capacity.run(scheduler, &job)?, fits, waits))
+}
+
+fn read_change(definition: &Value) -> Result<Change, Failure> {
+    match tepui_formats::app_or_group(definition) {
+        Ok((change, _)) => Ok(change),
+        Err(_) => Err("the definition cannot be read".into()),
     }
 }
 
@@ -164,13 +285,38 @@ fn of_app(
     if !replaces && count <= present {
         return Ok(RoomAnswer::default());
     }
-    let prediction = capacity.predict(scheduler, &change, true)?;
+    of_change(capacity, scheduler, &change, lacks_room)
+}
+
+fn of_change(
+    capacity: &mut Capacity<'_>,
+    scheduler: &FrameworkId,
+    change: &Change,
+    otherwise: fn(&[Shortfall]) -> String,
+) -> Result<RoomAnswer, Failure> {
+    let prediction = match capacity.predict(scheduler, change, true) {
+        Err(Error::Refused(tepui_services::Error::TooManyDeployments(most))) => {
+            return Ok(RoomAnswer {
+                fits: Some(false),
+                sentence: Some(format!(
+                    "Does not fit now: the scheduler allows {} at once. Wait until one ends.",
+                    counted(most, "deployment")
+                )),
+            });
+        }
+        other => other?,
+    };
     if prediction.instances == 0 {
         return Ok(RoomAnswer::default());
     }
     let all = counted(prediction.instances, "instance");
     let fits = format!("Fits: there is room for {all}.");
-    Ok(RoomAnswer::of(prediction.verdict, &fits, lacks_room))
+    Ok(RoomAnswer::of(prediction.verdict, &fits, otherwise))
+}
+
+fn lacks_room_for_member(shortfalls: &[Shortfall]) -> String {
+    let sentences = lacks_room(shortfalls);
+    format!("{sentences} This concerns {}.", shortfalls[0].name)
 }
 
 fn lacks_room(shortfalls: &[Shortfall]) -> String {
@@ -178,9 +324,13 @@ fn lacks_room(shortfalls: &[Shortfall]) -> String {
         wanted,
         missing,
         old,
+        cause,
         why,
         ..
     } = &shortfalls[0];
+    if *cause == Cause::Blocked {
+        return format!("Does not fit: no new instance would serve. {why}");
+    }
     if *old > 0 && missing == wanted {
         return format!(
             "Does not fit: no old instance may end before a new one serves, and no new one can \

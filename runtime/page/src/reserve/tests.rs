@@ -74,8 +74,11 @@ fn an_instance_needs_its_room_on_one_host() {
     let mut deactivated = site(3).export();
     (deactivated.operator.marks).insert(agent_id(2), AgentMark::default());
     assert_eq!(short_in(&deactivated), "h0");
+    assert_eq!(short(&run(site(4), &plain("/api", 1), &[0])), "");
+    // The small instance may get the offer of the only host that has room for the large one.
+    let by_order = Reserve::of(&run(site(3), &plain("/api", 1), &[0]).export());
+    assert_eq!((by_order.hosts.len(), by_order.unchecked_hosts), (0, 1));
     // Both apps would need the same room.
-    assert_eq!(short(&run(site(3), &plain("/api", 1), &[0])), "");
     let tight = run(hosts(&[4, 3]), &plain("/web", 2), &[0]);
     assert_eq!(short(&run(tight, &plain("/api", 2), &[0])), "h0");
 }

@@ -3,7 +3,7 @@
 use super::{AppName, Loss, Reserve};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use tepui_capacity::{Capacity, Name, Outage, STEPS_DEFAULT, Verdict};
+use tepui_capacity::{Capacity, Cause, Name, Outage, STEPS_DEFAULT, Verdict};
 use tepui_core::ids::AgentId;
 use tepui_core::model::AgentInfo;
 use tepui_export::{AgentState, Export};
@@ -64,6 +64,8 @@ impl Reserve {
             };
             match verdict {
                 Some(Verdict::Fits) => {}
+                // Other warnings say why its tasks do not start.
+                Some(Verdict::DoesNotFit(all)) if all[0].cause == Cause::Blocked => {}
                 Some(Verdict::DoesNotFit(_)) => self.upgrades.push(name.into()),
                 Some(Verdict::CannotTell(_)) | None => self.unchecked_apps.push(name.into()),
             }
@@ -111,7 +113,9 @@ fn lose_each(
             Verdict::CannotTell(_) => unchecked += 1,
             Verdict::DoesNotFit(shortfalls) => {
                 // No spare room saves the others.
-                let movable = shortfalls.into_iter().filter(|one| !one.is_tied);
+                let movable = shortfalls
+                    .into_iter()
+                    .filter(|one| one.cause == Cause::Room);
                 let apps = Vec::from_iter(movable.map(|one| (one.name.into(), one.missing)));
                 if !apps.is_empty() {
                     losses.push(Loss { name, apps });

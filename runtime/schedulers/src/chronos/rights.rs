@@ -152,7 +152,7 @@ impl Api {
                 self.require(Action::RunJobs, &status.job().name)
             }
             Request::KillAll => whole(Action::RunJobs),
-            Request::Secrets(_) => whole(Action::Administer),
+            Request::Secrets(_) | Request::StoreSettings { .. } => whole(Action::Administer),
         }
     }
 }

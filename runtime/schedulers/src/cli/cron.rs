@@ -7,7 +7,7 @@ use crate::chronos::{Defaults, Receiver, ReceiverKind, Settings};
 use clap::Args;
 use std::process::ExitCode;
 use std::time::Duration;
-use tepui_jobs::{Config, Jobs};
+use tepui_jobs::{Config, Jobs, Request};
 use tepui_node::cli::Failure;
 
 /// Flags of `tepui cron`.
@@ -114,7 +114,9 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         receivers: flags.receivers()?,
     };
     let router = |instance, _| {
-        crate::secrets::follow(&instance, tepui_jobs::Request::Secrets);
+        crate::secrets::follow(&instance, Request::Secrets);
+        let size = settings.defaults.size();
+        crate::settings::store(&instance, move |term| Request::StoreSettings { term, size });
         crate::chronos::start(&instance, settings)
     };
     super::run::<Jobs>(

@@ -162,7 +162,8 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     let router = |instance, audit| {
         crate::marathon::audit_deletions(&instance, audit);
         crate::secrets::follow(&instance, tepui_services::Request::Secrets);
-        crate::settings::store(&instance);
+        crate::settings::store(&instance, |_| tepui_services::Request::StoreSettings);
+        crate::settings::store_moves(&instance);
         let marathon = crate::marathon::start(instance, settings);
         flags.to_cron().fallback_service(marathon)
     };

@@ -1,10 +1,10 @@
 //! Asks the agents how full the volumes of apps are, and whether their data is missing.
 
 use super::load::agent_address;
-use crate::instance::Instance;
+use crate::instance::{Instance, Leader};
 use futures_util::{StreamExt, stream};
 use serde::Deserialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_http::secure::Expect;
@@ -21,6 +21,8 @@ const AGENT_TIMEOUT: Duration = Duration::from_secs(2);
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 /// The most characters of an agent's text that are kept.
 const TEXT_CHARS_MAX: usize = 500;
+/// The most missing volumes that are stored for predictions.
+const MISSING_MAX: usize = 1000;
 /// A volume that is as full gets an alert.
 const FULL_PERCENT: u64 = 90;
 
@@ -58,6 +60,8 @@ pub struct Measurements {
     statuses: BTreeMap<String, Status>,
     /// The most urgent alert of each app.
     alerts: BTreeMap<PathId, Alert>,
+    /// The keys of the instances' volumes of which some data is missing.
+    missing: BTreeSet<Arc<str>>,
 }
 
 impl Measurements {
@@ -92,6 +96,9 @@ impl Measurements {
                 let name = format!("'{path}' of {} on {host}", app.id);
                 let alert = alert(&name, status);
                 self.alerts.extend(alert.map(|one| (app.id.clone(), one)));
+            }
+            if status.missing.is_some() && self.missing.len() < MISSING_MAX {
+                self.missing.insert(Arc::clone(&view.key));
             }
             self.statuses.insert(id, status.clone());
         }
@@ -137,6 +144,7 @@ impl Monitor {
         let (publish, latest) = watch::channel(Arc::<Measurements>::default());
         let instance = instance.clone();
         tokio::spawn(async move {
+            let mut stored = None;
             while instance.statuses().has_changed().is_ok() {
                 let before = Arc::clone(&publish.borrow());
                 let now = Arc::new(measure(&instance, &before).await);
@@ -146,6 +154,14 @@ impl Monitor {
                         // Its failed launches may have delayed the next one by minutes. The
                         // request fails if the app was destroyed, or another instance leads.
                         let _ = instance.ask(Request::ResetDelay(app.clone())).await;
+                    }
+                }
+                let leader = instance.statuses().borrow().leader.clone();
+                if let Leader::This { term } = leader {
+                    let current = Some((term, now.missing.clone()));
+                    let request = Request::StoreMissingVolumes(now.missing.clone());
+                    if stored != current && instance.ask(request).await.is_ok() {
+                        stored = current;
                     }
                 }
                 sleep(INTERVAL).await;

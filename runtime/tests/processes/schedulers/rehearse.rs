@@ -2,6 +2,7 @@
 
 use super::pages::{file, run, says};
 use crate::support::cluster::Cluster;
+use crate::support::until;
 use serde_json::json;
 
 /// The scheduler waits for no uptime, so only a program that serves at once causes no outage.
@@ -76,7 +77,10 @@ fn a_program_that_has_just_crashed_leaves_no_verdict() {
     let service = site.service(&["--task_min_uptime=0"]);
     let master = &site.masters[0].api;
     master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
-    let app = json!({ "id": "once", "cmd": "sleep 3; exit 1", "cpus": 0.1, "mem": 32 });
+    // With this factor, no crash counts as a repeated one.
+    let app = json!({
+        "id": "once", "cmd": "sleep 3; exit 1", "cpus": 0.1, "mem": 32, "backoffFactor": 1,
+    });
     service.api.post("/v2/apps", &app).expect(201);
     service.api.until("/v2/apps/once", "it runs again", |all| {
         let app = &all["app"];
@@ -85,4 +89,96 @@ fn a_program_that_has_just_crashed_leaves_no_verdict() {
     let words = ["rehearse", "--scale=/once=2", "--force", "--runs=1"];
     let (code, out, errors) = run(&site, &words);
     assert_eq!(code, 7, "{out}{errors}");
+}
+
+#[test]
+fn further_instances_of_a_version_that_keeps_failing_do_not_fit() {
+    let site = Cluster::start(1, 1);
+    let service = site.service(&[]);
+    let master = &site.masters[0].api;
+    master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
+    let app = json!({ "id": "bad", "cmd": "exit 1", "cpus": 0.1, "mem": 32 });
+    service.api.post("/v2/apps", &app).expect(201);
+    service.api.until("/v2/apps/bad", "it has failed", |all| {
+        all["app"]["lastTaskFailure"].is_object()
+    });
+    let preview = says(&site, &["scale", "bad", "2", "--force", "--dry-run"]);
+    assert!(preview.contains("no new instance would serve"), "{preview}");
+    let words = [
+        "rehearse",
+        "--scale=/bad=2",
+        "--force",
+        "--runs=1",
+        "--within=1min",
+    ];
+    let (code, out, errors) = run(&site, &words);
+    assert_eq!(code, 1, "{out}{errors}");
+}
+
+#[test]
+fn predictions_count_earlier_definitions_and_the_flags_of_schedulers() {
+    let site = Cluster::start(1, 1);
+    let service = site.service(&["--max_running_deployments=1"]);
+    let _cron = site.cron(&["--mesos_task_cpu=5"]);
+    let master = &site.masters[0].api;
+    master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
+    master.until("/tepui/v1/jobs", "the scheduler is found", |_| true);
+    let verdicts = |definitions: serde_json::Value| -> Vec<bool> {
+        let out = says(&site, &["run", &file(&site, &definitions), "--dry-run"]);
+        let lines = out.lines().map(str::trim);
+        let lines = lines.filter(|line| line.starts_with("Fits") || line.contains("not fit"));
+        lines.map(|line| line.starts_with("Fits")).collect()
+    };
+    // The agent has 8 CPUs.
+    let app = |id: &str, cpus: u32| json!({ "id": id, "cmd": "sleep 600", "cpus": cpus });
+    let job = json!({ "name": "report", "command": "true", "disk": 1 });
+    until("the masters have the flags of both schedulers", || {
+        (verdicts(json!([app("/a", 4), job])) == [true, false]).then_some(())
+    });
+    assert_eq!(verdicts(json!([app("/a", 3), job])), [true, true]);
+    assert_eq!(verdicts(json!([app("/a", 5), app("/b", 5)])), [true, false]);
+    let group = |cpus| json!({ "id": "/g", "apps": [app("/g/a", cpus), app("/g/b", cpus)] });
+    assert_eq!([verdicts(group(4)), verdicts(group(5))], [[true], [false]]);
+    let both = file(&site, &json!([app("/a", 4), job]));
+    assert_eq!(run(&site, &["rehearse", &both, "--runs=1"]).0, 1);
+
+    service.api.post("/v2/apps", &app("/waits", 9)).expect(201);
+    assert_eq!(verdicts(app("/a", 1)), [false]);
+    let (code, out, _) = run(&site, &["rehearse", &file(&site, &app("/a", 1))]);
+    assert!(code == 1 && out.contains("allows 1 deployment"), "{out}");
+}
+
+#[test]
+fn a_file_is_rehearsed_in_turn_and_a_queued_job_may_take_freed_room() {
+    let site = Cluster::start(1, 1);
+    let _service = site.service(&["--task_min_uptime=0", "--task_drain_time=0"]);
+    let _cron = site.cron(&[]);
+    let master = &site.masters[0].api;
+    master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
+    master.until("/tepui/v1/jobs", "the scheduler is found", |_| true);
+    let app = |id: &str, cpus: u32| {
+        let strategy = json!({ "minimumHealthCapacity": 0 });
+        json!({ "id": id, "cmd": "sleep 600", "cpus": cpus, "upgradeStrategy": strategy })
+    };
+    let rehearse = |definitions: serde_json::Value| {
+        let path = file(&site, &definitions);
+        run(&site, &["rehearse", &path, "--runs=1", "--within=1min"])
+    };
+    // The agent has 8 CPUs.
+    says(&site, &["run", &file(&site, &app("/old", 6))]);
+    assert_eq!(rehearse(json!([app("/old", 1), app("/new", 6)])).0, 0);
+    assert_eq!(rehearse(json!([app("/new", 6), app("/old", 1)])).0, 1);
+
+    let orphan = json!({ "name": "child", "command": "true", "parents": ["nobody"] });
+    let (code, _, errors) = rehearse(orphan.clone());
+    assert!(code == 2 && errors.contains("nobody"), "{errors}");
+    let preview = says(&site, &["run", &file(&site, &orphan), "--dry-run"]);
+    assert!(preview.contains("would refuse it"), "{preview}");
+
+    assert_eq!(rehearse(app("/old", 7)).0, 0);
+    let job = json!({ "name": "large", "command": "sleep 600", "cpus": 5, "epsilon": "PT1H" });
+    says(&site, &["run", &file(&site, &job)]);
+    until("the rehearsal knows of the queued run", || {
+        (rehearse(app("/old", 7)).0 == 7).then_some(())
+    });
 }

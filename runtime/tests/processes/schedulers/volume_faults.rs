@@ -100,6 +100,19 @@ fn an_app_waits_for_a_disk_that_is_not_mounted() {
     assert!(says(&site.0, &["why", "/db"]).contains("Mount its disk"));
     assert!(says(&site.0, &["volumes"]).contains("missing"));
     assert!(site.0.agents[0].log_text().contains(&problem));
+    let preview = until("predictions know of the missing data", || {
+        let preview = says(&site.0, &["scale", "db", "1", "--dry-run"]);
+        preview.contains("Does not fit").then_some(preview)
+    });
+    assert!(preview.contains("persistent volume on"), "{preview}");
+    let (code, out, _) = run(
+        &site.0,
+        &["rehearse", "--scale=/db=1", "--runs=1", "--within=1min"],
+    );
+    assert!(
+        code == 1 && out.contains("volume of /db is missing"),
+        "{out}"
+    );
 
     let message = site.fail_to_start(&service.api);
     assert!(message.contains(&problem), "{message}");

@@ -2,26 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tepui_capacity::{JOB_KINDS_MAX, job_agents};
 use tepui_core::ids::AgentId;
-use tepui_core::model::TaskState;
 use tepui_core::resources::Role;
 use tepui_core::time::Wall;
-use tepui_definitions::{Condition, existing_instances};
+use tepui_definitions::{Condition, Defects, defects, existing_instances};
 use tepui_export::{Agent, AgentState, Export, Framework, Scheduler};
 use tepui_jobs::Job;
 use tepui_plan::cluster::Machine;
+use tepui_services::placement::Reliability;
 use tepui_services::{App, AppView, PathId, Services, VolumeState};
-use tepui_workload::{Census, Constraint};
+use tepui_workload::Census;
 
 /// The most agents of a rehearsal. Larger ones take minutes, and more memory than most computers
 /// have.
 const AGENTS_MAX: usize = 5_000;
-
-/// Jobs of further sizes and constraints are not examined, because each visits all agents.
-const JOB_KINDS_MAX: usize = 1000;
-
-/// For this long after the crash of a task, its version counts as failing.
-const FAILURE_MEMORY: Duration = Duration::from_secs(60);
 
 /// An app of the cluster.
 pub struct Service {
@@ -30,8 +25,8 @@ pub struct Service {
     pub homes: Vec<usize>,
     /// How many of them serve.
     pub serving: u32,
-    /// Whether some of its instances fail their checks, or keep ending.
-    pub is_failing: bool,
+    /// Of each version in which its tasks may start.
+    pub reliability: Vec<Reliability>,
     /// The longest time for which one of its instances has run without serving.
     pub starting_for: Duration,
     /// Whether it does nothing unless it is changed, or loses a host.
@@ -68,6 +63,7 @@ pub struct Cluster {
     pub services: Option<Services>,
     pub apps: BTreeMap<String, Service>,
     pub jobs: Vec<JobPlaces>,
+    pub defects: Defects,
     /// Sentences about what is left out.
     pub notes: Vec<String>,
 }
@@ -81,8 +77,8 @@ pub fn choose_scheduler(
     selector: &str,
     usual: &str,
 ) -> Result<(), String> {
-    let all = export.frameworks.iter_mut();
-    let mut all = Vec::from_iter(all.filter(|one| one.scheduler.as_ref().is_some_and(is_of_kind)));
+    let all = export.frameworks.iter();
+    let all = Vec::from_iter(all.filter(|one| one.scheduler.as_ref().is_some_and(is_of_kind)));
     if selector.is_empty() && all.len() <= 1 {
         return Ok(());
     }
@@ -97,7 +93,11 @@ pub fn choose_scheduler(
             _ => format!("there is no scheduler {selector}: `tepui frameworks` lists them"),
         });
     }
-    for other in all.iter_mut().filter(|one| !is_wanted(one)) {
+    let is_other =
+        |one: &Framework| one.scheduler.as_ref().is_some_and(is_of_kind) && !is_wanted(one);
+    (export.add_waiting_apps(&|framework, _| is_other(framework)))
+        .map_err(|why| why.to_string())?;
+    for other in export.frameworks.iter_mut().filter(|one| is_other(one)) {
         other.scheduler = None;
     }
     Ok(())
@@ -140,6 +140,7 @@ impl Cluster {
             agent_ids,
             apps: BTreeMap::new(),
             jobs: Vec::new(),
+            defects: Defects::default(),
             notes: Vec::new(),
         };
         cluster.add_apps();
@@ -170,12 +171,18 @@ impl Cluster {
         Duration::from_millis(millis.try_into().unwrap_or(0))
     }
 
-    /// A program that keeps crashing can run at the moment of the copy.
-    fn has_just_failed(&self, view: &AppView) -> bool {
-        view.last_failure.as_ref().is_some_and(|failure| {
-            failure.state == TaskState::Failed
-                && failure.version >= view.definition.version
-                && self.age(failure.at) < FAILURE_MEMORY
+    /// Whether an app with `count` instances waits for no further one.
+    fn has_all(&self, view: &AppView, count: usize) -> bool {
+        let app = &view.definition.app;
+        if !app.every_agent || app.instances == 0 {
+            return count == view.instances as usize;
+        }
+        let census = Census::new(&app.constraints);
+        let covered = BTreeSet::from_iter(view.tasks.values().map(|task| &task.agent.id));
+        self.export.agents.iter().all(|(id, agent)| {
+            covered.contains(id)
+                || !self.export.takes_tasks(id)
+                || !census.matches(&tepui_workload::Agent::of_info(id, &agent.info))
         })
     }
 
@@ -190,9 +197,10 @@ impl Cluster {
         let unattached: BTreeSet<PathId> = unattached
             .map(|one| one.definition.app.id.clone())
             .collect();
+        let answers = |id: &AgentId| self.export.answers(id);
         let mut apps = BTreeMap::new();
         for view in services.apps(&PathId::root()) {
-            let (mut homes, mut serving, mut is_unhealthy) = (Vec::new(), 0, false);
+            let (mut homes, mut serving) = (Vec::new(), 0);
             let mut starting_for = Duration::ZERO;
             for one in view.tasks.keys().filter_map(|id| existing.get(id)) {
                 homes.extend(self.machine_of(&one.task.agent.id));
@@ -203,18 +211,17 @@ impl Cluster {
                     }
                     (Condition::Starting | Condition::Failing, _) => {}
                 }
-                is_unhealthy |= one.task.health.iter().any(|one| one.alive == Some(false));
             }
-            let (app, wanted) = (&view.definition.app, view.instances as usize);
-            let is_complete = serving == view.tasks.len() && (app.every_agent || serving == wanted);
+            let app = &view.definition.app;
+            let is_complete = serving == view.tasks.len() && self.has_all(&view, serving);
             let is_steady = is_complete
                 && view.deployment.is_none()
                 && !unattached.contains(&app.id)
                 && !homes.iter().any(|machine| self.is_leaving(*machine));
             let service = Service {
-                is_failing: is_unhealthy
-                    || self.has_just_failed(&view)
-                    || (!is_complete && services.has_launch_delay(&app.id)),
+                reliability: (services.launched_versions(&app.id).iter())
+                    .map(|one| services.reliability(&one.app, self.export.taken_at, &answers))
+                    .collect(),
                 starting_for,
                 is_steady,
                 serving: serving as u32,
@@ -223,50 +230,24 @@ impl Cluster {
             };
             apps.insert(app.id.to_string(), service);
         }
+        self.defects = defects(&self.export, services);
         self.apps = apps;
     }
 
     fn add_jobs(&mut self) {
-        let Some((role, jobs)) = self.jobs_role().zip(self.framework_of_jobs()) else {
-            return;
-        };
-        let mut open = Vec::new();
-        for (machine, id) in self.agent_ids.iter().enumerate() {
-            let agent = self.agent(machine);
-            if agent.state == AgentState::Connected && !self.export.operator.marks.contains_key(id)
-            {
-                let described = tepui_workload::Agent::of_info(id, &agent.info);
-                open.push((
-                    machine,
-                    described,
-                    agent.info.resources.allocatable_to(role),
-                ));
-            }
-        }
-        let (mut kinds, mut places) = (BTreeSet::new(), Vec::new());
-        for job in jobs.jobs().unwrap_or_default() {
-            let constraints = Vec::from_iter(job.constraints.iter().map(Constraint::parts));
-            if job.disabled || !kinds.insert((job.cpus, job.mem, job.disk, constraints)) {
-                continue;
-            }
-            if kinds.len() > JOB_KINDS_MAX {
-                break;
-            }
-            let census = Census::new(&job.constraints);
-            let needs = [("cpus", job.cpus), ("mem", job.mem), ("disk", job.disk)];
-            let fitting = open.iter().filter(|(_, agent, resources)| {
-                census.matches(agent) && needs.iter().all(|(name, n)| resources.scalar(name) >= *n)
-            });
-            places.push(JobPlaces {
-                job: job.clone(),
-                machines: fitting.map(|(machine, ..)| *machine).collect(),
+        let mut jobs = Vec::new();
+        for one in job_agents(&self.export) {
+            let machines = one.agents.iter().filter_map(|id| self.machine_of(id));
+            jobs.push(JobPlaces {
+                job: one.job.clone(),
+                machines: machines.collect(),
             });
         }
-        if kinds.len() > JOB_KINDS_MAX {
+        if jobs.len() == JOB_KINDS_MAX {
             let note = format!("Only {JOB_KINDS_MAX} different sizes of jobs are examined.");
             self.notes.push(note);
         }
-        self.jobs = places;
+        self.jobs = jobs;
     }
 
     pub fn framework_of_apps(&self) -> Option<&Framework> {

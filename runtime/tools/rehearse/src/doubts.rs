@@ -2,11 +2,15 @@
 
 use crate::change::Change;
 use crate::cluster::{Cluster, Service};
+use crate::rivals;
 use std::collections::BTreeSet;
+use tepui_capacity::{Doubt, Name, UsedNetworks};
 use tepui_core::resources::Role;
-use tepui_export::{Export, Gap, Task};
+use tepui_export::{AgentState, Export, Gap, Task};
 use tepui_formats::TaskIdParts;
+use tepui_page::text::counted;
 use tepui_services::App;
+use tepui_services::placement::Reliability;
 use tepui_workload::DiskKind;
 
 /// Whether a secret that an export does not list does not exist.
@@ -60,8 +64,12 @@ pub fn find(cluster: &Cluster, change: &Change, runs: usize) -> Vec<String> {
     doubts.extend(unknown_apps(cluster, &is_removed));
     doubts.extend(job_after_upgrade(cluster, change));
     doubts.extend(unlisted_secrets(cluster, change));
+    doubts.extend(unused_network(cluster, change));
+    doubts.extend(rivals::doubt(cluster, change, &Vec::from_iter(seeds())));
     for service in concerned {
         doubts.extend(failing(change, service));
+        doubts.extend(awaited_host(cluster, service));
+        doubts.extend(lost_canary(cluster, service, &is_removed));
     }
     doubts
 }
@@ -103,16 +111,59 @@ fn job_after_upgrade(cluster: &Cluster, change: &Change) -> Option<String> {
 fn failing(change: &Change, service: &Service) -> Option<String> {
     let id = service.app().id.as_str();
     let is_shrunk = |app: &App| app.instances <= service.serving && !change.removes_hosts();
+    if service.serving == 0 && !change.orders.after.contains_key(id) && !change.starts_first {
+        // It has nothing to lose, and no drain waits for its replacements.
+        return None;
+    }
     let is_restarted = change.orders.restart.iter().any(|other| other == id);
     let starts_none = change.orders.after.get(id).is_some_and(is_shrunk) && !is_restarted;
     let starts_current = !change.orders.new_versions.contains(id) && !starts_none;
     // Failed checks do not count during the grace period, so only the time shows them.
     let is_late = service.starting_for > change.programs.healthy_after[1];
-    ((service.is_failing || is_late) && starts_current).then(|| {
-        format!(
-            "Instances of {id} fail or do not serve, so further ones may too: see `tepui why {id}`."
-        )
-    })
+    // The runs have simulated a version of which all tasks fail.
+    let is_unknown = service.reliability.contains(&Reliability::Mixed)
+        || (is_late && !service.reliability.contains(&Reliability::Fails));
+    (is_unknown && starts_current).then(|| Doubt::Failures(name(service)).to_string())
+}
+
+fn name(service: &Service) -> Name {
+    Name {
+        id: service.app().id.to_string(),
+        scheduler: String::new(),
+    }
+}
+
+/// After an election, masters wait longer for an agent than a simulated one would.
+fn awaited_host(cluster: &Cluster, service: &Service) -> Option<String> {
+    let listed = &cluster.framework_of_apps()?.tasks;
+    let task = service.view.tasks.values().find(|task| {
+        let agent = cluster.export.agents.get(&task.agent.id);
+        agent.is_some_and(|agent| agent.state == AgentState::Silent)
+            && !listed.iter().any(|one| one.agent_id == task.agent.id)
+    })?;
+    Some(Doubt::SilentHost(name(service), task.agent.hostname.clone()).to_string())
+}
+
+/// The runs count instances, and do not ask whether the upgrade can still be promoted.
+fn lost_canary(
+    cluster: &Cluster,
+    service: &Service,
+    is_removed: &dyn Fn(usize) -> bool,
+) -> Option<String> {
+    service.view.deployment.as_ref()?;
+    let tasks = service.view.tasks.values();
+    let mut new = tasks.filter(|task| !task.is_outdated);
+    let is_hit = new.any(|task| cluster.machine_of(&task.agent.id).is_some_and(is_removed));
+    let has_canaries = service.app().rollout.canaries > 0;
+    (is_hit && has_canaries).then(|| Doubt::OpenDeployment(name(service)).to_string())
+}
+
+fn unused_network(cluster: &Cluster, change: &Change) -> Option<String> {
+    let mut networks = UsedNetworks::default();
+    networks.add(cluster.services.as_ref()?);
+    let mut apps = change.orders.after.values().filter(|app| app.instances > 0);
+    let doubt = apps.find_map(|app| networks.doubt(app))?;
+    Some(doubt.to_string())
 }
 
 /// The scheduler refuses a service port that a hidden app has.
@@ -168,6 +219,12 @@ pub fn obstacle(cluster: &Cluster, change: &Change) -> Option<String> {
         return Some(format!(
             "is refused, because a deployment of {id} is open. Wait for its end, or add --force to \
              both commands."
+        ));
+    }
+    if let Some(most) = change.orders.exceeds_deployments {
+        return Some(format!(
+            "is refused, because the scheduler allows {} at once (--max_running_deployments).",
+            counted(most, "deployment")
         ));
     }
     let mut drained = change

@@ -7,7 +7,7 @@
 //! | `cluster` | that export, with its apps, jobs and hosts |
 //! | `flags`, `file`, `change` | what the user asks |
 //! | `scenario` | one run as a scenario, which is all that the simulator receives |
-//! | `doubts` | what cannot be told |
+//! | `doubts`, `rivals` | what cannot be told |
 //! | `runs`, `rehearsal` | runs seeds, and finds the smallest run that goes wrong |
 //! | `remedies`, `words` | what would help; the sentences |
 
@@ -20,6 +20,7 @@ mod file;
 mod flags;
 mod rehearsal;
 mod remedies;
+mod rivals;
 mod runs;
 mod scenario;
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use crate::change::Change;
 use crate::cluster::Cluster;
 use crate::scenario::{self, Stage};
+use crate::words;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -186,11 +187,22 @@ impl Player<'_> {
                     true => format!("fails, and undoes itself. {}", one.why),
                     false => format!("fails. {}", one.why),
                 });
+        let mut wrong = wrong(outcome, world, failure, &apps);
+        // The scheduler would quote the exit status of a simulated program.
+        if let Some(Wrong::NotDone(why)) = &mut wrong {
+            for (id, Serving { at_end, wanted, .. }) in &apps {
+                if at_end < wanted
+                    && let Some(defect) = words::defect(&cluster.defects, id)
+                {
+                    *why = format!("{id}: {at_end} of {wanted} instances serve. {defect}");
+                }
+            }
+        }
         Played {
             seed,
             returned: returned.map(|one| one.why.clone()),
             last_change: last_change.since(begin),
-            wrong: wrong(outcome, world, failure, &apps),
+            wrong,
             took: end.since(begin.min(end)).saturating_sub(change.aftermath()),
             events: outcome.events,
             apps,

@@ -181,17 +181,19 @@ impl Stage<'_> {
         let (change, orders) = (self.change, &self.change.orders);
         let [begin, drain, _] = change.times(self.seed);
         let mut steps = Vec::new();
-        let definitions = Vec::from_iter(orders.definitions.iter().filter_map(written).flatten());
-        if !definitions.is_empty() {
-            let deploy = json!({ "definitions": definitions, "behave": self.behave(true) });
-            steps.push(step(begin, "deploy", deploy));
-        }
         for app in &orders.restart {
             steps.push(step(begin, "restart_app", json!(app)));
         }
         for (app, instances) in &orders.scale {
             let scale = json!({ "app": app, "instances": instances });
             steps.push(step(begin, "scale", scale));
+        }
+        for (index, definitions) in orders.definitions.iter().filter_map(written).enumerate() {
+            let mut deploy = json!({ "definitions": definitions, "behave": self.behave(true) });
+            if index > 0 {
+                deploy["waits"] = true.into();
+            }
+            steps.push(step(begin, "deploy", deploy));
         }
         if !change.drain.machines.is_empty() {
             let mut order = json!({ "drain": agents(change.drain.machines.iter().copied()) });

@@ -7,6 +7,7 @@ use crate::scenario::{jobs, simulated};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tepui_core::words::by_number;
+use tepui_definitions::Defects;
 use tepui_export::{AgentState, Gap};
 use tepui_page::text::{counted, ended};
 use tepui_services::{App, PathId};
@@ -219,6 +220,9 @@ pub fn assumed(cluster: &Cluster, change: &Change, run: &Played) -> Vec<String> 
             (true, _) => "The new version never serves.".into(),
         });
     }
+    if orders_start_unseen(cluster, change) {
+        all.push("A version of which no task runs now works, unless its tasks have failed.".into());
+    }
     let floors = run.apps.iter().filter(|(_, serving)| serving.floor > 0);
     let floors: Vec<String> = floors
         .map(|(id, one)| format!("{} of {id}", one.floor))
@@ -253,10 +257,18 @@ pub fn assumed(cluster: &Cluster, change: &Change, run: &Played) -> Vec<String> 
     ));
     all.push("Masters and schedulers do not fail.".into());
     all.extend(adaptive(cluster, change, run));
+    all.extend((run.apps.keys()).filter_map(|id| defect(&cluster.defects, id)));
     all.extend(cluster.export.gaps.iter().map(Gap::to_string));
     all.extend(cluster.notes.iter().cloned());
     all.extend(other_work(cluster, change, run.seed));
     all
+}
+
+/// Whether an app without instances is scaled or restarted.
+fn orders_start_unseen(cluster: &Cluster, change: &Change) -> bool {
+    let scaled = change.orders.scale.iter().map(|(id, _)| id);
+    let mut named = scaled.chain(&change.orders.restart);
+    named.any(|id| cluster.apps.get(id).is_some_and(|one| one.homes.is_empty()))
 }
 
 /// What the rehearsal does in place of a user, and of the load.
@@ -273,8 +285,10 @@ fn adaptive(cluster: &Cluster, change: &Change, run: &Played) -> Vec<String> {
         Some(some(&Vec::from_iter(ids.map(|id| &**id)))).filter(|names| !names.is_empty())
     };
     let manual = names(&|app| {
-        let is_new = orders.new_versions.contains(app.id.as_str());
-        is_new && app.rollout.canaries > 0 && app.rollout.auto_promote.is_none()
+        let id = app.id.as_str();
+        let is_upgraded = orders.new_versions.contains(id)
+            || (cluster.apps.get(id)).is_some_and(|one| one.view.deployment.is_some());
+        is_upgraded && app.rollout.canaries > 0 && app.rollout.auto_promote.is_none()
     });
     let promoted = manual.map(|ids| {
         format!("Canaries of {ids} are promoted as soon as they serve. You need `tepui promote`.")
@@ -282,6 +296,22 @@ fn adaptive(cluster: &Cluster, change: &Change, run: &Played) -> Vec<String> {
     let scaled = names(&|app| app.autoscale.is_some())
         .map(|ids| format!("No load is simulated, so autoscale keeps the instances of {ids}."));
     promoted.into_iter().chain(scaled).collect()
+}
+
+/// Why the tasks of an app fail in the cluster, and so in the runs.
+pub fn defect(defects: &Defects, id: &str) -> Option<String> {
+    let mut volumes = defects.missing_volumes.iter();
+    if volumes.any(|key| PathId::of_volume(key).is_some_and(|app| app.as_str() == id)) {
+        return Some(format!(
+            "The data of a volume of {id} is missing: see `tepui volumes`."
+        ));
+    }
+    let mut apps = defects.versions.keys();
+    apps.any(|app| app.as_str() == id).then(|| {
+        format!(
+            "All tasks of a version of {id} fail now, so further ones do: see `tepui why {id}`."
+        )
+    })
 }
 
 fn other_work(cluster: &Cluster, change: &Change, seed: u64) -> Vec<String> {

@@ -23,8 +23,12 @@ impl BadHosts {
     pub fn apply(&self, process: &Process, program: &mut Program) {
         let until = self.0.get(&process.host);
         if until.is_some_and(|until| process.started < *until) {
-            program.exit = Some((process.started + process.delay + FAILS_AFTER, 1));
-            program.healthy.start = Duration::MAX;
+            fail_at_once(process, program);
         }
     }
+}
+
+pub(super) fn fail_at_once(process: &Process, program: &mut Program) {
+    program.exit = Some((process.started + process.delay + FAILS_AFTER, 1));
+    program.healthy.start = Duration::MAX;
 }

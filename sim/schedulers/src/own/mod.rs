@@ -9,7 +9,9 @@ mod jobs;
 mod overlaps;
 mod requests;
 
-pub use apps::{AppOrder, AppScript, AppSettings, Condition, Existing, ExistingInstances, refusal};
+pub use apps::{
+    AppOrder, AppScript, AppSettings, Condition, Defects, Existing, ExistingInstances, refusal,
+};
 pub use jobs::{JobScript, JobSettings, JobVersion};
 
 use std::collections::BTreeMap;

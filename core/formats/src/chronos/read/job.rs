@@ -14,7 +14,7 @@ use core::time::Duration;
 use serde_json::Value;
 use tepui_core::resources::Scalar;
 use tepui_core::time::Wall;
-use tepui_jobs::{Counters, Job, JobName, Post, Schedule, Trigger};
+use tepui_jobs::{Counters, DefaultSize, Job, JobName, Post, Schedule, Trigger};
 use tepui_jobs::{parse_duration, parse_time};
 use tepui_workload::{Constraint, Fetch};
 
@@ -38,6 +38,28 @@ impl Default for Defaults {
             mem: 128.0,
             disk: 256.0,
             epsilon: Duration::from_secs(60),
+        }
+    }
+}
+
+impl Defaults {
+    /// The amounts, as the scheduler stores them.
+    #[must_use]
+    pub fn size(&self) -> DefaultSize {
+        let scalar = |amount: f64| Scalar::from_f64(amount).unwrap_or(Scalar::MAX);
+        DefaultSize {
+            cpus: scalar(self.cpus),
+            mem: scalar(self.mem),
+            disk: scalar(self.disk),
+        }
+    }
+
+    pub(crate) fn with_size(size: DefaultSize) -> Defaults {
+        Defaults {
+            cpus: size.cpus.to_f64(),
+            mem: size.mem.to_f64(),
+            disk: size.disk.to_f64(),
+            ..Defaults::default()
         }
     }
 }

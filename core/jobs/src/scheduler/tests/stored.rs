@@ -14,6 +14,7 @@ fn the_schema_only_grows() {
     tracer.trace::<Record>("result/");
     tracer.trace::<Unwanted>("unwanted/");
     tracer.trace::<UsedIds>("deleted/");
+    tracer.trace::<(u64, DefaultSize)>("settings");
     let schema = tracer.schema(Some(wire::VERSION));
     schema.pin(env!("CARGO_MANIFEST_DIR"));
 }

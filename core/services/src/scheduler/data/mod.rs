@@ -240,12 +240,23 @@ impl Services {
         } else if self.catalog.app(id).is_none() {
             Some(DataHold::Removed)
         } else {
-            let searching = self.data.search.open_since().map(DataHold::Searching);
-            self.dispute_of(id).or(searching)
+            self.hold_of_volumes(id)
         };
         if let Some(service) = self.services.get_mut(id) {
             service.set_data_hold(hold);
         }
+    }
+
+    /// Whether the search after a rescue is open. Apps with volumes start no task until its end.
+    #[must_use]
+    pub fn is_searching(&self) -> bool {
+        self.data.search.is_open()
+    }
+
+    /// What keeps the tasks of an app from starting, if that has volumes.
+    pub(super) fn hold_of_volumes(&self, id: &PathId) -> Option<DataHold> {
+        let searching = self.data.search.open_since().map(DataHold::Searching);
+        self.dispute_of(id).or(searching)
     }
 
     /// The hold for the disputed volume of an app that was found last.

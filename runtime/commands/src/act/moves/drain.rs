@@ -81,7 +81,7 @@ fn stuck(
     Ok(stuck)
 }
 
-/// The sentences of the preview, and whether all replacements have room.
+/// The sentences of the preview, and whether all instances get a replacement.
 fn effects(
     mut survey: Survey,
     services: &[Service],
@@ -107,6 +107,7 @@ fn effects(
         let name = app.map_or(&running.task.name, |app| &app.status.id);
         names.entry(outcome).or_default().push(name);
     }
+    let strands_volume = names.contains_key(&Outcome::HasVolume);
     let sentences = names.into_iter().map(|(outcome, names)| {
         let count = counted(names.len(), "tasks");
         format!("{}: {count} ({}).", outcome.sentence(), some_of(names))
@@ -115,7 +116,10 @@ fn effects(
     if let Err(why) = &stuck {
         sentences.push(format!("Cannot tell whether the replacements fit. {why}"));
     }
-    (sentences, stuck.ok().map(|all| all.is_empty()))
+    (
+        sentences,
+        stuck.ok().map(|all| all.is_empty() && !strands_volume),
+    )
 }
 
 /// Deactivates the agents, moves the tasks of apps, and then makes `drain`. Returns whether the

@@ -26,6 +26,9 @@ pub struct Common {
     /// The file that the definition is from.
     #[arg(skip)]
     source: Option<String>,
+    /// In a dry run: the definitions before this one in its file.
+    #[arg(skip)]
+    earlier: Vec<serde_json::Value>,
 }
 
 /// Flags of changes that take time.
@@ -298,20 +301,26 @@ fn make(
         consent,
         of,
         source,
+        earlier,
     }: &Common,
     force: bool,
 ) -> Result<Option<Done>, Failure> {
-    let mut planned: Planned = send(
-        session,
-        change,
-        of,
-        json!({ "force": force, "dry_run": true }),
-    )?;
+    let alone = json!({ "force": force, "dry_run": true });
+    let mut planned: Planned = if earlier.is_empty() {
+        send(session, change, of, alone)?
+    } else {
+        let after = json!({ "force": force, "dry_run": true, "earlier": earlier });
+        // A master of 0.2.0 rejects that key.
+        send(session, change, of, after).or_else(|_| send(session, change, of, alone))?
+    };
     match source {
         _ if !planned.preview.needs_file() => {}
         Some(file) => planned.preview.rehearse[1].clone_from(file),
         // A single command has no file that could be rehearsed.
         None => planned.preview.rehearse.clear(),
+    }
+    if force && !planned.preview.rehearse.is_empty() {
+        planned.preview.rehearse.push("--force".into());
     }
     for warning in planned.warning.iter().chain(&planned.hints) {
         session.hint(format_args!("{}", session.shown(warning)));

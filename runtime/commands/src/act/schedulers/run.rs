@@ -62,7 +62,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
 fn run_file(session: &mut Session<'_, '_>, file: &Path, flags: &Flags) -> Result<(), Failure> {
     let changes = read(file)?.into_iter().map(|one| with_user(one, flags));
     let changes: Vec<Change> = changes.collect();
-    let common = Common {
+    let mut common = Common {
         source: (file != "-").then(|| file.display().to_string()),
         ..flags.common.clone()
     };
@@ -79,6 +79,14 @@ fn run_file(session: &mut Session<'_, '_>, file: &Path, flags: &Flags) -> Result
         if deploy(session, change, &common, flags.patience)? && index + 1 < changes.len() {
             let text = "the later definitions are not deployed: promote, and run the file again";
             return Err(Failure::new(code::FAILED, text));
+        }
+        if let Change::PutApp { definition }
+        | Change::PutPod { definition }
+        | Change::PutGroup { definition }
+        | Change::PutJob { definition } = change
+            && common.consent.dry_run
+        {
+            common.earlier.push(definition.clone());
         }
     }
     Ok(())

@@ -31,11 +31,21 @@ struct Sent {
     dry_run: bool,
     expect: String,
     typed: Option<String>,
+    /// For a dry run: the definitions that are deployed before this change.
+    earlier: Vec<Value>,
 }
 
 fn from_json(body: &str) -> Result<(Change, Sent), serde_json::Error> {
     let mut fields: Map<String, Value> = serde_json::from_str(body)?;
-    let beside = ["framework", "force", "dry_run", "expect", "typed"].into_iter();
+    let beside = [
+        "framework",
+        "force",
+        "dry_run",
+        "expect",
+        "typed",
+        "earlier",
+    ]
+    .into_iter();
     let beside: Value = beside.filter_map(|key| fields.remove_entry(key)).collect();
     let change = serde_json::from_value(fields.into())?;
     Ok((change, serde_json::from_value(beside)?))
@@ -62,6 +72,7 @@ fn from_form(context: &Context<'_>) -> Result<(Change, Sent), serde_json::Error>
         dry_run: context.request.method == Method::Get || body.get("confirmed") != "yes",
         expect: body.get("expect").to_string(),
         typed: Some(body.get("typed").trim().to_string()),
+        earlier: Vec::new(),
     };
     Ok((serde_json::from_value(fields.into())?, sent))
 }
@@ -99,6 +110,9 @@ pub fn change(context: &Context<'_>) -> Result<Answer, Refusal> {
                 }));
             }
         };
+        if !sent.earlier.is_empty() {
+            preview.ask_after(sent.earlier.clone());
+        }
         if let Some(need) = preview.add_room(context) {
             return Ok(need);
         }

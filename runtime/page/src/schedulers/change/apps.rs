@@ -146,9 +146,9 @@ fn say_effects(
         other => other.clone(),
     };
     say_steps(plan, dry_run, same, current)?;
-    let replaces = replaces(dry_run)?;
+    let replaced = replaced(dry_run)?;
     match same {
-        Change::PutApp { definition } if replaces => {
+        Change::PutApp { definition } if !replaced.is_empty() => {
             volumes::say_resizing(plan, &as_app(&old), definition);
             rollout::say_course(plan, &id, definition);
         }
@@ -165,7 +165,7 @@ fn say_effects(
         }
         _ => {}
     }
-    super::fit::of_app(plan, to, change, (current, replaces));
+    super::fit::of_app(plan, to, change, (current, replaced));
     Ok(())
 }
 
@@ -209,11 +209,12 @@ fn set_instances(definition: &mut Value, count: &Value) {
     }
 }
 
-/// Whether a dry run replaces instances.
-fn replaces(dry_run: &Reply) -> Result<bool, Refusal> {
+/// The apps whose instances a dry run replaces.
+fn replaced(dry_run: &Reply) -> Result<Vec<String>, Refusal> {
     let DryRun { steps } = dry_run.read()?;
-    let mut actions = steps.iter().flat_map(|step| &step.actions);
-    Ok(actions.any(|one| one.action == "RestartApplication"))
+    let actions = steps.into_iter().flat_map(|step| step.actions);
+    let restarts = actions.filter(|one| one.action == "RestartApplication");
+    Ok(restarts.map(|one| one.app).collect())
 }
 
 /// Whether a change that ends all instances needs no `--force`. The deployment of an app that

@@ -5,13 +5,13 @@ use crate::act::{AppQuestion, RoomQuestion};
 use crate::schedulers::{Connection, absolute};
 use serde_json::Value;
 
-/// `current` is the app that the change names, or null. `replaces` is whether its instances are
-/// replaced. Call this after the scheduler's dry run, which limits the size of constraints.
+/// `current` is the app that the change names, or null. `replaced` are the apps whose instances
+/// are replaced. Call this after the scheduler's dry run, which limits the size of constraints.
 pub(super) fn of_app(
     plan: &mut Plan,
     to: &Connection<'_>,
     change: &Change,
-    (current, replaces): (&Value, bool),
+    (current, replaced): (&Value, Vec<String>),
 ) {
     let id = absolute(change.name());
     let (arguments, question) = match change {
@@ -21,14 +21,21 @@ pub(super) fn of_app(
         }
         Change::Restart { .. } => (vec!["--restart".into(), id.clone()], AppQuestion::Restart),
         Change::PutApp { definition } | Change::PutPod { definition } => {
-            let question = if replaces || current.is_null() {
+            let question = if !replaced.is_empty() || current.is_null() {
                 AppQuestion::Define(definition.clone())
             } else {
                 AppQuestion::Adjust(definition.clone())
             };
             (vec!["FILE".into()], question)
         }
-        Change::PutGroup { .. } => return rehearse(plan, to, vec!["FILE".into()]),
+        Change::PutGroup { definition } => {
+            rehearse(plan, to, vec!["FILE".into()]);
+            return plan.planned.preview.ask_for_room(RoomQuestion::Group {
+                framework_id: to.framework().id.to_string(),
+                definition: definition.clone(),
+                replaced,
+            });
+        }
         _ => return,
     };
     rehearse(plan, to, arguments);

@@ -11,11 +11,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::time::{Now, Time};
-use tepui_definitions::{each_app, refusal};
+use tepui_definitions::refusal;
+use tepui_export::{Framework, Gap};
 use tepui_formats::is_job;
 use tepui_jobs::Job;
 use tepui_node::cli::Failure;
-use tepui_services::{App, AppChange, Change, Changed, Mode, PathId, Reply, Request, Services};
+use tepui_services::{
+    App, AppChange, Change, Changed, Error, Mode, PathId, Reply, Request, Services,
+};
 
 /// The command of an app whose program differs from the current one.
 const NEW_PROGRAM: &str = "new program";
@@ -37,6 +40,8 @@ pub struct Orders {
     pub new_versions: BTreeSet<String>,
     /// The changed apps that another deployment locks.
     pub locked: BTreeSet<String>,
+    /// The scheduler's limit on open deployments, if that is reached.
+    pub exceeds_deployments: Option<usize>,
 }
 
 struct Planner<'a> {
@@ -127,7 +132,7 @@ impl Orders {
     /// Edits the [`Orders::only_definition`].
     pub fn edit(&mut self, edit: &dyn Fn(&mut App)) {
         for change in &mut self.definitions {
-            each_app(change, &mut |app| {
+            change.each_app(&mut |app| {
                 edit(app);
                 self.after.get_mut(app.id.as_str()).map(edit);
             });
@@ -153,13 +158,18 @@ impl Planner<'_> {
             wall: self.cluster.export.taken_at,
         };
         let request = Request::Change {
-            change,
+            change: change.clone(),
             force: true,
             dry_run,
         };
         match services.on_request(now, request, &mut Step::default()) {
             Ok(Reply::Changed(changed)) => Ok(changed),
             Ok(_) => unreachable!("a change has this reply"),
+            // The change itself is valid, so a dry run shows its effects.
+            Err(Error::TooManyDeployments(most)) => {
+                self.orders.exceeds_deployments = Some(most);
+                self.ask(change, true)
+            }
             Err(error) => Err(refusal(&error)),
         }
     }
@@ -183,6 +193,10 @@ impl Planner<'_> {
                 }
                 (Some(before), Some(after)) if before.app.same_tasks(&after.app) => {}
                 _ => drop(orders.new_versions.insert(id)),
+            }
+            // The scheduler lacks it if it has refused the deployment.
+            if let Some(after) = &difference.after {
+                (orders.after).insert(difference.id.to_string(), App::clone(&after.app));
             }
             named.push(difference.id.clone());
         }
@@ -209,7 +223,7 @@ impl Planner<'_> {
         // The rules for commands and variables can only be checked before these are removed.
         self.ask(change.clone(), true)?;
         let mut named = Vec::new();
-        each_app(&mut change, &mut |app| {
+        change.each_app(&mut |app| {
             let program = app.take_program();
             let is_same = self.programs.and_then(|all| all.get(app.id.as_str())) == Some(&program);
             let current = self.cluster.apps.get(app.id.as_str()).filter(|_| is_same);
@@ -223,9 +237,15 @@ impl Planner<'_> {
 
     fn define_job(&mut self, definition: &Value) -> Result<(), String> {
         self.cluster.jobs_role().ok_or_else(no_scheduler)?;
-        let read = tepui_formats::job(definition, self.cluster.export.taken_at);
-        let (job, _) = read.map_err(|error| error.to_string())?;
+        let size = (self.cluster.framework_of_jobs()).and_then(|one| one.jobs()?.default_size);
+        let read = tepui_formats::job_with_size(definition, size, self.cluster.export.taken_at);
+        let job = read.map_err(|error| error.to_string())?;
         job.validate().map_err(|error| error.to_string())?;
+        if let Some(jobs) = self.cluster.framework_of_jobs().and_then(Framework::jobs)
+            && !self.cluster.export.gaps.contains(&Gap::HiddenJobs)
+        {
+            (jobs.check_parents(&job, &[])).map_err(|error| error.to_string())?;
+        }
         match self.orders.job.replace(tepui_export::without_program(&job)) {
             Some(_) => Err("a rehearsal has at most one job: put the others in other files".into()),
             None => Ok(()),

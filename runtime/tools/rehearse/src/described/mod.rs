@@ -76,7 +76,10 @@ pub fn export(copy: &Value) -> Result<Export, String> {
             let apps = listed_apps(&copy["apps"], &mut tasks, &mut executors)?;
             export.secrets = adopt::apps(&mut framework, &apps, &mut hosts)?;
         } else if has("jobs", page) {
-            framework.scheduler = Some(Scheduler::Jobs(jobs(&copy["jobs"])?));
+            framework.scheduler = Some(Scheduler::Jobs(tepui_export::Jobs {
+                definitions: jobs(&copy["jobs"])?,
+                default_size: None,
+            }));
         }
         add_work(&mut framework, &tasks, &executors, &mut hosts)?;
         export.frameworks.push(framework);

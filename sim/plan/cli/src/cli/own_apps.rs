@@ -5,7 +5,7 @@ use crate::report::Headline;
 use crate::report::words::{count, first_of};
 use std::collections::BTreeMap;
 use std::process::ExitCode;
-use tepui_capacity::{Capacity, Doubt, Outage, STEPS_DEFAULT, Shortfall};
+use tepui_capacity::{Capacity, Cause, Doubt, Outage, STEPS_DEFAULT, Shortfall};
 use tepui_core::ids::AgentId;
 use tepui_export::Gap;
 use tepui_plan::PlanError;
@@ -193,6 +193,9 @@ impl OwnApps {
 
     fn failure(&self, loss: &str, shortfalls: &[Shortfall]) -> String {
         let apps = shortfalls.iter().map(|one| {
+            if one.cause == Cause::Job {
+                return format!("the job {} cannot run", one.name);
+            }
             let left = one.wanted - one.missing;
             format!("{} has {left} of {} instances", one.name, one.wanted)
         });

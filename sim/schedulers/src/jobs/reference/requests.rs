@@ -83,7 +83,8 @@ impl Reference {
             Request::MarkSuccess { .. }
             | Request::Kill { .. }
             | Request::KillAll
-            | Request::Secrets(_) => {}
+            | Request::Secrets(_)
+            | Request::StoreSettings { .. } => {}
         }
         errors
     }
@@ -167,6 +168,7 @@ impl Reference {
                 });
             }
             Request::Secrets(versions) => self.secrets = versions.clone(),
+            Request::StoreSettings { .. } => {}
         }
         self.inform_children();
         done

@@ -132,8 +132,10 @@ impl AppUsers {
         }
         while self.start.is_done()
             && self.requests.is_empty()
-            && let Some((index, since)) = self.changes.due.pop_front()
+            && let Some(&(index, since)) = self.changes.due.front()
+            && (self.changes.open.is_empty() || !self.script.waiting_steps.contains(&index))
         {
+            self.changes.due.pop_front();
             self.begin_step(cx, leader, index, since);
         }
         let mut afters = running

@@ -9,7 +9,7 @@ mod serving;
 mod start;
 
 pub use changes::refusal;
-pub use existing::{Condition, Existing, ExistingInstances};
+pub use existing::{Condition, Defects, Existing, ExistingInstances};
 
 use super::Agenda;
 use super::requests::{RETRY, Requests};
@@ -20,7 +20,7 @@ use programs::Programs;
 use serde::{Deserialize, Serialize};
 use serving::Serving;
 use start::Start;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
@@ -33,7 +33,7 @@ use tepui_services::{
 };
 use tepui_sim::replicated::{Cue, Finding, Process, ReplicatedLogic, Users};
 use tepui_sim::scenario::Behaviour;
-use tepui_workload::SecretVersions;
+use tepui_workload::{Agent, SecretVersions};
 
 type Context<'a> = tepui_sim::replicated::Context<'a, Services>;
 
@@ -52,10 +52,16 @@ pub struct AppScript {
     pub placed: BTreeMap<PathId, Vec<String>>,
     /// The instances that run at the beginning; `None` unless the run begins with a copy.
     pub existing: Option<ExistingInstances>,
+    /// What makes tasks fail in that copy.
+    pub defects: Defects,
+    /// The agents of that copy that take tasks.
+    pub open_agents: Vec<Agent>,
     /// How the programs of the first definitions behave.
     pub behave: BTreeMap<PathId, Behaviour>,
     /// The steps, by their index in the scenario.
     pub steps: BTreeMap<usize, AppOrder>,
+    /// The steps that begin only when the deployments of earlier ones are done.
+    pub waiting_steps: BTreeSet<usize>,
     /// The secrets that the definitions name.
     pub secrets: SecretVersions,
     /// What the API would say about settings that have no effect.
@@ -176,7 +182,8 @@ impl Users for AppUsers {
     fn new(settings: &AppSettings, rng: Rng) -> AppUsers {
         let mut programs = Programs::default();
         for existing in settings.script.existing.iter().flat_map(BTreeMap::values) {
-            programs.on_launch(&existing.task);
+            // It has opened its volumes already. Its condition says whether it works.
+            programs.on_launch(&existing.task, &Defects::default());
         }
         AppUsers {
             script: Arc::clone(&settings.script),
@@ -232,7 +239,9 @@ impl Users for AppUsers {
                 Some(cause) if task.state() == TaskState::Killing => {
                     cx.note(|| format!("the scheduler kills {}. {}", task.id, cause.explanation()));
                 }
-                None if task.reported == TaskState::Staging => self.programs.on_launch(&task),
+                None if task.reported == TaskState::Staging => {
+                    self.programs.on_launch(&task, &self.script.defects);
+                }
                 _ => {}
             },
             Output::Event(_, Event::DeploymentSucceeded(_)) => self.proceed(cx),
@@ -308,11 +317,15 @@ impl Users for AppUsers {
     }
 
     fn missing(&self, cx: &Context<'_>) -> Option<String> {
-        let is_idle = self.requests.is_empty() && self.changes.due.is_empty();
+        let not_accepted = || "a change has not been accepted yet".to_owned();
+        // A step that waits is explained by the deployment before it.
+        let is_due = |(index, _): &(usize, Duration)| !self.script.waiting_steps.contains(index);
+        let is_idle = self.requests.is_empty() && !self.changes.due.front().is_some_and(is_due);
         (self.start.missing(cx))
-            .or_else(|| (!is_idle).then(|| "a change has not been accepted yet".into()))
+            .or_else(|| (!is_idle).then(not_accepted))
             .or_else(|| self.moves.missing(cx))
-            .or_else(|| self.serving.unsettled(cx))
+            .or_else(|| self.serving.unsettled(cx, &self.script))
+            .or_else(|| (!self.changes.due.is_empty()).then(not_accepted))
     }
 
     fn shortfall(&self, cx: &Context<'_>, app: &str) -> Option<String> {

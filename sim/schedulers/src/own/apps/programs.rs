@@ -1,6 +1,7 @@
 //! Simulates the programs of apps, and answers their checks.
 
-use super::{AppScript, AppUsers, Condition, Context, Due};
+use super::{AppScript, AppUsers, Condition, Context, Defects, Due};
+use crate::own::bad_hosts::fail_at_once;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,15 +24,27 @@ pub(super) struct Programs {
     known: BTreeMap<PathId, Vec<(Arc<App>, Behaviour)>>,
     /// For a definition that is not known yet, if a step has deployed the app.
     newest: BTreeMap<PathId, Behaviour>,
-    /// The definitions of the tasks whose processes have not started, each with the index of its
-    /// container in a pod.
-    launched: BTreeMap<TaskId, (Arc<App>, usize)>,
+    /// The tasks whose processes have not started.
+    launched: BTreeMap<TaskId, Launched>,
+}
+
+#[derive(Debug)]
+struct Launched {
+    app: Arc<App>,
+    /// The index of its container in a pod.
+    container: usize,
+    is_defective: bool,
 }
 
 impl Programs {
-    pub fn on_launch(&mut self, task: &Task) {
-        for (index, id) in task.mesos_ids().into_iter().enumerate() {
-            (self.launched).insert(id, (Arc::clone(&task.definition.app), index));
+    pub fn on_launch(&mut self, task: &Task, defects: &Defects) {
+        for (container, id) in task.mesos_ids().into_iter().enumerate() {
+            let launched = Launched {
+                app: Arc::clone(&task.definition.app),
+                container,
+                is_defective: defects.concern(task),
+            };
+            self.launched.insert(id, launched);
         }
     }
 
@@ -91,7 +104,8 @@ impl AppUsers {
     pub(super) fn start_program(&mut self, cx: &mut Context<'_>, process: &Process) {
         let task_id = &Task::instance_of(&process.task.task_id);
         let launched = self.programs.launched.remove(&process.task.task_id);
-        let (app, container) = launched.expect("a launch is released together with its event");
+        let launched = launched.expect("a launch is released together with its event");
+        let (app, container) = (launched.app, launched.container);
         let behaviour = self.programs.behaviour(&self.script, &app);
         let command = (app.pod.as_ref()).map_or(&app.cmd, |pod| &pod.containers[container].cmd);
         let script = command.as_deref().and_then(|line| Script::parse(line).ok());
@@ -113,6 +127,9 @@ impl AppUsers {
             program.healthy.start = Duration::MAX;
         } else if is_placed {
             program.healthy.start = cx.now();
+        }
+        if launched.is_defective {
+            fail_at_once(process, &mut program);
         }
         self.faults.apply(&app.id, process, &mut program);
         if let Some((mut policy, timeout)) = agent_check(&app, container, is_placed) {

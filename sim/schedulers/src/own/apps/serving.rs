@@ -1,7 +1,7 @@
 //! Counts the instances that really serve, whatever the scheduler assumes.
 
 use super::{AppScript, AppUsers, Context};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
@@ -9,6 +9,7 @@ use tepui_services::{AppView, PathId, Services, Task};
 use tepui_sim::node::NodeIndex;
 use tepui_sim::replicated::{Finding, Process};
 use tepui_sim::units::show_duration;
+use tepui_workload::Census;
 
 /// A failure names so many apps.
 const APPS_SHOWN: usize = 3;
@@ -69,12 +70,24 @@ pub(super) struct Serving {
     counts_agents: bool,
 }
 
-/// Whether an app on every agent waits for room on some of them.
-fn lacks_agents(cx: &Context<'_>, view: &AppView) -> bool {
+/// Whether an app on every agent waits for room on an agent that takes tasks.
+fn lacks_agents(cx: &Context<'_>, view: &AppView, script: &AppScript) -> bool {
     let app = &view.definition.app;
-    let leader = cx.leader().zip(cx.leader_now());
-    app.every_agent
-        && leader.is_some_and(|(leader, now)| leader.queue_entry(now, &app.id).is_some())
+    if !app.every_agent || app.instances == 0 {
+        return false;
+    }
+    let Some((leader, now)) = cx.leader().zip(cx.leader_now()) else {
+        return false;
+    };
+    if leader.queue_entry(now, &app.id).is_none() {
+        return false;
+    }
+    // The queue also counts the agents that an operator has closed.
+    let (usable, census) = (cx.usable_agents(), Census::new(&app.constraints));
+    let covered = BTreeSet::from_iter(view.tasks.values().map(|task| &task.agent.id));
+    script.open_agents.iter().any(|agent| {
+        !covered.contains(&agent.id) && usable.contains_key(&agent.id) && census.matches(agent)
+    })
 }
 
 fn wanted(view: &AppView) -> usize {
@@ -106,11 +119,12 @@ impl Serving {
     }
 
     /// Call this when a run that began with a copy is ready for its steps.
-    pub fn excuse_unsettled(&mut self, cx: &Context<'_>, leader: &Services) {
+    pub fn excuse_unsettled(&mut self, cx: &Context<'_>, leader: &Services, script: &AppScript) {
         for view in leader.apps(&PathId::root()) {
             let id = &view.definition.app.id;
             let count = self.count(id);
-            if count < wanted(&view) || view.deployment.is_some() || lacks_agents(cx, &view) {
+            let waits = count < wanted(&view) || lacks_agents(cx, &view, script);
+            if waits || view.deployment.is_some() {
                 self.excused.insert(id.clone(), count.min(wanted(&view)));
             }
         }
@@ -196,7 +210,7 @@ impl Serving {
     }
 
     /// Describes the apps that are not as they are defined.
-    pub fn unsettled(&self, cx: &Context<'_>) -> Option<String> {
+    pub fn unsettled(&self, cx: &Context<'_>, script: &AppScript) -> Option<String> {
         let leader = cx.leader()?;
         let views = leader.apps(&PathId::root());
         let describe = |count: &dyn Fn(&AppView) -> usize| {
@@ -206,7 +220,7 @@ impl Serving {
                     _ if self.excused.get(id).is_some_and(|least| count >= *least) => return None,
                     Some(_) => ", and its deployment is not done",
                     None if count < wanted => "",
-                    None if self.counts_agents && lacks_agents(cx, view) => {
+                    None if self.counts_agents && lacks_agents(cx, view, script) => {
                         return Some(format!("{id} runs on only {count} agents{}", why(cx, id)));
                     }
                     None => return None,

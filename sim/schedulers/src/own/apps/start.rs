@@ -138,7 +138,7 @@ impl AppUsers {
         if self.start.phase == Phase::Growing {
             self.start.phase = Phase::Done;
             if self.script.existing.is_some() {
-                self.serving.excuse_unsettled(cx, leader);
+                self.serving.excuse_unsettled(cx, leader, &self.script);
             }
             cx.gauge("deployments".into(), 0);
             cx.gauge("placed".into(), 1);

@@ -98,7 +98,7 @@ pub(super) fn read(
         return Ok(BTreeMap::new());
     };
     let damaged = |why| PlanError::Mismatch(format!("{}: {why}", framework.info.name));
-    let mut services = apps.restore(export.taken_at).map_err(damaged)?;
+    let services = apps.restore(export.taken_at).map_err(damaged)?;
     let views = services.apps(&PathId::root());
     let placements = views.iter().map(|view| &view.definition.app.id);
     let placements: Vec<AppPlacement> =

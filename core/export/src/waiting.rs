@@ -1,0 +1,101 @@
+//! Sums up the work that waits for room. Once it is only load, nothing else shows that it would
+//! take the room that a change frees.
+
+use crate::{Export, Framework};
+use alloc::sync::Arc;
+use tepui_core::master::leading::FrameworkPart;
+use tepui_core::registry::SchedulerRecord;
+use tepui_core::resources::Scalar;
+use tepui_core::wire::DecodeError;
+use tepui_services::{PathId, Task, export};
+use tepui_workload::Needs;
+
+impl Export {
+    pub(crate) fn add_waiting(&mut self, needs: &Needs, count: usize) {
+        let amounts = [
+            ("cpus", needs.cpus),
+            ("mem", needs.mem),
+            ("disk", needs.disk),
+            ("gpus", Scalar::from_units(needs.gpus)),
+        ];
+        for (name, amount) in amounts {
+            let room = Scalar::MAX.milli() - self.waiting.milli(name);
+            let milli = amount.milli().saturating_mul(count as i64).min(room);
+            self.waiting.add_milli(&Arc::from(name), milli);
+        }
+    }
+
+    /// Another framework shows only that it wants offers. It counts with one further task like its
+    /// largest, of at least 1 CPU and 128 MiB.
+    pub(crate) fn add_waiting_framework(&mut self, part: &FrameworkPart) {
+        let mut roles = part.info.roles.iter();
+        if !part.connected || roles.all(|role| part.suppressed.contains(role)) {
+            return;
+        }
+        let largest = |name: &str, least: Scalar| {
+            let amounts = part.tasks.iter().map(|one| one.info.resources.scalar(name));
+            amounts.fold(least, Scalar::max)
+        };
+        let needs = Needs {
+            cpus: largest("cpus", Scalar::from_units(1)),
+            mem: largest("mem", Scalar::from_units(128)),
+            ..Needs::default()
+        };
+        self.add_waiting(&needs, 1);
+    }
+
+    /// The successors of the tasks that `tepui rebalance` or `tepui drain --start-first` moves.
+    pub(crate) fn add_waiting_moves(&mut self, record: &SchedulerRecord, part: &FrameworkPart) {
+        let entry = |key: &str| record.entries().get(key).map(|value| &*value.0);
+        let moving = export::stored_moves(entry, record.term().number);
+        if moving.is_empty() {
+            return;
+        }
+        for task in part.tasks.iter().map(|task| &task.info) {
+            if moving.contains(&Task::instance_of(&task.task_id)) {
+                let needs = Needs {
+                    cpus: task.resources.scalar("cpus"),
+                    mem: task.resources.scalar("mem"),
+                    ..Needs::default()
+                };
+                self.add_waiting(&needs, 1);
+            }
+        }
+    }
+
+    /// Adds the missing instances of the apps that `is_left_out` accepts to [`Export::waiting`].
+    /// Call this before these apps become load.
+    ///
+    /// # Errors
+    /// If the entries of a scheduler are invalid.
+    pub fn add_waiting_apps(
+        &mut self,
+        is_left_out: &dyn Fn(&Framework, &PathId) -> bool,
+    ) -> Result<(), DecodeError> {
+        let mut waiting = alloc::vec::Vec::new();
+        for framework in &self.frameworks {
+            let Some(apps) = framework.apps() else {
+                continue;
+            };
+            if !apps.ids().any(|id| is_left_out(framework, &id)) {
+                continue;
+            }
+            let services = apps.restore(self.taken_at)?;
+            for view in services.apps(&PathId::root()) {
+                let id = &view.definition.app.id;
+                let is_complete = view.tasks.len() >= view.instances as usize;
+                if (is_complete && view.deployment.is_none()) || !is_left_out(framework, id) {
+                    continue;
+                }
+                if let Some(app) = services.placement(id) {
+                    let kept = app.instances.iter().filter(|one| !one.is_old).count();
+                    waiting.push((app.needs, app.wanted.saturating_sub(kept)));
+                }
+            }
+        }
+        for (needs, count) in waiting {
+            self.add_waiting(&needs, count);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,131 @@
+//! Judges by an app's present and past tasks whether further tasks of a version would work.
+
+use super::Service;
+use super::backoff::Delay;
+use crate::api::{Outcome, Task};
+use crate::definition::{App, Definition};
+use crate::placement::Reliability;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use tepui_core::ids::AgentId;
+use tepui_core::model::TaskState;
+use tepui_core::time::Wall;
+
+/// A failure counts for this long after its launch delay, even if all instances serve again.
+const FAILURE_MEMORY: Duration = Duration::from_secs(60);
+/// A task counts as working beside failing ones once it has served for this long.
+const STEADY_AFTER: Duration = Duration::from_secs(10);
+
+fn age(then: Wall, now: Wall) -> Duration {
+    Duration::from_millis(now.0.saturating_sub(then.0).max(0).unsigned_abs())
+}
+
+fn is_unhealthy(task: &Task) -> bool {
+    task.health.iter().any(|check| check.alive == Some(false))
+}
+
+/// The last time that a task has ended by itself, or was killed by its checks.
+struct LastEnd<'a> {
+    at: Wall,
+    config: &'a Definition,
+}
+
+impl Service {
+    /// What happens on agents for which `answers` is false says nothing about a program.
+    pub fn reliability(
+        &self,
+        app: &App,
+        now: Wall,
+        answers: &dyn Fn(&AgentId) -> bool,
+    ) -> Reliability {
+        let last_end = self.last_end(answers);
+        let last_end = last_end.filter(|end| app.same_tasks(&end.config.app));
+        let has_missed_deadline = self.has_missed_deadline(app);
+        let all = self.tasks.all().values();
+        if last_end.is_none() && !has_missed_deadline && !all.clone().any(|one| is_unhealthy(one)) {
+            return Reliability::Works;
+        }
+        let own = all.filter(|task| app.same_tasks(&task.definition.app));
+        let own: Vec<_> = own.filter(|task| answers(&task.agent.id)).collect();
+        let mut started = own.iter().filter(|task| task.started_at.is_some());
+        if own.iter().any(|task| is_unhealthy(task)) {
+            if started.all(|task| is_unhealthy(task)) {
+                return Reliability::Fails;
+            }
+            return Reliability::Mixed;
+        }
+        let reliability = match last_end {
+            Some(end) => self.reliability_after(&end, &own, now),
+            None => Reliability::Works,
+        };
+        // It may only have lacked room.
+        let is_unproven = has_missed_deadline && !own.iter().any(|task| task.is_serving());
+        if reliability == Reliability::Works && is_unproven {
+            return Reliability::Mixed;
+        }
+        reliability
+    }
+
+    /// Whether `app` is the active version, and has stayed so after its deployment has failed.
+    fn has_missed_deadline(&self, app: &App) -> bool {
+        self.active.as_ref().is_some_and(|active| {
+            let has_failed = self.setback().is_some_and(|setback| {
+                setback.outcome == Outcome::Failed
+                    && setback.version >= active.last_config_change_at
+            });
+            has_failed && app.same_tasks(&active.app)
+        })
+    }
+
+    /// `own` are the tasks of the configuration whose task has ended.
+    fn reliability_after(&self, end: &LastEnd<'_>, own: &[&Arc<Task>], now: Wall) -> Reliability {
+        let config = end.config.last_config_change_at;
+        let is_steady = |task: &&Arc<Task>| {
+            let uptime = task.started_at.map(|start| age(start, now));
+            task.is_serving() && uptime.is_some_and(|uptime| uptime >= STEADY_AFTER)
+        };
+        let is_healthy = |task: &&Arc<Task>| task.is_healthy() == Some(true);
+        let has_never_served = self.unserved.contains(&config) && !own.iter().any(is_healthy);
+        let delay = self.delay.map(|delay| delay.stored().0).unwrap_or_default();
+        // Each further crash in a row lengthens the delay.
+        let is_repeated = delay > end.config.app.backoff.first;
+        let is_soon_after = |time: Wall| age(end.at, time) < delay + FAILURE_MEMORY;
+        let is_unproven_retry = |task: &&Arc<Task>| {
+            !task.is_serving() && task.staged_at >= end.at && is_soon_after(task.staged_at)
+        };
+        let is_current = is_soon_after(now) || own.iter().any(is_unproven_retry);
+        // An upgrade may be held because its previous version was broken.
+        let is_last_sign = own.is_empty() && self.config() != Some(config);
+        if !own.iter().any(is_steady) && (has_never_served || (is_repeated && is_current)) {
+            Reliability::Fails
+        } else if is_current || is_last_sign {
+            Reliability::Mixed
+        } else {
+            Reliability::Works
+        }
+    }
+
+    fn last_end(&self, answers: &dyn Fn(&AgentId) -> bool) -> Option<LastEnd<'_>> {
+        let failure = self.last_failure.as_deref();
+        // A task that exits with 0 delays the next one, but is not stored as a failure.
+        if let Some((_, at)) = self.delay.map(Delay::stored)
+            && failure.is_none_or(|failure| failure.at < at)
+            && !self.is_held()
+        {
+            let config = self.active.as_deref()?;
+            return Some(LastEnd { at, config });
+        }
+        let failure = failure?;
+        // Other states follow from the loss of an agent.
+        let is_own_fault = matches!(failure.state, TaskState::Failed | TaskState::Killed);
+        if !is_own_fault || !answers(&failure.agent_id) {
+            return None;
+        }
+        let mut launched = self.active.iter().chain(self.fallback());
+        Some(LastEnd {
+            at: failure.at,
+            config: launched.find(|one| one.last_config_change_at <= failure.version)?,
+        })
+    }
+}

@@ -1,0 +1,100 @@
+//! Work that the runs do not simulate, or not at the right time, and that may take the room first.
+
+use crate::change::Change;
+use crate::cluster::{Cluster, Service};
+use tepui_capacity::{Capacity, Doubt, Name, Outage, Verdict};
+use tepui_core::ids::AgentId;
+use tepui_services::{App, AppChange, Change as Request, Mode, PathId, Services};
+
+/// A sentence, if such work leaves a doubt. `seeds` have different losses.
+pub fn doubt(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<String> {
+    let is_searching = (cluster.services.as_ref()).is_some_and(Services::is_searching);
+    let mut changed = change.orders.after.values().filter(|app| app.instances > 0);
+    let mut agents = cluster.export.agents.keys();
+    // The search goes on while an unknown task may run on an agent that is away.
+    if is_searching
+        && let Some(app) = changed.find(|app| app.is_resident())
+        && agents.any(|id| !cluster.export.answers(id))
+    {
+        return Some(rescued(app));
+    }
+    let waiting = cluster
+        .apps
+        .values()
+        .filter(|one| is_searching && one.waits());
+    let mut waiting = waiting.map(Service::app).filter(|app| app.is_resident());
+    let searched = waiting.find(|app| !change.orders.after.contains_key(app.id.as_str()));
+    let hit = other_framework(cluster, change, seeds);
+    if searched.is_none() && hit.is_none() && cluster.export.waiting.is_zero() {
+        return None;
+    }
+    let verdicts = verdicts(cluster, change, seeds)?;
+    if verdicts.contains(&Verdict::CannotTell(Doubt::HiddenLoad)) {
+        return Some(Doubt::HiddenLoad.to_string());
+    }
+    let lacks_room = |verdict: &Verdict| match verdict {
+        Verdict::DoesNotFit(_) => true,
+        Verdict::CannotTell(doubt) => matches!(
+            doubt,
+            Doubt::Order(_) | Doubt::OpenDeployment(_) | Doubt::TooManyApps(_) | Doubt::TooLarge
+        ),
+        Verdict::Fits => false,
+    };
+    if !verdicts.iter().any(lacks_room) {
+        return None;
+    }
+    let restarts = |name| format!("{name} loses tasks, and may take the room for them first.");
+    searched.map(rescued).or(hit.map(restarts))
+}
+
+fn rescued(app: &App) -> String {
+    let name = Name {
+        id: app.id.to_string(),
+        scheduler: String::new(),
+    };
+    Doubt::Rescued(name).to_string()
+}
+
+/// The name of a framework without apps that loses a task.
+fn other_framework<'a>(cluster: &'a Cluster, change: &Change, seeds: &[u64]) -> Option<&'a str> {
+    let is_removed = |id: &AgentId| {
+        let machine = cluster.machine_of(id);
+        machine.is_some_and(|machine| seeds.iter().any(|seed| change.removes(machine, *seed)))
+    };
+    let frameworks = cluster.export.frameworks.iter();
+    let mut others = frameworks.filter(|one| one.apps().is_none());
+    let hit = others.find(|one| one.tasks.iter().any(|task| is_removed(&task.agent_id)))?;
+    Some(&hit.info.name)
+}
+
+/// What the calculation of previews says about each part of the change. It counts all rivals.
+fn verdicts(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<Vec<Verdict>> {
+    let scheduler = cluster.framework_of_apps()?.info.id.as_ref()?;
+    let mut capacity = Capacity::of(&cluster.export).ok()?;
+    let mut requests = change.orders.definitions.clone();
+    for id in &change.orders.restart {
+        requests.push(Request::Restart(PathId::parse(id).ok()?));
+    }
+    for (id, count) in &change.orders.scale {
+        let apps = vec![(PathId::parse(id).ok()?, AppChange::Scale(*count))];
+        let mode = Mode::Update;
+        requests.push(Request::Apps { apps, mode });
+    }
+    let mut verdicts = Vec::new();
+    for request in &requests {
+        verdicts.extend(
+            capacity
+                .predict(scheduler, request, true)
+                .map(|one| one.verdict),
+        );
+    }
+    for seed in seeds.iter().filter(|_| change.removes_hosts()) {
+        let lost = change.lost(*seed);
+        let machines = lost.into_iter().flat_map(|hosts| &hosts.machines);
+        let machines = machines.chain(&change.drain.machines);
+        let agents = Vec::from_iter(machines.map(|one| cluster.agent_ids[*one].clone()));
+        let outage = lost.map_or(Outage::Drain, |_| Outage::Loss);
+        verdicts.push(capacity.outage_of_movable(&agents, outage));
+    }
+    Some(verdicts)
+}
