@@ -113,6 +113,16 @@ impl Schedulers {
         self
     }
 
+    /// Adds a replicated scheduler whose settings a scenario cannot change.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_configured<U: Users>(mut self, name: &str, settings: U::Settings) -> Schedulers {
+        let logic = ReplicatedLogic::new::<U>(settings);
+        let configure = move |_: &Settings| Ok(logic.clone());
+        self.replicated.insert(name.to_owned(), Arc::new(configure));
+        self
+    }
+
     /// Enables the workloads `apps` and `jobs`.
     #[doc(hidden)]
     #[must_use]

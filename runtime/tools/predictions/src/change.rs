@@ -2,12 +2,16 @@
 
 use crate::apps::{Drawn, Kind, pick};
 use crate::cluster::Cluster;
+use crate::state::State;
 use serde_json::{Value, json};
+use std::path::Path;
 use tepui_core::rng::Rng;
+use tepui_export::AgentState;
+use tepui_services::PathId;
 
 /// What an operator does.
 #[derive(Clone, Debug)]
-pub enum Change {
+pub enum Action {
     /// `tepui run` with this app, pod or group.
     Run(Value),
     Scale(String, u32),
@@ -20,54 +24,112 @@ pub enum Change {
     Lose(String),
 }
 
+#[derive(Clone, Debug)]
+pub struct Change {
+    pub action: Action,
+    /// Whether it replaces open deployments.
+    pub force: bool,
+}
+
+/// An action, and the kind of the app that it names. `hosts` are those that still answer.
+fn draw_action(
+    rng: &mut Rng,
+    app: Drawn,
+    may_replace: bool,
+    hosts: &[String],
+) -> (Action, Option<Kind>) {
+    let action = match rng.below(12) {
+        0..=2 if may_replace => Action::Run(app.upgraded(rng)),
+        3 => Action::Restart(app.id),
+        4 | 5 => {
+            let rare = [Kind::MountDisk, Kind::MissingSecret, Kind::EveryAgent];
+            let kind = pick(rng, &[&Kind::USUAL[..], &rare].concat());
+            return (Action::Run(Drawn::new(rng, kind, 9).definition), Some(kind));
+        }
+        6 if app.kind != Kind::TeamRole && rng.chance(1, 2) => {
+            let mut new = Drawn::new(rng, Kind::Plain, 9).definition;
+            new["id"] = "next".into();
+            Action::Run(json!({ "id": app.id.trim_end_matches("/app"), "apps": [new] }))
+        }
+        7 | 8 => {
+            let (host, starts_first) = (pick(rng, hosts), rng.chance(1, 3));
+            return (Action::Drain { host, starts_first }, None);
+        }
+        9 => return (Action::Lose(pick(rng, hosts)), None),
+        _ => Action::Scale(app.id, 1 + rng.below(6) as u32),
+    };
+    (action, Some(app.kind))
+}
+
 impl Change {
-    /// A change, and the kind of the app that it names. `hosts` are those that still answer.
-    pub fn draw(rng: &mut Rng, cluster: &Cluster, hosts: &[String]) -> (Change, Option<Kind>) {
+    /// A change of `cluster`, which is in `state`, and the features of both. `None` if no host
+    /// answers, or the change would only test what a program does that has never been seen to run.
+    pub fn draw(rng: &mut Rng, cluster: &Cluster, state: &State) -> Option<(Change, Vec<String>)> {
+        let agents = state.export.agents.values();
+        let answering = agents.filter(|agent| agent.state == AgentState::Connected);
+        let hosts = Vec::from_iter(answering.map(|agent| agent.info.hostname.clone()));
+        if hosts.is_empty() {
+            return None;
+        }
         let app = pick(rng, &cluster.apps);
-        // No tool can know that the checks of a new version will fail too.
-        let may_replace = cluster.failing.as_ref() != Some(&app.id);
-        let change = match rng.below(12) {
-            0..=2 if may_replace => Change::Run(app.upgraded(rng)),
-            3 if may_replace => Change::Restart(app.id),
-            4 | 5 => {
-                let rare = [Kind::MountDisk, Kind::MissingSecret, Kind::EveryAgent];
-                let kind = pick(rng, &[&Kind::USUAL[..], &rare].concat());
-                let new = Drawn::new(rng, kind, 9);
-                return (Change::Run(new.definition), Some(kind));
-            }
-            6 if app.kind != Kind::TeamRole && rng.chance(1, 2) => {
-                let mut new = Drawn::new(rng, Kind::Plain, 9).definition;
-                new["id"] = "next".into();
-                Change::Run(json!({ "id": app.id.trim_end_matches("/app"), "apps": [new] }))
-            }
-            7 | 8 => {
-                let (host, starts_first) = (pick(rng, hosts), rng.chance(1, 3));
-                return (Change::Drain { host, starts_first }, None);
-            }
-            9 => return (Change::Lose(pick(rng, hosts)), None),
-            _ => Change::Scale(app.id, 1 + rng.below(6) as u32),
-        };
-        (change, Some(app.kind))
+        // No tool can know that the checks of a new version will fail too, or those of an app
+        // without tasks.
+        let is_failing = cluster.failing.as_ref() == Some(&app.id);
+        let view = state.services.app(&PathId::parse(&app.id).ok()?)?;
+        let mut tasks = view.tasks.values();
+        if is_failing && !tasks.any(|task| state.export.answers(&task.agent.id)) {
+            return None;
+        }
+        let (action, kind) = draw_action(rng, app, !is_failing, &hosts);
+        let kind = kind.map(|kind| format!("an app of the kind {kind:?}"));
+        let features = cluster.features.iter().map(ToString::to_string);
+        let names_app = matches!(
+            action,
+            Action::Run(_) | Action::Scale(..) | Action::Restart(_)
+        );
+        let force = names_app && rng.chance(1, 4);
+        Some((Change { action, force }, features.chain(kind).collect()))
     }
 
     /// The step of a scenario that carries it out, without its time.
     pub fn step(&self) -> Value {
-        match self {
-            Change::Run(definition) => json!({ "deploy": { "definitions": [definition] } }),
-            Change::Scale(app, count) => json!({ "scale": { "app": app, "instances": count } }),
-            Change::Restart(app) => json!({ "restart_app": app }),
-            Change::Drain { host, starts_first } => {
+        match &self.action {
+            Action::Run(definition) => json!({ "deploy": { "definitions": [definition] } }),
+            Action::Scale(app, count) => json!({ "scale": { "app": app, "instances": count } }),
+            Action::Restart(app) => json!({ "restart_app": app }),
+            Action::Drain { host, starts_first } => {
                 json!({ "operator": { "drain": host, "start_first": starts_first } })
             }
-            Change::Lose(host) => json!({ "power_cut": host }),
+            Action::Lose(host) => json!({ "power_cut": host }),
         }
+    }
+
+    /// The arguments of `tepui rehearse`. A definition is written to `app.json` in `folder`.
+    pub fn rehearsal(&self, folder: &Path) -> Vec<String> {
+        let mut words = Vec::new();
+        match &self.action {
+            Action::Run(definition) => {
+                let file = folder.join("app.json");
+                std::fs::write(&file, definition.to_string()).expect("it is writable");
+                words.push(file.display().to_string());
+            }
+            Action::Scale(app, count) => words.push(format!("--scale={app}={count}")),
+            Action::Restart(app) => words.push(format!("--restart={app}")),
+            Action::Drain { host, starts_first } => {
+                words.push(format!("--drain={host}"));
+                words.extend(starts_first.then(|| "--start-first".to_owned()));
+            }
+            Action::Lose(host) => words.push(format!("--lose={host}")),
+        }
+        words.extend(self.force.then(|| "--force".to_owned()));
+        words
     }
 
     /// The host that is drained or lost.
     pub fn host(&self) -> Option<&str> {
-        match self {
-            Change::Drain { host, .. } | Change::Lose(host) => Some(host),
-            Change::Run(_) | Change::Scale(..) | Change::Restart(_) => None,
+        match &self.action {
+            Action::Drain { host, .. } | Action::Lose(host) => Some(host),
+            Action::Run(_) | Action::Scale(..) | Action::Restart(_) => None,
         }
     }
 
@@ -75,18 +137,18 @@ impl Change {
     pub fn request(&self) -> Option<tepui_services::Change> {
         use tepui_services::{AppChange, Change as Request, Mode, PathId};
         let path = |id: &str| PathId::parse(id).expect("it was drawn so");
-        Some(match self {
-            Change::Run(json) => {
+        Some(match &self.action {
+            Action::Run(json) => {
                 tepui_formats::app_or_group(json)
                     .expect("it was drawn so")
                     .0
             }
-            Change::Scale(id, count) => Request::Apps {
+            Action::Scale(id, count) => Request::Apps {
                 apps: vec![(path(id), AppChange::Scale(*count))],
                 mode: Mode::Update,
             },
-            Change::Restart(id) => Request::Restart(path(id)),
-            Change::Drain { .. } | Change::Lose(_) => return None,
+            Action::Restart(id) => Request::Restart(path(id)),
+            Action::Drain { .. } | Action::Lose(_) => return None,
         })
     }
 }

@@ -29,8 +29,8 @@ pub struct Cluster {
     pub apps: Vec<Drawn>,
     /// The first definitions.
     pub first: Vec<Value>,
-    /// Further entries of the scenario's workload.
-    pub others: Vec<Value>,
+    /// How many tasks another framework wants.
+    pub other_tasks: u64,
     /// The steps of the history.
     pub steps: Vec<Value>,
     /// The app whose checks fail from now on.
@@ -39,9 +39,15 @@ pub struct Cluster {
     pub features: Vec<&'static str>,
 }
 
-fn agent(rng: &mut Rng, number: usize, has_reservation: bool, is_remote: bool) -> Agent {
+fn agent(
+    rng: &mut Rng,
+    (prefix, number): (&str, usize),
+    has_reservation: bool,
+    is_remote: bool,
+) -> Agent {
     let (cpus, disk) = (pick(rng, &[2, 3, 4, 4]), pick(rng, &[200, 300, 600]));
-    let mut text = format!("cpus:{cpus};mem:3000;disk:{disk};ports:[31000-31060]");
+    let (first, last) = Cluster::PORTS;
+    let mut text = format!("cpus:{cpus};mem:3000;disk:{disk};ports:[{first}-{last}]");
     if has_reservation {
         text += &format!(";cpus({ROLE}):0.75;mem({ROLE}):256");
     }
@@ -62,7 +68,7 @@ fn agent(rng: &mut Rng, number: usize, has_reservation: bool, is_remote: bool) -
     }
     let info = AgentInfo {
         id: AgentId::new(&format!("S{number}")).ok(),
-        hostname: format!("host-{number}"),
+        hostname: format!("{prefix}{number}"),
         ip: String::new(),
         port: 5051,
         resources,
@@ -125,7 +131,13 @@ fn scheduler(rng: &mut Rng) -> Framework {
 }
 
 impl Cluster {
-    pub fn draw(rng: &mut Rng) -> Cluster {
+    /// The first and the last port of each agent.
+    pub const PORTS: (u16, u16) = (31_000, 31_060);
+    /// The resources of each task of the other framework.
+    pub const OTHER_TASK: &str = "cpus:0.5;mem:64";
+
+    /// The names of its hosts are `prefix` and a digit.
+    pub fn draw(rng: &mut Rng, prefix: &str) -> Cluster {
         let count = 2 + rng.below(4) as usize;
         let kinds = Vec::from_iter((0..count).map(|_| pick(rng, &Kind::USUAL)));
         let mut cluster = Cluster {
@@ -138,7 +150,7 @@ impl Cluster {
             hosts: Vec::new(),
             apps: Vec::new(),
             first: vec![json!({ "id": format!("/{TEAM}"), "enforceRole": true, "apps": [] })],
-            others: Vec::new(),
+            other_tasks: 0,
             steps: Vec::new(),
             failing: None,
             features: Vec::new(),
@@ -153,7 +165,7 @@ impl Cluster {
             cluster
                 .features
                 .extend(is_remote.then_some("another region"));
-            let agent = agent(rng, number, has_reservation, is_remote);
+            let agent = agent(rng, (prefix, number), has_reservation, is_remote);
             cluster.hosts.push(agent.info.hostname.clone());
             let id = agent.info.id.clone().expect("it is valid");
             cluster.empty.agents.insert(id, agent);
@@ -164,11 +176,7 @@ impl Cluster {
             cluster.apps.push(app);
         }
         if rng.chance(1, 4) {
-            let (instances, role) = (1 + rng.below(3), json!({ "role": "batch" }));
-            cluster.others.push(json!({ "service": {
-                "name": "other", "instances": instances, "resources": "cpus:0.5;mem:64",
-                "framework": role,
-            }}));
+            cluster.other_tasks = 1 + rng.below(3);
         }
         for at in 0..rng.below(4) {
             cluster.add_history(rng, HISTORY_BEGINS_S + 3 * at);

@@ -1,18 +1,39 @@
 //! Runs seeds, lists each wrong or missing verdict, and prints the counts.
 
-use clap::Parser;
-use std::path::PathBuf;
+use clap::{Args, Parser};
+use std::io;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use tepui_predictions::Results;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tepui_harness::contain::{Contained, contain};
+use tepui_predictions::{Results, Setting, real};
+
+/// Real cases mostly wait, so each core runs several.
+const REAL_CASES_PER_CORE: usize = 5;
 
 /// Compares what tools predict about random changes with what these changes then do.
 #[derive(Parser)]
+enum Command {
+    /// Carries the changes out in the simulator.
+    Simulated(Flags),
+    /// Carries the changes out on real processes of this binary.
+    Real {
+        tepui: PathBuf,
+        #[command(flatten)]
+        flags: Flags,
+    },
+    /// The program of real tasks.
+    #[command(hide = true)]
+    Serve { folder: PathBuf, app: String },
+}
+
+#[derive(Args)]
 struct Flags {
     /// The first seed.
     first: u64,
     /// The last seed.
     last: u64,
-    /// Leaves the files of the last seed in this directory.
+    /// Leaves the files of each seed in this directory.
     #[arg(long)]
     keep: Option<PathBuf>,
     /// Writes the counts to this Markdown file.
@@ -20,39 +41,50 @@ struct Flags {
     report: Option<PathBuf>,
 }
 
-/// Also returns whether all cases could be run.
-fn run(seeds: impl Iterator<Item = u64>, flags: &Flags) -> std::io::Result<(Results, bool)> {
-    let temporary = tempfile::tempdir()?;
+type AddCase<'a> = &'a (dyn Fn(&mut Results, u64, &Path) -> io::Result<()> + Sync);
+
+/// Takes seeds from `next`. Also returns whether all their cases could be run.
+fn run(flags: &Flags, next: &AtomicU64, add: AddCase<'_>) -> io::Result<(Results, bool)> {
     let (mut results, mut is_sound) = (Results::default(), true);
-    for seed in seeds {
-        let kept = flags.keep.as_deref().filter(|_| seed == flags.last);
-        if let Err(why) = results.add(seed, kept.unwrap_or(temporary.path())) {
-            eprintln!("{why}");
+    loop {
+        let seed = next.fetch_add(1, Ordering::Relaxed);
+        if seed > flags.last {
+            return Ok((results, is_sound));
+        }
+        let temporary = tempfile::tempdir()?;
+        let parent = flags.keep.as_deref().unwrap_or(temporary.path());
+        let folder = std::path::absolute(parent.join(seed.to_string()))?;
+        std::fs::create_dir_all(&folder)?;
+        if let Err(why) = add(&mut results, seed, &folder) {
+            eprintln!("Seed {seed} has failed: {why}");
             is_sound = false;
         }
-        if seed % 100 == 0 {
+        if seed.is_multiple_of((flags.last - flags.first) / 20 + 1) {
             eprintln!("Seed {seed} of {} is done.", flags.last);
         }
     }
-    Ok((results, is_sound))
 }
 
-fn main() -> std::io::Result<ExitCode> {
-    let flags = &Flags::parse();
+fn compare(flags: &Flags, setting: Setting, add: AddCase<'_>) -> io::Result<ExitCode> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let (threads, words) = match setting {
+        Setting::Simulated => (cores, "simulated"),
+        Setting::Real => (cores * REAL_CASES_PER_CORE, "real target/debug/tepui"),
+    };
     let (mut results, mut is_sound) = (Results::default(), true);
+    let next = AtomicU64::new(flags.first);
     std::thread::scope(|scope| {
-        let seeds = |core| (flags.first..=flags.last).skip(core).step_by(cores);
-        let start = |core| scope.spawn(move || run(seeds(core), flags));
-        for thread in Vec::from_iter((0..cores).map(start)) {
+        let start = |_| scope.spawn(|| run(flags, &next, add));
+        for thread in Vec::from_iter((0..threads).map(start)) {
             let (more, is_whole) = thread.join().expect("a case has panicked")?;
             results.merge(more);
             is_sound &= is_whole;
         }
-        std::io::Result::Ok(())
+        io::Result::Ok(())
     })?;
     // The planner writes its answers to standard output, so these lines go elsewhere.
     for (tool, score) in &results.scores {
+        let tool = tool.name();
         let lists = [
             ("false fits", &score.false_fits),
             ("false alarms", &score.false_alarms),
@@ -70,11 +102,31 @@ fn main() -> std::io::Result<ExitCode> {
     }
     if let Some(path) = &flags.report {
         let (first, last) = (flags.first, flags.last);
-        let command = format!("cargo run -p tepui-predictions -- {first} {last} --report FILE");
-        std::fs::write(path, results.report(&command))?;
+        let command =
+            format!("cargo run -p tepui-predictions {words} {first} {last} --report FILE");
+        std::fs::write(path, results.report(setting, &command))?;
     }
     Ok(match is_sound {
         true => ExitCode::SUCCESS,
         false => ExitCode::FAILURE,
     })
+}
+
+fn main() -> io::Result<ExitCode> {
+    match Command::parse() {
+        Command::Simulated(flags) => compare(&flags, Setting::Simulated, &|all, seed, folder| {
+            all.add_simulated(seed, folder).map_err(io::Error::other)
+        }),
+        Command::Real { tepui, flags } => {
+            // The tasks of a host that loses its power outlive their agent.
+            if let Contained::Over(code) = contain()? {
+                return Ok(code);
+            }
+            let tepui = tepui.canonicalize()?;
+            compare(&flags, Setting::Real, &|all, seed, folder| {
+                all.add_real(seed, &tepui, folder)
+            })
+        }
+        Command::Serve { folder, app } => real::serve(&folder, &app).map(|()| ExitCode::SUCCESS),
+    }
 }

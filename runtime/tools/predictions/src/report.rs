@@ -1,36 +1,72 @@
 //! Writes the counts as Markdown.
 
-use crate::{RUNS, RUNS_DEFAULT, Results};
+use crate::{OPERATED_EVERY, RUNS, RUNS_DEFAULT, Results, real};
 use std::fmt::Write;
+
+/// Where the changes were carried out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Setting {
+    /// In the simulator.
+    Simulated,
+    /// On real processes.
+    Real,
+}
+
+fn method(setting: Setting) -> String {
+    match setting {
+        Setting::Simulated => format!(
+            "Each seed draws a simulated cluster, its history and a change. The tools predict from \
+             the master's export, and then the change is carried out in that cluster. For one seed \
+             in {OPERATED_EVERY}, the history and the change come from the simulator's random \
+             operator.\n\n\
+             - `rehearse` is the command with {RUNS} runs. If these go well and the change does \
+             not, it gets its default of {RUNS_DEFAULT}. With the random operator, outages during \
+             a change are not measured, so it gets `--at-least 0`.\n\
+             - `--dry-run` is the function that the master calls for it. It counts where it says \
+             anything about room.\n\
+             - `plan what-if` is the command, for the changes that lose a host.\n"
+        ),
+        Setting::Real => format!(
+            "Each seed draws a cluster, its history and a change. A real master, agents and a \
+             scheduler run that history on loopback addresses. The commands predict from the live \
+             cluster, and then the change is carried out. The programs of the tasks record by \
+             themselves whether they serve. A change must be done within {} s.\n\n\
+             - `rehearse` makes {} runs.\n\
+             - `--dry-run` counts where it gives a verdict about room.\n\
+             - `plan what-if` is asked about the changes that lose a host.\n",
+            real::WITHIN.as_secs(),
+            real::RUNS
+        ),
+    }
+}
 
 impl Results {
     /// The report. `command` is the one that has made it.
     #[must_use]
-    pub fn report(&self, command: &str) -> String {
-        let mut text = String::from(
-            "# Predictions beside what happens\n\n\
+    pub fn report(&self, setting: Setting, command: &str) -> String {
+        let place = match setting {
+            Setting::Simulated => "in the simulator",
+            Setting::Real => "on real processes",
+        };
+        let mut text = format!(
+            "# Predictions beside what happens {place}\n\n\
              | tool | changes | went wrong | false \"Fits\" | false alarms | no verdict |\n\
              |---|---:|---:|---:|---:|---:|\n",
         );
         for (tool, score) in &self.scores {
-            let (cases, wrong) = (score.cases, score.wrong);
+            let (tool, cases, wrong) = (tool.name(), score.cases, score.wrong);
             let lists = [&score.false_fits, &score.false_alarms, &score.no_verdict];
             let counts = lists.map(|lines| lines.len().to_string()).join(" | ");
-            let _ = writeln!(text, "| {tool} | {cases} | {wrong} | {counts} |");
+            let _ = writeln!(text, "| `{tool}` | {cases} | {wrong} | {counts} |");
         }
         let _ = write!(
             text,
-            "\nEach seed draws a simulated cluster, its history and a change. The tools predict \
-             from the master's export, and then the change is carried out in that cluster. No \
-             real process runs.\n\n\
-             - `rehearse` is the command with {RUNS} runs. If these go well and the change does \
-             not, it gets its default of {RUNS_DEFAULT}.\n\
-             - `previews` is the calculation behind `--dry-run` and the reserve of `tepui \
-             status`, without these commands.\n\
-             - `plan what-if` is the command, for the changes that lose a host.\n\
-             - The last two promise only room. They are not asked if checks fail, or if an open \
-             deployment or a maintenance refuses the change.\n\n\
-             | the changes that went wrong had | changes |\n|---|---:|\n"
+            "\n{}- The last two promise that instances get a place, not that enough serve \
+             meanwhile. They are not asked about a change that is refused.\n\
+             - No change starts a defective program of which no task has run yet: the tools say \
+             that they assume a working one.\n\n\
+             | the changes that went wrong had | changes |\n|---|---:|\n",
+            method(setting)
         );
         for (feature, count) in &self.wrong_with {
             let _ = writeln!(text, "| {feature} | {count} |");

@@ -1,7 +1,7 @@
-//! Asks the tools.
+//! Asks the tools about a simulated cluster.
 
-use crate::change::Change;
-use crate::truth::WITHIN_S;
+use crate::change::{Action, Change};
+use crate::simulated::WITHIN_S;
 use clap::Parser;
 use std::ffi::OsString;
 use std::path::Path;
@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use tepui_capacity::{Capacity, Outage, Verdict};
 use tepui_export::Export;
+use tepui_page::act::{AppQuestion, RoomQuestion};
 
 /// What a tool says about a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,35 +22,56 @@ pub enum Prediction {
     NoVerdict,
 }
 
+/// A prediction, and the words of the tool.
+pub type Answer = (Prediction, String);
+
+impl Prediction {
+    /// By the exit code of `tepui rehearse`.
+    pub fn of_rehearsal(code: u8) -> Prediction {
+        match code {
+            0 => Prediction::Fits,
+            1 | 2 => Prediction::Wrong,
+            _ => Prediction::NoVerdict,
+        }
+    }
+
+    /// By the field `fits` of a preview.
+    pub fn of_preview(fits: Option<bool>) -> Prediction {
+        match fits {
+            Some(true) => Prediction::Fits,
+            Some(false) => Prediction::Wrong,
+            None => Prediction::NoVerdict,
+        }
+    }
+
+    /// By the exit code of `tepui plan what-if`.
+    pub fn of_plan(code: ExitCode) -> Prediction {
+        if code == ExitCode::SUCCESS {
+            Prediction::Fits
+        } else if code == ExitCode::from(2) {
+            Prediction::Wrong
+        } else {
+            Prediction::NoVerdict
+        }
+    }
+}
+
 #[derive(Parser)]
 struct Arguments {
     #[command(flatten)]
     flags: tepui_rehearse::Flags,
 }
 
-/// Runs `tepui rehearse` on `copy.json` in `folder`. Also returns its answer.
-pub fn rehearse(folder: &Path, change: &Change, runs: u64) -> (Prediction, String) {
-    let path = |name: &str| folder.join(name).display().to_string();
+/// Runs `tepui rehearse` on `copy.json` in `folder`, with further `flags`.
+pub fn rehearse(folder: &Path, change: &Change, flags: &[String]) -> Answer {
     let mut words = vec![
         "rehearse".to_owned(),
-        format!("--from={}", path("copy.json")),
-        format!("--runs={runs}"),
+        format!("--from={}", folder.join("copy.json").display()),
         format!("--within={WITHIN_S}s"),
         "--jobs=1".to_owned(),
     ];
-    match change {
-        Change::Run(definition) => {
-            std::fs::write(path("app.json"), definition.to_string()).expect("it is writable");
-            words.push(path("app.json"));
-        }
-        Change::Scale(app, count) => words.push(format!("--scale={app}={count}")),
-        Change::Restart(app) => words.push(format!("--restart={app}")),
-        Change::Drain { host, starts_first } => {
-            words.push(format!("--drain={host}"));
-            words.extend(starts_first.then(|| "--start-first".to_owned()));
-        }
-        Change::Lose(host) => words.push(format!("--lose={host}")),
-    }
+    words.extend_from_slice(flags);
+    words.extend(change.rehearsal(folder));
     let interrupt: OnceLock<Arc<AtomicBool>> = OnceLock::new();
     let mut answer = String::new();
     let mut say = |line: &str| {
@@ -63,55 +85,61 @@ pub fn rehearse(folder: &Path, change: &Change, runs: u64) -> (Prediction, Strin
     };
     let watch = |flag| drop(interrupt.set(flag));
     match tepui_rehearse::rehearse(&Arguments::parse_from(words).flags, &mut say, &watch) {
-        Ok(0) => (Prediction::Fits, answer),
-        Ok(1) => (Prediction::Wrong, answer),
-        Ok(_) => (Prediction::NoVerdict, answer),
-        Err(failure) if failure.code == 2 => (Prediction::Wrong, failure.message),
-        Err(failure) => (Prediction::NoVerdict, failure.message),
+        Ok(code) => (Prediction::of_rehearsal(code), answer),
+        Err(failure) => (Prediction::of_rehearsal(failure.code), failure.message),
     }
 }
 
-/// Asks the calculation behind `--dry-run`, the previews and the reserve of `tepui status`.
-pub fn preview(export: &Export, change: &Change) -> (Prediction, String) {
-    let mut capacity = Capacity::of(export).expect("the master has made it");
+/// Asks what the master asks for `--dry-run` and for the previews of the web UI. `None` if the
+/// preview says nothing about room, or the change has none.
+pub fn preview(export: &Export, change: &Change) -> Option<Answer> {
     let agents = export.agents.iter();
     let agents = agents.filter(|(_, agent)| Some(&*agent.info.hostname) == change.host());
     let agents = Vec::from_iter(agents.map(|(id, _)| id.clone()));
-    let verdict = match (change, change.request()) {
-        (_, Some(request)) => {
-            let mut frameworks = export.frameworks.iter();
-            let apps = frameworks.find(|one| one.apps().is_some());
-            let id = apps.and_then(|one| one.info.id.as_ref());
-            match capacity.predict(id.expect("it has subscribed"), &request, false) {
-                Ok(prediction) => prediction.verdict,
-                Err(why) => return (Prediction::Wrong, why.to_string()),
-            }
-        }
-        (Change::Drain { starts_first, .. }, _) if *starts_first => {
-            capacity.outage(&agents, Outage::StartFirst)
-        }
-        (Change::Drain { .. }, _) => capacity.outage(&agents, Outage::Drain),
-        _ => capacity.outage(&agents, Outage::Loss),
+    let scheduler = export.frameworks.iter().find(|one| one.apps().is_some())?;
+    let framework_id = scheduler.info.id.as_ref()?.to_string();
+    let of_app = |id: &str, change| RoomQuestion::App {
+        framework_id: framework_id.clone(),
+        id: id.into(),
+        change,
     };
-    let prediction = match verdict {
-        Verdict::Fits => Prediction::Fits,
-        Verdict::DoesNotFit(_) => Prediction::Wrong,
-        Verdict::CannotTell(_) => Prediction::NoVerdict,
+    let question = match &change.action {
+        Action::Run(group) if group["apps"].is_array() => RoomQuestion::Group {
+            framework_id,
+            definition: group.clone(),
+            replaced: Vec::new(),
+        },
+        Action::Run(app) => of_app(app["id"].as_str()?, AppQuestion::Define(app.clone())),
+        Action::Scale(id, count) => of_app(id, AppQuestion::Scale(*count)),
+        Action::Restart(id) => of_app(id, AppQuestion::Restart),
+        Action::Drain { starts_first, .. } if *starts_first => {
+            let capacity = Capacity::of(export).expect("the master has made it");
+            let verdict = capacity.outage(&agents, Outage::StartFirst);
+            let prediction = match verdict {
+                Verdict::Fits => Prediction::Fits,
+                Verdict::DoesNotFit(_) => Prediction::Wrong,
+                Verdict::CannotTell(_) => Prediction::NoVerdict,
+            };
+            return Some((prediction, format!("{verdict:?}")));
+        }
+        Action::Drain { .. } => {
+            RoomQuestion::Drain(agents.iter().map(ToString::to_string).collect())
+        }
+        Action::Lose(_) => return None,
     };
-    (prediction, format!("{verdict:?}"))
+    let answer = question.answer(export);
+    Some((Prediction::of_preview(answer.fits), answer.sentence?))
 }
 
 /// Runs `tepui plan what-if` on `copy.json` in `folder`. It prints its answer itself.
-pub fn what_if(folder: &Path, host: &str) -> Prediction {
+pub fn what_if(folder: &Path, host: &str) -> Answer {
     let words = [
         "what-if".to_owned(),
         format!("--state={}", folder.join("copy.json").display()),
         format!("--lose=host={host}"),
     ];
     let no_master = |_: &str, _: &str| Err("there is no master".to_owned());
-    match tepui_plan_cli::cli::run(words.map(OsString::from), &no_master) {
-        code if code == ExitCode::SUCCESS => Prediction::Fits,
-        code if code == ExitCode::from(2) => Prediction::Wrong,
-        _ => Prediction::NoVerdict,
-    }
+    let code = tepui_plan_cli::cli::run(words.map(OsString::from), &no_master);
+    let prediction = Prediction::of_plan(code);
+    (prediction, format!("{prediction:?}"))
 }

@@ -22,3 +22,4 @@ pub mod model;
 mod simulated;
 
 pub(crate) use simulated::SimulatedOperator;
+pub use simulated::script::{Script, definition, is_broken, overview, services_of};

@@ -12,9 +12,10 @@ use tepui_workload::{Container, ContainerKind, PersistentVolume, Volume, VolumeS
 const PATH: &str = "data";
 const CRASHES: &str = "sleep 0.3; exit 1";
 
-/// Whether an app that is no pod has a broken build.
-pub(super) fn is_broken(app: &App) -> bool {
-    app.cmd.as_deref() == Some(CRASHES)
+/// Whether an app or a pod has a broken build.
+#[must_use]
+pub fn is_broken(app: &App) -> bool {
+    app.program() == Some(CRASHES)
 }
 
 pub(super) fn build_number(app: &App) -> u64 {
@@ -29,7 +30,9 @@ pub(super) fn path(workload: Workload) -> PathId {
     PathId::parse(workload.id()).expect("the ids of workloads are valid")
 }
 
-pub(super) fn definition(build: &Build) -> App {
+/// The app that the operator deploys for a build.
+#[must_use]
+pub fn definition(build: &Build) -> App {
     let mut app = App::new(path(build.workload));
     app.instances = build.instances;
     app.mem = Scalar::from_units(build.memory);

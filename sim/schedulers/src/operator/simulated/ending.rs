@@ -87,7 +87,8 @@ impl SimulatedOperator {
         }
         // A good build can miss its deadline while the app waits for its data.
         for view in leader.apps(&PathId::root()) {
-            if view.setback.is_some() && super::apps::is_broken(&view.definition.app) {
+            let app = &view.definition.app;
+            if view.setback.is_some() && app.pod.is_none() && super::apps::is_broken(app) {
                 let workload = Workload::of(view.definition.app.id.as_str())?;
                 let build = self.operator.good_build(workload);
                 return Some(Order::Deploy { build, force: true });

@@ -8,10 +8,12 @@ mod ending;
 mod observe;
 mod orders;
 mod rescuable;
+pub(super) mod script;
 
 use super::model::{Approvals, HostRow, Ledger, Operator, Order, Overview, Verdict, VolumeId};
 use ending::Phase;
 use rescuable::{Input, Rescuable};
+use script::{Script, Scripted};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,6 +44,8 @@ pub(crate) struct Settings {
     every: Duration,
     /// How many agents the cluster has; at least three.
     agents: usize,
+    #[serde(skip)]
+    script: Option<Script>,
 }
 
 impl Default for Settings {
@@ -49,6 +53,7 @@ impl Default for Settings {
         Settings {
             every: Duration::from_secs(1),
             agents: 3,
+            script: None,
         }
     }
 }
@@ -62,6 +67,7 @@ pub(crate) struct SimulatedOperator {
     ledger: Ledger,
     approvals: Approvals,
     phase: Phase,
+    scripted: Option<Scripted>,
     next_order_at: Duration,
     is_order_due: bool,
     /// The last order that deploys a build that works, after the healing.
@@ -145,6 +151,7 @@ impl Users for SimulatedOperator {
             ledger: Ledger::new(keep_volumes),
             approvals: Approvals::default(),
             phase: Phase::Random,
+            scripted: settings.script.as_ref().map(Scripted::new),
             next_order_at: Duration::ZERO,
             is_order_due: false,
             final_deploy: None,
@@ -217,7 +224,7 @@ impl Users for SimulatedOperator {
         if let Some(copy) = self.copy.take() {
             return self.continue_copy(cx, copy, &overview);
         }
-        if !std::mem::take(&mut self.is_order_due) {
+        if self.follow_script(cx, leader, &overview) || !std::mem::take(&mut self.is_order_due) {
             return;
         }
         let verdict = self.check(cx, leader);

@@ -1,0 +1,302 @@
+//! Runs a drawn case on real processes. The predictions come from the commands of the binary.
+
+mod nodes;
+mod program;
+
+pub use program::serve;
+
+use crate::change::{Action, Change};
+use crate::cluster::Cluster;
+use crate::results::{Case, Results, Tool};
+use crate::state::{State, Truth};
+use crate::tools::{Answer, Prediction};
+use nodes::Nodes;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::process::{ExitCode, Output};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+use tepui_core::rng::Rng;
+use tepui_core::time::{Now, Time};
+use tepui_export::{AgentState, Framework};
+use tepui_services::{PathId, Phase};
+
+/// After this time a change must be done. Rehearsals get the same.
+pub const WITHIN: Duration = Duration::from_secs(90);
+/// The runs of a rehearsal.
+pub const RUNS: u64 = 20;
+/// A cluster counts as settled when nothing has changed for this long.
+const SETTLED_AFTER: Duration = Duration::from_secs(8);
+const SAMPLE_EVERY: Duration = Duration::from_millis(100);
+/// The scheduler's state is read with every such sample.
+const SAMPLES_PER_EXPORT: u32 = 15;
+
+impl Results {
+    /// Adds the case of a seed on processes of the binary `tepui`. Their files go to `folder`.
+    ///
+    /// # Errors
+    /// If a process cannot be started, or a file cannot be written.
+    pub fn add_real(&mut self, seed: u64, tepui: &Path, folder: &Path) -> io::Result<()> {
+        let mut rng = Rng::from_seed(seed, "predictions");
+        // Each case has its own loopback addresses, because tasks bind fixed ports.
+        let prefix = format!("127.{}.{}.1", 1 + seed / 250 % 250, seed % 250);
+        let cluster = Cluster::draw(&mut rng, &prefix);
+        let mut nodes = Nodes::start(tepui, folder, &cluster)?;
+        live_through(&mut nodes, &cluster)?;
+        let before = state(&nodes)?;
+        let Some((mut change, features)) = Change::draw(&mut rng, &cluster, &before) else {
+            return Ok(());
+        };
+        if let Action::Run(definition) = &mut change.action {
+            make_real(definition, "", folder);
+        }
+        let answers = ask(&nodes, &change)?;
+        let truth = match before.accepts(&change) {
+            Ok(changed) => carry_out(&mut nodes, &before, &change, &changed)?,
+            Err(refusal) if nodes.run(&order(&change, folder))?.status.success() => {
+                return Err(io::Error::other(format!(
+                    "accepted, but judged {refusal:?}"
+                )));
+            }
+            Err(refusal) => refusal,
+        };
+        self.add(Case {
+            seed,
+            change: change.step().to_string(),
+            features,
+            truth,
+            answers,
+        });
+        Ok(())
+    }
+}
+
+/// Replaces the simulated commands and checks in a definition. `parent` is the id of its group.
+fn make_real(definition: &mut Value, parent: &str, folder: &Path) {
+    let id = match definition["id"].as_str().unwrap_or_default() {
+        absolute if absolute.starts_with('/') => absolute.to_owned(),
+        relative => format!("{parent}/{relative}"),
+    };
+    let own = std::env::current_exe().expect("the program exists");
+    let real = |simulated: &mut Value| {
+        let (own, folder) = (own.display(), folder.display());
+        // The comment tells versions apart.
+        *simulated = format!("exec {own} serve {folder} {id} # {simulated}").into();
+    };
+    if let Some(command) = definition.get_mut("cmd") {
+        real(command);
+    }
+    if let Some(containers) = definition.get_mut("containers") {
+        real(&mut containers[0]["exec"]["command"]["shell"]);
+        containers[1]["exec"]["command"]["shell"] = "exec sleep 3600".into();
+    }
+    // An agent checks the address 127.0.0.1, which the tasks of all hosts share here.
+    if let Some(check) = definition.pointer_mut("/healthChecks/0")
+        && check["protocol"] == "MESOS_TCP"
+    {
+        check["protocol"] = "COMMAND".into();
+        check["command"] = serde_json::json!({ "value": program::CHECK });
+    }
+    let members = definition.get_mut("apps").and_then(Value::as_array_mut);
+    for member in members.into_iter().flatten() {
+        make_real(member, &id, folder);
+    }
+}
+
+fn state(nodes: &Nodes) -> io::Result<State> {
+    let export = nodes.export()?;
+    let apps = export.frameworks.iter().find_map(Framework::apps);
+    let apps = apps.ok_or_else(|| io::Error::other("the scheduler is missing"))?;
+    let services = apps.restore(export.taken_at).map_err(io::Error::other)?;
+    Ok(State {
+        now: Now {
+            mono: Time::ZERO,
+            wall: export.taken_at,
+        },
+        services,
+        export,
+        serving: program::serving(&nodes.folder),
+        fewest: Some(BTreeMap::new()),
+    })
+}
+
+/// Waits until the instances that serve and the agents stay the same, or for [`WITHIN`].
+fn settle(nodes: &Nodes) -> io::Result<()> {
+    let (start, mut since, mut last) = (Instant::now(), Instant::now(), None);
+    while since.elapsed() < SETTLED_AFTER && start.elapsed() < WITHIN {
+        sleep(SAMPLE_EVERY * SAMPLES_PER_EXPORT);
+        let state = state(nodes)?;
+        let mut agents = state.export.agents.values();
+        let current = Some((state.serving, state.services.deployments().len()));
+        if current != last || agents.any(|agent| agent.state == AgentState::Silent) {
+            (since, last) = (Instant::now(), current);
+        }
+    }
+    Ok(())
+}
+
+fn live_through(nodes: &mut Nodes, cluster: &Cluster) -> io::Result<()> {
+    for _ in 0..cluster.other_tasks {
+        let resources = format!("--resources={}", Cluster::OTHER_TASK);
+        let words = [
+            "execute",
+            "--role=batch",
+            "--command=sleep 3600",
+            &resources,
+        ];
+        nodes.spawn(&mut nodes.command(&words), "other");
+    }
+    for definition in &cluster.first {
+        deploy(nodes, definition)?;
+    }
+    settle(nodes)?;
+    for step in &cluster.steps {
+        take_step(nodes, step)?;
+    }
+    settle(nodes)
+}
+
+fn deploy(nodes: &Nodes, definition: &Value) -> io::Result<()> {
+    let mut definition = definition.clone();
+    make_real(&mut definition, "", &nodes.folder);
+    let change = Change {
+        action: Action::Run(definition),
+        force: true,
+    };
+    let output = nodes.run(&order(&change, &nodes.folder))?;
+    match output.status.success() {
+        true => Ok(()),
+        false => Err(io::Error::other(text(&output))),
+    }
+}
+
+/// Carries out a step of [`Cluster::steps`]. As in the simulator, the master may refuse it.
+fn take_step(nodes: &mut Nodes, step: &Value) -> io::Result<()> {
+    let (operator, quota) = (&step["operator"], &step["operator"]["quota"]);
+    let line = if let Some(host) = step["power_cut"].as_str() {
+        nodes.cut_power(host);
+        return Ok(());
+    } else if let Some(app) = step["fail_checks"].as_str() {
+        return std::fs::write(program::failure_flag(&nodes.folder, app), "");
+    } else if let Some(definition) = step.pointer("/deploy/definitions/0") {
+        return deploy(nodes, definition);
+    } else if let Some(app) = step["scale"]["app"].as_str() {
+        format!(
+            "scale {app} {} --force --no-wait",
+            step["scale"]["instances"]
+        )
+    } else if let Some(host) = operator["deactivate"].as_str() {
+        format!("deactivate {host}")
+    } else if let Some(host) = operator["maintenance"].as_str() {
+        format!("maintenance plan {host} --from 290s --for 1h")
+    } else if let Some(role) = quota["role"].as_str() {
+        let kind = if quota["limit"].is_object() {
+            "limit"
+        } else {
+            "guarantee"
+        };
+        format!("quota set {role} --{kind} cpus={}", quota[kind]["cpus"])
+    } else {
+        unreachable!("no history has the step {step}");
+    };
+    nodes.run(&Vec::from_iter(line.split(' ').chain(["--yes"])))?;
+    Ok(())
+}
+
+fn text(output: &Output) -> String {
+    let both = [&output.stdout[..], &output.stderr[..]].concat();
+    let text = String::from_utf8_lossy(&both);
+    let mut lines = text.lines().filter(|line| !line.starts_with("So far:"));
+    lines.next().unwrap_or_default().to_owned()
+}
+
+/// The command that makes a change, without waiting for it. A loss has none.
+fn order(change: &Change, folder: &Path) -> Vec<String> {
+    let line = match &change.action {
+        Action::Run(_) => format!("run {} --no-wait", change.rehearsal(folder)[0]),
+        Action::Scale(app, count) => format!("scale {app} {count} --no-wait"),
+        Action::Restart(app) => format!("restart {app} --no-wait"),
+        Action::Drain { host, starts_first } if *starts_first => {
+            format!("drain {host} --start-first")
+        }
+        Action::Drain { host, .. } => format!("drain {host}"),
+        Action::Lose(_) => unreachable!("no command cuts the power"),
+    };
+    let words = line.split(' ').chain(["--yes"]);
+    let words = words.chain(change.force.then_some("--force"));
+    words.map(String::from).collect()
+}
+
+fn ask(nodes: &Nodes, change: &Change) -> io::Result<Vec<(Tool, Answer)>> {
+    let code = |output: &Output| output.status.code().unwrap_or(-1) as u8;
+    let mut words = vec![
+        "rehearse".to_owned(),
+        format!("--runs={RUNS}"),
+        format!("--within={}s", WITHIN.as_secs()),
+        "--jobs=1".to_owned(),
+    ];
+    words.extend(change.rehearsal(&nodes.folder));
+    let output = nodes.run(&words)?;
+    let rehearsed = (Prediction::of_rehearsal(code(&output)), text(&output));
+    let mut answers = vec![(Tool::Rehearse, rehearsed)];
+    if let Action::Lose(host) = &change.action {
+        let output = nodes.run(&["plan", "what-if", "--from", &format!("--lose=host={host}")])?;
+        let prediction = Prediction::of_plan(ExitCode::from(code(&output)));
+        answers.push((Tool::WhatIf, (prediction, text(&output))));
+        return Ok(answers);
+    }
+    let mut words = order(change, &nodes.folder);
+    words.extend(["--dry-run".to_owned(), "--json".to_owned()]);
+    let preview: Value = serde_json::from_slice(&nodes.run(&words)?.stdout).unwrap_or_default();
+    // Without that field, a preview may also have nothing to say about room.
+    if let Some(fits) = preview["fits"].as_bool() {
+        let prediction = Prediction::of_preview(Some(fits));
+        answers.push((Tool::Preview, (prediction, preview["effects"].to_string())));
+    }
+    Ok(answers)
+}
+
+fn carry_out(
+    nodes: &mut Nodes,
+    before: &State,
+    change: &Change,
+    changed: &[PathId],
+) -> io::Result<Truth> {
+    match &change.action {
+        Action::Lose(host) => nodes.cut_power(host),
+        Action::Drain { .. } => {
+            let mut drain = nodes.command(&order(change, &nodes.folder));
+            nodes.spawn(&mut drain, "drain");
+        }
+        Action::Run(_) | Action::Scale(..) | Action::Restart(_) => {
+            let output = nodes.run(&order(change, &nodes.folder))?;
+            if !output.status.success() {
+                return Ok(Truth::NotDone(text(&output)));
+            }
+        }
+    }
+    let (start, mut fewest) = (Instant::now(), before.serving.clone());
+    loop {
+        for _ in 0..SAMPLES_PER_EXPORT {
+            sleep(SAMPLE_EVERY);
+            let serving = program::serving(&nodes.folder);
+            for (app, count) in &mut fewest {
+                *count = serving.get(app).copied().unwrap_or(0).min(*count);
+            }
+        }
+        let mut after = state(nodes)?;
+        after.fewest = Some(fewest.clone());
+        let truth = after.judge(before, change, changed);
+        if !matches!(truth, Truth::NotDone(_)) || start.elapsed() > WITHIN {
+            return Ok(truth);
+        }
+        for id in changed {
+            let rollout = after.services.rollout(after.now, id);
+            if rollout.is_some_and(|one| one.phase == Phase::AwaitingPromotion) {
+                nodes.run(&["promote", id.as_str(), "--yes", "--no-wait"])?;
+            }
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! Starts a drawn cluster as real processes, and runs commands on it.
+
+use super::program;
+use crate::apps::{ROLE, SECRET};
+use crate::cluster::Cluster;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
+use tepui_core::model::AgentInfo;
+use tepui_core::resources::Resource;
+use tepui_export::Export;
+use tepui_harness::client::Api;
+use tepui_harness::node::Running;
+use tepui_harness::ports::free_ports;
+use tepui_services::Reclaim;
+
+/// Many clusters share this host, so their tasks get no cgroups.
+const AGENT_FLAGS: [&str; 5] = [
+    "--containerizers=mesos",
+    "--cgroups_favordynmods=false",
+    "--task_users=root",
+    "--kill_on_exit",
+    "--no_isolation=memory,cpu,processes,devices,pid_namespace,ipc_namespace,seccomp,disk,\
+     user_namespace,private_files",
+];
+
+/// All processes end when this is dropped.
+pub struct Nodes {
+    tepui: PathBuf,
+    pub folder: PathBuf,
+    master: Api,
+    /// By host.
+    agents: BTreeMap<String, Running>,
+    others: Vec<Running>,
+}
+
+fn domain(region: &str) -> String {
+    let domain = json!({ "region": { "name": region }, "zone": { "name": "a" } });
+    format!("--domain={}", json!({ "fault_domain": domain }))
+}
+
+/// In the format of `--resources`. A disk of the kind `MOUNT` is the directory `mount`.
+fn resource(item: &Resource, mount: &Path) -> Value {
+    let mut json = match item.value.scalar() {
+        Some(amount) => json!({ "type": "SCALAR", "scalar": { "value": amount.to_f64() } }),
+        None => {
+            let (begin, end) = Cluster::PORTS;
+            json!({ "type": "RANGES", "ranges": { "range": [{ "begin": begin, "end": end }] } })
+        }
+    };
+    json["name"] = item.name().into();
+    if let Some(role) = item.kind.reserved_role() {
+        json["role"] = role.as_str().into();
+    }
+    if item.kind.disk.is_some() {
+        json["disk"] = json!({ "source": { "type": "MOUNT", "mount": { "root": mount } } });
+    }
+    json
+}
+
+impl Nodes {
+    /// Starts the master, the agents and the scheduler, without any app.
+    pub fn start(tepui: &Path, folder: &Path, cluster: &Cluster) -> io::Result<Nodes> {
+        std::fs::create_dir_all(folder.join("tasks"))?;
+        let ports = free_ports(2)?;
+        let mut nodes = Nodes {
+            tepui: tepui.into(),
+            folder: folder.into(),
+            master: Api(format!("127.0.0.1:{}", ports[0])),
+            agents: BTreeMap::new(),
+            others: Vec::new(),
+        };
+        let timeout = cluster.empty.settings.agent_ping_timeout.as_secs();
+        let mut master = nodes.command(&["master", "--ip=127.0.0.1", "--work_dir=master"]);
+        master.args([
+            format!("--port={}", ports[0]),
+            format!("--masters={}", nodes.master.0),
+            format!("--agent_ping_timeout={timeout}secs"),
+            "--state_dir=state".into(),
+            domain("home"),
+        ]);
+        nodes.spawn(&mut master, "master");
+        for agent in cluster.empty.agents.values() {
+            nodes.start_agent(&agent.info)?;
+        }
+        let apps = cluster.empty.frameworks[0].apps();
+        let config = &apps.expect("it was drawn so").config;
+        let mut service = nodes.command(&["service", "--http_address=127.0.0.1"]);
+        service.args([
+            format!("--http_port={}", ports[1]),
+            format!("--mesos_role={ROLE}"),
+            format!("--keep_volumes={}secs", config.keep_volumes.as_secs()),
+            format!("--reclaim_volumes={}", config.reclaim == Reclaim::Always),
+            "--mesos_user=root".into(),
+        ]);
+        nodes.spawn(&mut service, "service");
+        tepui_harness::until("the cluster is complete", || {
+            let export = nodes.export().ok()?;
+            let has_scheduler = export.frameworks.iter().any(|one| one.apps().is_some());
+            let is_complete = has_scheduler && export.agents.len() == cluster.hosts.len();
+            (is_complete && nodes.run(&["apps"]).ok()?.status.success()).then_some(())
+        });
+        std::fs::write(folder.join("secret"), "value")?;
+        let mut secret = nodes.command(&["secret", "set", SECRET, "--yes"]);
+        secret
+            .stdin(std::fs::File::open(folder.join("secret"))?)
+            .output()?;
+        Ok(nodes)
+    }
+
+    fn start_agent(&mut self, info: &AgentInfo) -> io::Result<()> {
+        let host = &info.hostname;
+        let (folder, mount) = (
+            self.folder.join(host),
+            self.folder.join(format!("{host}-disk")),
+        );
+        std::fs::create_dir_all(&mount)?;
+        let resources = Value::from_iter(info.resources.iter().map(|one| resource(one, &mount)));
+        let mut agent = self.command(&["agent"]);
+        agent.args(AGENT_FLAGS).args([
+            format!("--ip={host}"),
+            format!("--hostname={host}"),
+            format!("--port={}", info.port),
+            format!("--work_dir={}", folder.join("work").display()),
+            format!("--runtime_dir={}", folder.join("run").display()),
+            format!("--resources={resources}"),
+            format!("--attributes={}", info.attributes),
+        ]);
+        agent.args(info.domain.as_ref().map(|own| domain(&own.region)));
+        let log = self.folder.join(format!("{host}.log"));
+        (self.agents).insert(host.clone(), Running::start(&mut agent, &log));
+        Ok(())
+    }
+
+    /// A command that knows the master.
+    pub fn command(&self, words: &[impl AsRef<std::ffi::OsStr>]) -> Command {
+        let mut command = Command::new(&self.tepui);
+        command.args(words).current_dir(&self.folder);
+        command
+            .env("TEPUI_MASTER", &self.master.0)
+            .stdin(Stdio::null());
+        command
+    }
+
+    pub fn run(&self, words: &[impl AsRef<std::ffi::OsStr>]) -> io::Result<Output> {
+        self.command(words).output()
+    }
+
+    /// Starts a command that runs until the end of the case, or until it is done.
+    pub fn spawn(&mut self, command: &mut Command, name: &str) {
+        let log = self.folder.join(format!("{name}.log"));
+        (self.others).push(Running::start(command.stdout(Stdio::null()), &log));
+    }
+
+    pub fn export(&self) -> io::Result<Export> {
+        let response = self.master.get(tepui_export::PATH);
+        let document = serde_json::from_str(&response.text())?;
+        tepui_export::file::read(&document).map_err(io::Error::other)
+    }
+
+    /// Kills the agent of a host, and the programs of its tasks.
+    pub fn cut_power(&mut self, host: &str) {
+        self.agents.remove(host);
+        for process in program::processes(&self.folder) {
+            if process.host == host {
+                // It may just have ended.
+                let _ = kill(Pid::from_raw(process.pid), Signal::SIGKILL);
+            }
+        }
+    }
+}
+
+impl Drop for Nodes {
+    fn drop(&mut self) {
+        // The agents end their tasks.
+        for agent in self.agents.values() {
+            agent.signal(Signal::SIGTERM);
+        }
+        for agent in self.agents.values_mut() {
+            agent.wait();
+        }
+    }
+}

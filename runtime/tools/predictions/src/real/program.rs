@@ -1,0 +1,99 @@
+//! The program of real tasks. It says by itself whether it serves, so that the judgement does not
+//! rest on the scheduler.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read, Write};
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{env, fs, thread};
+use tepui_services::PathId;
+
+/// The command of a health check that the agent makes.
+pub const CHECK: &str = "test -e \"$MESOS_SANDBOX/healthy\"";
+
+const STARTS_IN: Duration = Duration::from_secs(1);
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+/// The file whose existence makes the instances of an app fail their checks.
+pub fn failure_flag(folder: &Path, app: &str) -> PathBuf {
+    folder.join(format!("failing{}", app.replace('/', "-")))
+}
+
+/// Serves as an instance of `app` until a signal ends the process.
+///
+/// # Errors
+/// If its port is taken, or a file cannot be written.
+pub fn serve(folder: &Path, app: &str) -> io::Result<()> {
+    let host = env::var("HOST").unwrap_or_default();
+    let record = folder.join("tasks").join(std::process::id().to_string());
+    fs::write(&record, format!("{host} "))?;
+    thread::sleep(STARTS_IN);
+    let (flag, healthy) = (failure_flag(folder, app), Path::new("healthy"));
+    if let Ok(port) = env::var("PORT0") {
+        let (listener, flag) = (TcpListener::bind(format!("{host}:{port}"))?, flag.clone());
+        thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let status = if flag.exists() { 500 } else { 200 };
+                // A checker may close the connection at any time.
+                let _ = stream.read(&mut [0; 1024]);
+                let _ = write!(stream, "HTTP/1.1 {status} \r\nContent-Length: 0\r\n\r\n");
+            }
+        });
+    }
+    if !flag.exists() {
+        fs::write(healthy, "")?;
+        fs::write(record.with_extension("serves"), app)?;
+        while !flag.exists() {
+            thread::sleep(LOOK_EVERY);
+        }
+        fs::remove_file(healthy)?;
+        fs::remove_file(record.with_extension("serves"))?;
+    }
+    loop {
+        thread::park();
+    }
+}
+
+/// A process of [`serve`] that has not ended.
+pub struct Process {
+    pub pid: i32,
+    pub host: String,
+    /// Its app, while it serves.
+    pub serves: Option<PathId>,
+}
+
+/// The processes of the case in `folder`.
+pub fn processes(folder: &Path) -> Vec<Process> {
+    let mut all = Vec::new();
+    for entry in fs::read_dir(folder.join("tasks"))
+        .into_iter()
+        .flatten()
+        .flatten()
+    {
+        let Some(Ok(pid)) = entry.file_name().to_str().map(str::parse) else {
+            continue;
+        };
+        // A process that has ended has no program, even before its parent has reaped it.
+        if fs::read_link(format!("/proc/{pid}/exe")).is_err() {
+            continue;
+        }
+        let host = fs::read_to_string(entry.path()).unwrap_or_default();
+        let app = fs::read_to_string(entry.path().with_extension("serves")).unwrap_or_default();
+        all.push(Process {
+            pid,
+            host: host.trim().into(),
+            serves: PathId::parse(&app).ok().filter(|_| !app.is_empty()),
+        });
+    }
+    all
+}
+
+/// How many instances of each app serve.
+pub fn serving(folder: &Path) -> BTreeMap<PathId, u64> {
+    let mut counts = BTreeMap::new();
+    for app in processes(folder).into_iter().filter_map(|one| one.serves) {
+        *counts.entry(app).or_default() += 1;
+    }
+    counts
+}

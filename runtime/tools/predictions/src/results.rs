@@ -1,0 +1,126 @@
+//! Counts how predictions have turned out.
+
+use crate::state::Truth;
+use crate::tools::{Answer, Prediction};
+use std::collections::BTreeMap;
+
+/// A program that predicts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Tool {
+    /// `tepui rehearse`.
+    Rehearse,
+    /// `--dry-run`, and the previews of the web UI.
+    Preview,
+    /// `tepui plan what-if`.
+    WhatIf,
+}
+
+impl Tool {
+    /// Its name in reports.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Tool::Rehearse => "rehearse",
+            Tool::Preview => "--dry-run",
+            Tool::WhatIf => "plan what-if",
+        }
+    }
+
+    /// Whether what the tool promises has happened; `None` if it promises nothing about that.
+    pub(crate) fn is_kept(self, truth: &Truth) -> Option<bool> {
+        match (self, truth) {
+            (_, Truth::Well) => Some(true),
+            (Tool::Rehearse, _) | (_, Truth::NotDone(_)) => Some(false),
+            // The others promise that instances get a place, not that enough serve meanwhile.
+            (_, Truth::Outage(_) | Truth::Paused) => Some(true),
+            // A dry run fails for such a change before it looks for room.
+            (_, Truth::Invalid | Truth::Locked) => None,
+        }
+    }
+}
+
+/// How the predictions of one tool have turned out.
+#[derive(Clone, Debug, Default)]
+pub struct Score {
+    /// How many changes it was asked about.
+    pub cases: u64,
+    /// How many of them went wrong, by what the tool promises.
+    pub wrong: u64,
+    /// A line for each change that went wrong after the tool had said that it fits.
+    pub false_fits: Vec<String>,
+    /// A line for each change that went well against the tool's verdict.
+    pub false_alarms: Vec<String>,
+    /// A line for each change without a verdict.
+    pub no_verdict: Vec<String>,
+}
+
+/// The results of some seeds.
+#[derive(Clone, Debug, Default)]
+pub struct Results {
+    /// By tool.
+    pub scores: BTreeMap<Tool, Score>,
+    /// How many changes went wrong in clusters with each feature, and for each kind of app.
+    pub wrong_with: BTreeMap<String, u64>,
+}
+
+/// A change that was carried out.
+pub(crate) struct Case {
+    pub seed: u64,
+    /// The change, for people.
+    pub change: String,
+    /// What the cluster and the change have.
+    pub features: Vec<String>,
+    pub truth: Truth,
+    pub answers: Vec<(Tool, Answer)>,
+}
+
+impl Results {
+    /// Adds the results of other seeds.
+    pub fn merge(&mut self, other: Results) {
+        for (tool, more) in other.scores {
+            let score = self.scores.entry(tool).or_default();
+            score.cases += more.cases;
+            score.wrong += more.wrong;
+            score.false_fits.extend(more.false_fits);
+            score.false_alarms.extend(more.false_alarms);
+            score.no_verdict.extend(more.no_verdict);
+        }
+        for (feature, count) in other.wrong_with {
+            *self.wrong_with.entry(feature).or_default() += count;
+        }
+    }
+
+    pub(crate) fn add(&mut self, case: Case) {
+        let Case {
+            seed,
+            change,
+            features,
+            truth,
+            answers,
+        } = case;
+        for (tool, (prediction, answer)) in answers {
+            let Some(went_well) = tool.is_kept(&truth) else {
+                continue;
+            };
+            let score = self.scores.entry(tool).or_default();
+            score.cases += 1;
+            if !went_well {
+                score.wrong += 1;
+            }
+            let lines = match prediction {
+                Prediction::Fits if !went_well => &mut score.false_fits,
+                Prediction::Wrong if went_well => &mut score.false_alarms,
+                Prediction::NoVerdict => &mut score.no_verdict,
+                Prediction::Fits | Prediction::Wrong => continue,
+            };
+            lines.push(format!(
+                "seed {seed}: {truth:?}, but \"{answer}\" for {change} with {features:?}"
+            ));
+        }
+        if truth != Truth::Well {
+            for feature in features {
+                *self.wrong_with.entry(feature).or_default() += 1;
+            }
+        }
+    }
+}

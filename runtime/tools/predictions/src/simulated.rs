@@ -1,0 +1,127 @@
+//! Runs a history in the simulator, with or without the change at its end.
+//!
+//! A seed gives the same run each time. So one run ends with the export, and a second one goes on
+//! with the change. Nothing of the export reaches that run.
+
+use crate::change::Change;
+use crate::cluster::Cluster;
+use crate::state::State;
+use serde_json::{Value, json};
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tepui_export::{Everything, Source};
+use tepui_services::{PathId, Services};
+use tepui_sim::framework::Schedulers;
+use tepui_sim::machine::SimNode;
+use tepui_sim::run::{Outcome, Plan, Verdict};
+use tepui_sim::time::SimTime;
+
+/// By then the other framework has replaced its lost tasks. The tools assume that it starts none.
+const EXPORT_AT_S: u64 = 80;
+const CHANGE_AT_S: u64 = EXPORT_AT_S + 1;
+/// After this time a change must be done.
+pub const WITHIN_S: u64 = 150;
+
+/// Completes a scenario, so that it ends at `end_s` without healing.
+pub fn ending_at(mut scenario: Value, mut steps: Vec<Value>, end_s: u64) -> Value {
+    // A run goes on until its last step. This one changes nothing.
+    steps.push(json!({ "at": format!("{end_s}s"), "operator": { "weights": { "end": 1 } } }));
+    scenario["faults"] = steps.into();
+    scenario["liveness"] =
+        json!({ "heal": false, "after": format!("{}s", end_s + 1), "within": "1s" });
+    scenario["expect"] = json!({ "eventually": ["leader"] });
+    scenario
+}
+
+/// The scenario of a drawn cluster, with `change` if that is given.
+pub fn scenario(cluster: &Cluster, change: Option<&Change>) -> Value {
+    let (mut steps, mut end_s) = (cluster.steps.clone(), EXPORT_AT_S);
+    if let Some(change) = change {
+        let mut step = change.step();
+        step["at"] = format!("{CHANGE_AT_S}s").into();
+        steps.push(step);
+        end_s = CHANGE_AT_S + WITHIN_S;
+    }
+    let agents = cluster.hosts.iter();
+    let agents = Value::from_iter(agents.map(|host| json!({ "count": 1, "hostname": host })));
+    let behave = json!({ "*": { "healthy_after": ["1s", "4s"], "stops_after": ["0s", "1s"] } });
+    let apps = json!({ "apps": {
+        "name": format!("{}marathon", tepui_export::APPS_PREFIX),
+        "schedulers": 1, "definitions": cluster.first, "behave": behave,
+    }});
+    let mut workload = vec![apps];
+    if cluster.other_tasks > 0 {
+        workload.push(json!({ "service": {
+            "name": "other", "instances": cluster.other_tasks, "resources": Cluster::OTHER_TASK,
+            "framework": { "role": "batch" },
+        }}));
+    }
+    let copy = tepui_export::file::write(&cluster.empty);
+    let cluster = json!({ "masters": 1, "agents": agents, "copy": copy });
+    ending_at(
+        json!({ "cluster": cluster, "workload": workload }),
+        steps,
+        end_s,
+    )
+}
+
+/// Runs a scenario. The state has no counts of serving instances yet.
+///
+/// # Errors
+/// If the run breaks an invariant.
+pub fn run(
+    scenario: &Value,
+    schedulers: &Schedulers,
+    seed: u64,
+    services_of: fn(&dyn Any) -> Option<&Services>,
+) -> Result<(State, Outcome), String> {
+    let plan = tepui_sim::scenario::parse("case", &scenario.to_string())
+        .and_then(|scenario| Plan::new("case", scenario, schedulers));
+    let plan = plan.map_err(|bad| bad.to_string())?;
+    let (outcome, world) = tepui_sim::explain::outcome_and_world(&plan, seed)?;
+    if ![Verdict::Passed, Verdict::Expectation, Verdict::Liveness].contains(&outcome.verdict) {
+        return Err(format!("{:?}", outcome.violations.first()));
+    }
+    let leader = world.groups[0].leader(&world);
+    let (node, instance) = leader.ok_or("the scheduler has no leader")?;
+    let services = instance.any_logic().and_then(services_of);
+    let now = world.node(node).clock.read(world.now);
+    let Some(SimNode::Master(master)) = &world.node(world.masters()[0]).machine else {
+        unreachable!("the master never fails");
+    };
+    let export = Source::of(master)
+        .expect("it leads")
+        .export(now.wall, &Everything);
+    let state = State {
+        export: export.map_err(|why| why.to_string())?,
+        services: services.ok_or("the scheduler does not lead")?.clone(),
+        now,
+        serving: BTreeMap::new(),
+        fewest: None,
+    };
+    Ok((state, outcome))
+}
+
+/// The state of a drawn cluster after its history, and after `change` if that is given.
+///
+/// # Errors
+/// If the run breaks an invariant.
+pub fn state(cluster: &Cluster, change: Option<&Change>, seed: u64) -> Result<State, String> {
+    let (scenario, schedulers) = (scenario(cluster, change), tepui_definitions::schedulers());
+    let (mut state, outcome) = run(&scenario, &schedulers, seed, <dyn Any>::downcast_ref)?;
+    // A simulated scheduler gets its secrets from the scenario, and not from the master.
+    state.export.secrets = cluster.empty.secrets.clone();
+    let since = SimTime::ZERO + Duration::from_secs(CHANGE_AT_S);
+    let mut fewest = BTreeMap::new();
+    for view in state.services.apps(&PathId::root()) {
+        let id = &view.definition.app.id;
+        if let Some(gauge) = outcome.gauges.get(&format!("serving {id}")) {
+            let count = |point: Option<(SimTime, u64)>| point.map_or(0, |(_, count)| count);
+            (state.serving).insert(id.clone(), count(gauge.points.last().copied()));
+            fewest.insert(id.clone(), count(gauge.lowest_since(since)));
+        }
+    }
+    state.fewest = Some(fewest);
+    Ok(state)
+}

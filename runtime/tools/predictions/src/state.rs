@@ -1,0 +1,190 @@
+//! Judges a change by the cluster before and after it, with the rules of the guide.
+
+use crate::change::{Action, Change};
+use std::collections::BTreeMap;
+use std::fmt;
+use tepui_core::ids::AgentId;
+use tepui_core::scheduler::replicated::{Replicated, Step};
+use tepui_core::time::Now;
+use tepui_export::Export;
+use tepui_services::{AppView, Error, Outcome, PathId, Reply, Request, Services};
+
+/// What a change has done.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Truth {
+    Well,
+    /// The scheduler has refused it as invalid.
+    Invalid,
+    /// It was refused because of an open deployment, or of the maintenance of a drained host.
+    Locked,
+    /// It is not done, or its deployment has failed. With the scheduler's reason.
+    NotDone(String),
+    /// All instances serve, but the deployment is paused.
+    Paused,
+    /// It is done, but meanwhile too few instances of this app have served.
+    Outage(String),
+}
+
+/// A simulated or real cluster at one moment.
+pub struct State {
+    pub export: Export,
+    pub services: Services,
+    pub now: Now,
+    /// How many instances of each app serve.
+    pub serving: BTreeMap<PathId, u64>,
+    /// The fewest that have served since the change; `None` if that was not measured.
+    pub fewest: Option<BTreeMap<PathId, u64>>,
+}
+
+/// The apps and their tasks, for a person who examines a case.
+impl fmt::Display for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for view in self.services.apps(&PathId::root()) {
+            let (app, version) = (&view.definition.app, view.definition.version);
+            let (id, wanted, serving) = (&app.id, view.instances, self.serving(&app.id));
+            let phase = self.services.rollout(self.now, id).map(|one| one.phase);
+            let why = self.services.why(self.now, id).unwrap_or_default();
+            writeln!(
+                f,
+                "{id} {version} {:?}: {serving} of {wanted} serve. {why}",
+                app.cmd
+            )?;
+            writeln!(f, "  deployment {:?}, {phase:?}", view.deployment)?;
+            if let Some(failure) = &view.last_failure {
+                let (state, version) = (failure.state, failure.version);
+                writeln!(
+                    f,
+                    "  last failure: {state:?} of {version} on {}",
+                    failure.host
+                )?;
+            }
+            for task in view.tasks.values() {
+                let (host, own) = (&task.agent.hostname, &task.definition);
+                let (version, mem) = (own.version, own.app.mem);
+                writeln!(f, "  {:?} on {host}: {version}, {mem} MiB", task.state())?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl State {
+    fn serving(&self, id: &PathId) -> u64 {
+        self.serving.get(id).copied().unwrap_or(0)
+    }
+
+    /// The apps that a change names or changes, or why it is refused.
+    pub fn accepts(&self, change: &Change) -> Result<Vec<PathId>, Truth> {
+        if let Action::Drain { host, .. } = &change.action {
+            let mut infos = self.export.agents.values().map(|agent| &agent.info);
+            let operator = &self.export.operator;
+            if infos
+                .any(|one| one.hostname == *host && operator.machine_of(host, &one.ip).is_some())
+            {
+                return Err(Truth::Locked);
+            }
+        }
+        let Some(request) = change.request() else {
+            return Ok(Vec::new());
+        };
+        let mut named = match &request {
+            tepui_services::Change::Apps { apps, .. } => {
+                apps.iter().map(|(id, _)| id.clone()).collect()
+            }
+            tepui_services::Change::Restart(id) => vec![id.clone()],
+            _ => Vec::new(),
+        };
+        let request = Request::Change {
+            change: request,
+            force: change.force,
+            dry_run: false,
+        };
+        let mut services = self.services.clone();
+        match services.on_request(self.now, request, &mut Step::default()) {
+            Ok(Reply::Changed(changed)) => {
+                named.extend(changed.deployment.apps.iter().map(|app| app.id.clone()));
+                Ok(named)
+            }
+            Err(Error::Locked(_)) => Err(Truth::Locked),
+            _ => Err(Truth::Invalid),
+        }
+    }
+
+    fn has_drained(&self, host: &str) -> bool {
+        let is_there = |id: &AgentId| self.export.agents[id].info.hostname == host;
+        let mut marks = self.export.operator.marks.iter();
+        let mut tasks = self.export.frameworks.iter().flat_map(|one| &one.tasks);
+        marks.any(|(id, mark)| mark.drain.is_some() && is_there(id))
+            && !tasks.any(|task| is_there(&task.agent_id) && self.export.answers(&task.agent_id))
+    }
+
+    /// How many instances a changed app should have.
+    fn wanted(&self, view: &AppView) -> u64 {
+        if !view.definition.app.every_agent || view.instances == 0 {
+            return view.instances.into();
+        }
+        // No drawn app on every agent has constraints.
+        let export = &self.export;
+        let has_task = |id: &AgentId| view.tasks.values().any(|task| task.agent.id == *id);
+        let agents = export.agents.iter().filter(|(id, agent)| {
+            let is_open = export.takes_tasks(id) && !export.is_remote(agent);
+            is_open || (export.answers(id) && has_task(id))
+        });
+        agents.count() as u64
+    }
+
+    /// Judges this state as the result of `change`, which `before` has accepted for `changed`.
+    pub fn judge(&self, before: &State, change: &Change, changed: &[PathId]) -> Truth {
+        if let Action::Drain { host, .. } = &change.action
+            && !self.has_drained(host)
+        {
+            return Truth::NotDone(format!("the moves from {host} wait"));
+        }
+        let mut truth = Truth::Well;
+        for view in self.services.apps(&PathId::root()) {
+            let (app, id) = (&view.definition.app, &view.definition.app.id);
+            let (served, is_changed) = (before.serving(id), changed.contains(id));
+            let is_hit = before.services.app(id).is_some_and(|old| {
+                let mut hosts = old.tasks.values().map(|task| task.agent.hostname.as_str());
+                hosts.any(|host| Some(host) == change.host())
+            });
+            if !is_changed && (app.every_agent || !is_hit) {
+                continue;
+            }
+            let wanted = match is_changed {
+                true => self.wanted(&view),
+                false => served.min(view.instances.into()),
+            };
+            let has_failed = view.setback.as_ref().is_some_and(|one| {
+                one.at > before.now.wall
+                    && matches!(one.outcome, Outcome::Failed | Outcome::Reverted(_))
+            });
+            let is_open = is_changed && view.deployment.is_some();
+            let is_paused = is_open && self.is_paused(id);
+            if self.serving(id) < wanted || (is_changed && has_failed) || (is_open && !is_paused) {
+                let why = self.services.why(self.now, id).unwrap_or_default();
+                return Truth::NotDone(format!("{id}: {} of {wanted}. {why}", self.serving(id)));
+            }
+            let in_place = u64::from(app.every_agent || app.is_resident());
+            // The strategy of an app on every agent counts the agents that it has.
+            let size = if app.every_agent { served } else { wanted };
+            let promised = match is_changed {
+                true => (app.upgrade.min_healthy(size as usize) as u64)
+                    .min(size.saturating_sub(in_place)),
+                false => 1,
+            };
+            let fewest = (self.fewest.as_ref()).map(|all| all.get(id).copied().unwrap_or(0));
+            if is_paused {
+                truth = Truth::Paused;
+            } else if fewest.is_some_and(|fewest| fewest < promised.min(served).min(wanted)) {
+                truth = Truth::Outage(id.to_string());
+            }
+        }
+        truth
+    }
+
+    fn is_paused(&self, id: &PathId) -> bool {
+        let rollout = self.services.rollout(self.now, id);
+        rollout.is_some_and(|rollout| rollout.phase == tepui_services::Phase::Paused)
+    }
+}
