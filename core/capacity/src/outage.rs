@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use tepui_core::ids::AgentId;
 use tepui_core::resources::{Resources, Role};
-use tepui_export::Gap;
+use tepui_export::{Framework, Gap};
 use tepui_workload::Needs;
 
 /// An instance that is replaced later counts as lost. A rehearsal has the same default.
@@ -168,18 +168,9 @@ impl Capacity<'_> {
         let mut all = Vec::new();
         for one in jobs {
             if !one.agents.is_empty() && one.agents.iter().all(is_lost) {
+                let why = "No other agent has the size and the attributes that this job needs.";
                 let name = one.job.name.as_str();
-                let work = Work::new(one.framework, name, Role::any(), Needs::default(), 1);
-                all.push(Shortfall {
-                    name: work.name,
-                    framework_id: work.framework_id,
-                    wanted: 1,
-                    missing: 1,
-                    old: 0,
-                    cause: Cause::Job,
-                    why: "No other agent has the size and the attributes that this job needs."
-                        .into(),
-                });
+                all.push(one_task(one.framework, name, Cause::Job, why.into()));
             }
         }
         all
@@ -209,16 +200,8 @@ impl Capacity<'_> {
             let tasks = host.foreign.iter();
             for (framework, _) in tasks.filter(|(_, task)| task.resources.has_volumes()) {
                 let framework = &self.agents.export.frameworks[*framework];
-                let work = Work::new(framework, "", Role::any(), Needs::default(), 1);
-                all.push(Shortfall {
-                    name: work.name,
-                    framework_id: work.framework_id,
-                    wanted: 1,
-                    missing: 1,
-                    old: 0,
-                    cause: Cause::Host,
-                    why: waits_for(&host.agent.hostname),
-                });
+                let why = waits_for(&host.agent.hostname);
+                all.push(one_task(framework, "", Cause::Host, why));
             }
         }
         all
@@ -265,6 +248,20 @@ fn replaced(work: &Rc<Work>, lost: &[usize], outage: Outage) -> Progress {
         }
     }
     progress
+}
+
+/// The shortfall of a job, or of another framework's task, whose `id` is empty.
+fn one_task(framework: &Framework, id: &str, cause: Cause, why: String) -> Shortfall {
+    let work = Work::new(framework, id, Role::any(), Needs::default(), 1);
+    Shortfall {
+        name: work.name,
+        framework_id: work.framework_id,
+        wanted: 1,
+        missing: 1,
+        old: 0,
+        cause,
+        why,
+    }
 }
 
 fn not_replaced(work: &Work, lost: &[usize], why: String) -> Shortfall {
