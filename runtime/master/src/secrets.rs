@@ -6,7 +6,6 @@ use crate::http::leader::to_leader;
 use crate::http::master::MasterHttp;
 use crate::http::ui::audit;
 use crate::security::json_body;
-use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::request::Parts;
@@ -22,6 +21,7 @@ use tepui_core::access::{
 };
 use tepui_core::model::TaskInfo;
 use tepui_http::secure::Name;
+use tepui_http::server::Routes;
 use tepui_mesos::secrets::names;
 use tepui_mesos::{protobuf, v1};
 use tepui_node::access::{Caller, Need};
@@ -48,8 +48,8 @@ pub(crate) fn history_length(text: &str) -> Result<u8, String> {
 }
 
 /// The routes of [`tepui_security::secrets`].
-pub fn router(master: MasterHttp) -> Router {
-    Router::new()
+pub fn router(master: MasterHttp) -> Routes {
+    Routes::new()
         .route(api::LIST, get(list))
         .route(api::SET, post(set))
         .route(api::DELETE, post(delete))

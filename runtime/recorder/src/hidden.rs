@@ -101,7 +101,8 @@ pub fn without_logins(text: &str) -> Vec<u8> {
     bytes
 }
 
-/// The texts before and after a hidden value in the messages of agents.
+/// What precedes and follows a hidden value in the messages of agents. In Mesos' protocol such a
+/// message is one string, so no type can mark the value.
 const QUOTES: [(&str, &str); 4] = [
     ("Failed to fetch '", "': "),
     ("cannot run ", " "),

@@ -2,7 +2,6 @@
 //! administrators.
 
 use crate::folder::{Listed, list};
-use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -10,6 +9,7 @@ use axum::routing::get;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::PathBuf;
+use tepui_node::http::Routes;
 use tepui_node::http::reply;
 
 /// Lists the segments. `ROUTE/NUMBER/OFFSET` has the next piece of one.
@@ -29,7 +29,7 @@ pub fn piece(folder: &std::path::Path, number: u64, offset: u64) -> io::Result<V
 }
 
 /// Serves the segments in `folder`.
-pub fn router(folder: PathBuf) -> Router {
+pub fn router(folder: PathBuf) -> Routes {
     let all = async |State(folder): State<PathBuf>| {
         answer(Box::new(move || Ok(reply::json(&list(&folder)?, None)))).await
     };
@@ -37,7 +37,7 @@ pub fn router(folder: PathBuf) -> Router {
         let read = move || Ok(piece(&folder, number, offset)?.into_response());
         answer(Box::new(read)).await
     };
-    Router::new()
+    Routes::new()
         .route(ROUTE, get(all))
         .route("/debug/recording/{number}/{offset}", get(one))
         .with_state(folder)

@@ -3,6 +3,7 @@
 mod adaptive;
 mod deployment;
 mod error;
+mod hint;
 mod output;
 mod pod;
 mod probe;
@@ -14,6 +15,7 @@ mod volume;
 pub use adaptive::{Control, LoadView, Outcome, Phase, RolloutView, Setback, Traffic};
 pub use deployment::{Action, ActionKind, AppDifference, Deployment, DeploymentId, DeploymentView};
 pub use error::{Error, Problem};
+pub use hint::{Hint, OtherApp};
 pub use output::{Event, Output};
 pub use pod::ContainerStatus;
 pub use probe::{

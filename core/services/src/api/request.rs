@@ -1,5 +1,6 @@
 //! What users request, and the answers.
 
+use super::Hint;
 use super::{Control, Deployment, DeploymentId, Error, ProbeResult, Problem, Task, Traffic};
 use crate::definition::{App, Definition, PathId, Ratio, Version};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -230,9 +231,8 @@ pub struct Changed {
     pub apps: Vec<Arc<Definition>>,
     /// Whether the group, or one of the apps of [`Change::Apps`], did not exist before.
     pub created: bool,
-    /// Sentences about what is valid in the request, but probably not meant. Each begins with the
-    /// id of an app or a group, and a colon.
-    pub hints: Vec<String>,
+    /// What is valid in the request, but probably not meant.
+    pub hints: Vec<Hint>,
     /// Whether the deployment begins paused, because it continues an upgrade that was paused.
     pub is_paused: bool,
     /// Whether the request asked for what is stored already.

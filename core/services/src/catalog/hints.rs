@@ -2,6 +2,7 @@
 
 use super::Draft;
 use crate::definition::{App, PathId};
+use crate::{Hint, OtherApp};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
@@ -30,11 +31,12 @@ impl Draft<'_> {
         }
     }
 
-    pub(super) fn take_hints(&mut self) -> Vec<String> {
+    pub(super) fn take_hints(&mut self) -> Vec<Hint> {
         let hints = core::mem::take(&mut self.hints).into_iter();
         let hints = hints.chain(self.unknown_dependencies());
         let hints = hints.chain(self.wanted().flat_map(mounts_beside_volumes));
-        hints.chain(self.shared_ports()).take(HINTS_MAX).collect()
+        let hints = hints.map(Hint::from).chain(self.shared_ports());
+        hints.take(HINTS_MAX).collect()
     }
 
     fn wanted(&self) -> impl Iterator<Item = &App> {
@@ -55,7 +57,7 @@ impl Draft<'_> {
         })
     }
 
-    fn shared_ports(&self) -> Vec<String> {
+    fn shared_ports(&self) -> Vec<Hint> {
         let catalog = self.catalog;
         let is_contested = |app: &App| {
             let before = catalog.app(&app.id).into_iter();
@@ -80,15 +82,27 @@ impl Draft<'_> {
                     shared.get_or_insert((port.0, &owner.id));
                 }
             }
-            hints.extend(shared.map(|(port, owner)| {
-                format!(
-                    "{}: {owner} has the same service port {port}, and a load balancer serves \
-                     only one of the two there.",
-                    app.id
-                )
-            }));
+            if let Some((port, owner)) = shared {
+                hints.push(shared_port(&app.id, owner, port));
+            }
         }
         hints
+    }
+}
+
+fn shared_port(app: &PathId, owner: &PathId, port: u16) -> Hint {
+    let text = |owner: &str| {
+        format!(
+            "{app}: {owner} has the same service port {port}, and a load balancer serves only one \
+             of the two there."
+        )
+    };
+    Hint {
+        text: text(owner.as_str()),
+        other_app: Some(OtherApp {
+            id: owner.clone(),
+            anonymous_text: text("another app"),
+        }),
     }
 }
 

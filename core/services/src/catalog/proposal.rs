@@ -7,7 +7,6 @@ use crate::api::{AppDifference, Error, Problem};
 use crate::definition::{Definition, GroupInfo, PathId, Version};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
-use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::wire;
@@ -24,7 +23,7 @@ const INSTANCE_BYTES: usize = 500;
 pub struct Proposal {
     pub version: Version,
     /// See [`crate::Changed::hints`].
-    pub hints: Vec<String>,
+    pub hints: Vec<crate::Hint>,
     /// The apps that differ, ordered by id.
     pub apps: Vec<AppDifference>,
     /// For each of `apps`: greater than the ranks of all apps on which it depends.

@@ -162,7 +162,7 @@ impl Services {
     ) -> Result<Changed, Error> {
         let mut proposal = self.propose(change, turn.now)?;
         let mut hints = core::mem::take(&mut proposal.hints);
-        hints.extend(self.missing_secrets(&proposal));
+        hints.extend(self.missing_secrets(&proposal).map(crate::Hint::from));
         let locks = proposal.apps.iter().map(|app| &app.id);
         let locks = locks.filter_map(|app| self.deployments.locking(app));
         let mut conflicts: BTreeSet<DeploymentId> = locks.map(|l| l.plan.id.clone()).collect();

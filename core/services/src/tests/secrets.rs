@@ -26,7 +26,11 @@ fn an_app_waits_for_its_secret_and_keeps_its_old_tasks_meanwhile() {
     web.upgrade.minimum_health_capacity = Ratio::ZERO;
     store(&mut bench, None);
     let hints = bench.try_change(put(&web), false).unwrap().hints;
-    assert!(hints[0].starts_with("/web: it waits for the secret db"));
+    assert!(
+        hints[0]
+            .text
+            .starts_with("/web: it waits for the secret db")
+    );
     bench.settle();
     assert_eq!(bench.task_ids("/web"), old);
     assert!(bench.why("/web").ends_with("tepui secret set db"));

@@ -38,6 +38,7 @@ use std::time::Duration;
 use tepui_core::agent::AgentNode;
 use tepui_core::ids::FrameworkId;
 use tepui_core::invariant::Cost;
+use tepui_http::server::Routes;
 use tepui_node::access::Gate;
 use tepui_node::driver::Handle;
 use tepui_node::http::body::Bodies;
@@ -107,20 +108,20 @@ impl AgentHistory {
 const PREFIX: &str = "/slave(1)";
 
 /// All that an agent serves, behind its gate. `others` are routes with states of their own.
-pub fn router(agent: &AgentHttp, executors: &ExecutorApi, gate: Gate, others: Router) -> Router {
+pub fn router(agent: &AgentHttp, executors: &ExecutorApi, gate: Gate, others: Routes) -> Router {
     let recognizer = Arc::new(Recognizer::new(agent, executors, gate.clone()));
     let all = routes(agent, executors).merge(others);
     let guarded = gate.guard(all, needs::of_route);
     guarded.layer(from_fn_with_state(recognizer, intercept))
 }
 
-fn routes(agent: &AgentHttp, executors: &ExecutorApi) -> Router {
+fn routes(agent: &AgentHttp, executors: &ExecutorApi) -> Routes {
     let apis = |prefix: &str| {
         let at = |path: &str| format!("{prefix}{path}");
-        let executors = Router::new()
+        let executors = Routes::new()
             .route(&at("/api/v1/executor"), any(executor::serve))
             .with_state(executors.clone());
-        Router::new()
+        Routes::new()
             .route(&at("/api/v1"), any(operator::serve))
             .route(&at("/api/v1/operator"), any(operator::serve))
             .route(&at("/health"), get(health))
@@ -140,7 +141,7 @@ fn routes(agent: &AgentHttp, executors: &ExecutorApi) -> Router {
         ("/files/download", get(files::download)),
         ("/files/debug", get(files::debug)),
     ];
-    let mut router: Router<AgentHttp> = Router::new();
+    let mut router: Routes<AgentHttp> = Routes::new();
     for (path, handler) in files {
         router = router
             .route(path, handler.clone())
@@ -158,7 +159,7 @@ fn routes(agent: &AgentHttp, executors: &ExecutorApi) -> Router {
         .with_state(agent.clone())
         .merge(apis(""))
         .merge(apis(PREFIX))
-        .fallback(async || tepui_node::http::reply::not_found())
+        .map(|router| router.fallback(async || tepui_node::http::reply::not_found()))
 }
 
 async fn health() -> axum::http::StatusCode {

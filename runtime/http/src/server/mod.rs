@@ -9,8 +9,10 @@ pub mod hangup;
 mod parameters;
 mod path;
 pub mod prometheus;
+mod routes;
 
 pub use parameters::{Parameters, unescaped};
+pub use routes::Routes;
 
 use crate::secure::{self, Wire};
 use axum::Router;

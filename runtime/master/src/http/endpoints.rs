@@ -2,17 +2,17 @@
 
 use super::master::MasterHttp;
 use super::{classic, masters, operator, ui};
-use axum::Router;
 use axum::extract::State;
 use axum::response::Response;
 use axum::routing::get;
 use tepui_core::invariant::Cost;
+use tepui_http::server::Routes;
 use tepui_node::http::reply::not_found;
 use tepui_node::http::{ending, invariants};
 
 /// All endpoints of a master except the scheduler API.
-pub fn of_master(master: &MasterHttp) -> Router {
-    Router::new()
+pub fn of_master(master: &MasterHttp) -> Routes {
+    Routes::new()
         .route("/debug/invariants", get(check))
         .with_state(master.clone())
         .merge(operator::router(master.clone()))
@@ -22,7 +22,7 @@ pub fn of_master(master: &MasterHttp) -> Router {
         .merge(crate::security::router(master.clone()))
         .merge(crate::secrets::router(master.clone()))
         .merge(ui::router(master.clone()))
-        .fallback(async || not_found())
+        .map(|router| router.fallback(async || not_found()))
 }
 
 async fn check(State(master): State<MasterHttp>) -> Response {

@@ -3,7 +3,6 @@
 use super::leader::to_leader;
 use super::master::MasterHttp;
 use super::visible;
-use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -11,6 +10,7 @@ use axum::routing::get;
 use tepui_core::access::{Action, Object};
 use tepui_core::model::{FrameworkInfo, TaskInfo};
 use tepui_export::{PATH, Source, Viewer};
+use tepui_http::server::Routes;
 use tepui_node::access::Caller;
 use tepui_node::http::ending;
 
@@ -32,8 +32,8 @@ impl Viewer for Reader<'_> {
 }
 
 /// The route of the export.
-pub fn router(master: MasterHttp) -> Router {
-    Router::new().route(PATH, get(export)).with_state(master)
+pub fn router(master: MasterHttp) -> Routes {
+    Routes::new().route(PATH, get(export)).with_state(master)
 }
 
 async fn export(State(master): State<MasterHttp>, caller: Caller) -> Response {

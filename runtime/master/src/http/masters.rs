@@ -3,7 +3,6 @@
 use super::leader::LeaderView;
 use super::leader::to_leader;
 use super::master::MasterHttp;
-use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -16,6 +15,7 @@ use tepui_core::log::{Change, ChangeState, Snapshot, Write};
 use tepui_core::master::{Input, MasterNode};
 use tepui_core::model::MasterInfo;
 use tepui_core::registry::snapshot;
+use tepui_http::server::Routes;
 use tepui_node::access::Caller;
 use tepui_node::disk::replaced;
 use tepui_node::format;
@@ -127,8 +127,8 @@ impl Masters {
 }
 
 /// The endpoint.
-pub fn router(master: MasterHttp) -> Router {
-    Router::new()
+pub fn router(master: MasterHttp) -> Routes {
+    Routes::new()
         .route("/masters", any(serve))
         .route("/masters/registry", get(registry))
         .with_state(master)

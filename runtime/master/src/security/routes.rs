@@ -4,7 +4,6 @@ use super::{authority, hosts, tokens};
 use crate::http::leader::to_leader;
 use crate::http::master::MasterHttp;
 use crate::http::ui::audit;
-use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
@@ -17,6 +16,7 @@ use std::time::Duration;
 use tepui_core::access::{Access, Action, Change, Mode, Object};
 use tepui_core::message::operator::Refusal;
 use tepui_http::secure::Arrival;
+use tepui_http::server::Routes;
 use tepui_node::access::{Caller, Need};
 use tepui_node::cli::security;
 use tepui_node::http::refusal::IntoAnswer;
@@ -72,9 +72,9 @@ pub fn need(head: &Parts) -> Option<Need> {
 }
 
 /// All routes.
-pub fn router(master: MasterHttp) -> Router {
-    let add = |router: Router<_>, (path, ..): (&str, _, _)| router.route(path, any(serve));
-    let router = ROUTES.into_iter().fold(Router::new(), add);
+pub fn router(master: MasterHttp) -> Routes {
+    let add = |router: Routes<_>, (path, ..): (&str, _, _)| router.route(path, any(serve));
+    let router = ROUTES.into_iter().fold(Routes::new(), add);
     router.with_state(master)
 }
 

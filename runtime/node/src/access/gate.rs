@@ -13,10 +13,10 @@ use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use tepui_core::access::{Action, Mode, Object};
 use tepui_http::secure::{self, Arrival, Name};
+use tepui_http::server::Routes;
 
 /// The route that lists a server's routes, as JSON.
 pub const ROUTES: &str = "/debug/routes";
@@ -190,15 +190,14 @@ impl Gate {
         Caller::new(Known::anonymous(), arrival.from.ip(), None, self.refuse)
     }
 
-    /// Puts `router` behind this gate, and adds [`ROUTES`] and [`AUDIT`].
-    pub fn guard(self, router: Router, needs: Needs) -> Router {
+    /// Puts `routes` behind this gate, and adds [`ROUTES`] and [`AUDIT`].
+    pub fn guard(self, routes: Routes, needs: Needs) -> Router {
         let audit = self.audit.clone();
         let lines = async move |RawQuery(query): RawQuery| {
             let reading = tokio::task::spawn_blocking(move || read(&audit, query.as_deref()));
             json(&reading.await.unwrap_or_default(), None)
         };
-        let router = router.route(AUDIT, get(lines));
-        let mut paths = routes(&router);
+        let (router, mut paths) = routes.route(AUDIT, get(lines)).into_parts();
         paths.extend(self.more_routes.iter().cloned().chain([ROUTES.to_owned()]));
         let router = router.route(ROUTES, get(async move || json(&paths, None)));
         let gate = Arc::new(self);
@@ -445,12 +444,4 @@ fn read(audit: &Audit, query: Option<&str>) -> Vec<AuditLine> {
         line.time >= since.unwrap_or(0) && principal.is_none_or(|name| name == line.principal)
     };
     audit.read(wanted, limit.unwrap_or(LINES_MAX).min(LINES_MAX))
-}
-
-/// The paths of `router`. axum shows them only in its `Debug`, each in quotation marks.
-fn routes(router: &Router) -> BTreeSet<String> {
-    let shown = format!("{router:?}");
-    let quoted = shown.split('"').skip(1).step_by(2);
-    let paths = quoted.filter(|text| text.starts_with('/') && !text.contains("__private__"));
-    paths.map(String::from).collect()
 }

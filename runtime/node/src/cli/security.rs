@@ -5,7 +5,6 @@ mod renewal;
 use super::Failure;
 use crate::access::{Audit, Gate, Remote};
 use crate::net::find::Masters;
-use axum::Router;
 use axum::routing::post;
 use clap::Args;
 use parking_lot::RwLock;
@@ -15,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tepui_core::access::Mode;
 use tepui_http::secure::Name;
+use tepui_http::server::Routes;
 use tepui_security::api::{self, Identity, Purpose};
 use tepui_security::folder::Folder;
 use tepui_security::token::Token;
@@ -190,8 +190,8 @@ impl Security {
     }
 
     /// The route [`api::NUDGE`], which is for masters only.
-    pub fn router(&self) -> Router {
-        Router::new().route(api::NUDGE, post(async || nudge()))
+    pub fn router(&self) -> Routes {
+        Routes::new().route(api::NUDGE, post(async || nudge()))
     }
 }
 

@@ -16,6 +16,7 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 use tepui_core::invariant::{self, Cost};
 use tepui_http::secure::Expect;
+use tepui_http::server::Routes;
 use tepui_node::access::{Gate, Need};
 use tepui_node::cli::{Failure, exposure};
 use tepui_node::http::browser::{Guard, Names};
@@ -75,23 +76,23 @@ pub(super) fn served<L: Hosted>(
             Err(why) => refuse(StatusCode::SERVICE_UNAVAILABLE, &why.to_string()),
         }
     });
-    let debug = Router::new().route("/debug/invariants", invariants);
-    let mut router = Router::new()
+    let debug = Routes::new().route("/debug/invariants", invariants);
+    let mut router = Routes::new()
         .route("/", page.clone())
         .route("/ui", page)
-        .merge(instance.forwarding(debug, refuse).reset_fallback())
-        .fallback_service(api);
+        .merge(debug.map(|debug| instance.forwarding(debug, refuse).reset_fallback()))
+        .map(|router| router.fallback_service(api));
     if let Some(folder) = recorded {
         router = router.merge(tepui_recorder::http::router(folder));
     }
     if let Some(credentials) = flags.http_credentials.clone() {
-        router = credentials.require(router, refuse);
+        router = router.map(|router| credentials.require(router, refuse));
     }
     let name = flags.stored_name(kind);
     let gate = gate
         .of_scheduler(&name, refuse)
         .with_routes(chronos::paths());
-    let router = router.layer(Extension(Expect::Instance(name)));
+    let router = router.map(|router| router.layer(Extension(Expect::Instance(name))));
     let router = match kind.command == SERVICE.command {
         true => gate
             .with_routes(marathon::PATHS.map(String::from))

@@ -114,6 +114,7 @@ impl Port {
         });
         let unknown = async || (axum::http::StatusCode::NOT_FOUND, ONLY_HTTP);
         // Client libraries choose their capabilities by the version.
+        let (api, _) = api.into_parts();
         let router = api.layer(admit).route("/version", get(version::answer));
         Served {
             router: router.fallback(unknown),

@@ -223,5 +223,6 @@ fn describe(error: &Error, spec: &ContainerSpec) -> String {
         ErrorKind::NotFound if path.contains('/') => " (or the interpreter that it names)",
         _ => "",
     };
+    // Recordings hide the word after "cannot run".
     format!("cannot run {path}{hint}: {error}")
 }

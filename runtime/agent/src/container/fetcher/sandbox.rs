@@ -78,6 +78,7 @@ impl Fetch {
             Ok(())
         });
         let fetched = self.stop.unless_requested(all)?;
+        // Mesos uses the same words. Recordings hide what follows them.
         fetched.map_err(|error| format!("Failed to fetch '{shown}': {error}"))
     }
 

@@ -13,7 +13,6 @@ mod webui;
 use super::cluster::Cluster;
 use super::master::{About, MasterHttp};
 use super::scheduler::libprocess::NOT_SERVED;
-use axum::Router;
 use axum::extract::{Path, Request, State};
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
@@ -21,6 +20,7 @@ use axum::routing::{MethodRouter, any};
 use serde_json::json as value;
 use std::sync::Arc;
 use tepui_core::access::{Action, Object};
+use tepui_http::server::Routes;
 use tepui_mesos::duration;
 use tepui_node::access::Caller;
 use tepui_node::http::metrics::system_page;
@@ -32,10 +32,10 @@ use tepui_node::http::{ending, version};
 const PREFIX: &str = "/master";
 
 /// The classic endpoints.
-pub fn router(master: &MasterHttp) -> Router {
+pub fn router(master: &MasterHttp) -> Routes {
     let pages = |prefix: &str| {
         let at = |path: &str| format!("{prefix}{path}");
-        Router::new()
+        Routes::new()
             .merge(with_old_name(&at("/state"), of_leader(pages::state)))
             .merge(with_old_name(
                 &at("/state-summary"),
@@ -68,7 +68,7 @@ pub fn router(master: &MasterHttp) -> Router {
             .route(&at("/assets/{*path}"), any(webui::assets))
             .with_state(master.clone())
     };
-    Router::new()
+    Routes::new()
         .route("/version", any(version::answer))
         .merge(with_old_name("/metrics/snapshot", any(metrics::snapshot)))
         .route("/metrics", any(metrics::for_prometheus))
@@ -87,8 +87,8 @@ pub fn router(master: &MasterHttp) -> Router {
 }
 
 /// Serves a page under its name and, for old tools, also under the name with `.json`.
-fn with_old_name(path: &str, page: MethodRouter<MasterHttp>) -> Router<MasterHttp> {
-    Router::new()
+fn with_old_name(path: &str, page: MethodRouter<MasterHttp>) -> Routes<MasterHttp> {
+    Routes::new()
         .route(path, page.clone())
         .route(&format!("{path}.json"), page)
 }

@@ -21,7 +21,6 @@ use super::leader::to_leader;
 use super::master::MasterHttp;
 use super::ui::audit;
 use super::visible;
-use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
@@ -35,6 +34,7 @@ use tepui_core::master::leading::MaintenanceStatus;
 use tepui_core::master::{Input, MasterNode};
 use tepui_core::message::operator;
 use tepui_core::registry::OperatorState;
+use tepui_http::server::Routes;
 use tepui_mesos::convert::agent::master_to_v1;
 use tepui_mesos::convert::operation;
 use tepui_mesos::convert::time::wall_to_seconds;
@@ -53,8 +53,8 @@ use tepui_node::http::{body, ending, process};
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The v1 operator API, under each of its names.
-pub fn router(master: MasterHttp) -> Router {
-    let mut router = Router::new();
+pub fn router(master: MasterHttp) -> Routes {
+    let mut router = Routes::new();
     for prefix in ["", "/master"] {
         for name in ["/api/v1", "/api/v1/", "/api/v1/operator"] {
             router = router.route(&format!("{prefix}{name}"), any(serve));

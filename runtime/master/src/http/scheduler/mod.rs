@@ -14,13 +14,13 @@ pub use streams::{Answer, Reading, RouteError, Streams};
 
 use super::leader::{Leader, LeaderView, to_leader};
 use crate::peers::{self, Admitted, PeerGuard};
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
-use axum::{Extension, Router};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::access::{Action, Object};
@@ -29,6 +29,7 @@ use tepui_core::master::{Input, MasterNode, Subscriber};
 use tepui_core::message::Reject;
 use tepui_core::message::scheduler::{Call, CallId, Event, ToMaster, ToScheduler};
 use tepui_http::secure::Arrival;
+use tepui_http::server::Routes;
 use tepui_mesos::convert::scheduler::{Called, call_to_core};
 use tepui_mesos::media::{self, Codec, Headers, Refusal};
 use tepui_mesos::v1::scheduler::{Call as Wire, call::Type};
@@ -64,8 +65,8 @@ pub struct SchedulerHttp {
 }
 
 /// The scheduler API, with and without the master's prefix.
-pub fn router(api: SchedulerHttp) -> Router {
-    Router::new()
+pub fn router(api: SchedulerHttp) -> Routes {
+    Routes::new()
         .route("/api/v1/scheduler", any(answer))
         .route("/master/api/v1/scheduler", any(answer))
         .with_state(api)

@@ -32,7 +32,6 @@ pub use reasons::Unexplained;
 use super::leader::LeaderView;
 use super::master::MasterHttp;
 use absence::leader_soon;
-use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{RawQuery, Request, State};
 use axum::http::request::Parts;
@@ -44,6 +43,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tepui_core::access::{Action, Object};
+use tepui_http::server::Routes;
 use tepui_http::server::prometheus;
 use tepui_node::access::Caller;
 use tepui_node::http::reply::{Parameters, json, method_not_allowed};
@@ -85,8 +85,8 @@ const OVERVIEWS: [&str; 4] = ["/ui", "/ui/overview", "/tepui/v1", "/tepui/v1/ove
 const NEEDS_MAX: usize = 5;
 
 /// All paths of the web interface.
-pub fn router(master: MasterHttp) -> Router {
-    Router::new()
+pub fn router(master: MasterHttp) -> Routes {
+    Routes::new()
         .route("/ui", any(serve))
         .route("/ui/{*path}", any(serve))
         .route(tepui_page::login::LOGIN, any(login::answer))

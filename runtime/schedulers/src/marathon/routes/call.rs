@@ -2,7 +2,7 @@
 
 use super::Api;
 use super::pending::{PendingChange, PendingRequest};
-use super::rights::without_others;
+use super::rights::sees;
 use crate::hints::Hints;
 use crate::marathon::error::Error;
 use crate::marathon::request::Query;
@@ -123,7 +123,7 @@ impl Call {
         };
         let changed = self.submit(request).await?;
         for hint in &changed.hints {
-            self.hints.add(&without_others(&self.caller, hint));
+            self.hints.add(hint.text_for(|app| sees(&self.caller, app)));
         }
         if !dry_run {
             self.hints.log();

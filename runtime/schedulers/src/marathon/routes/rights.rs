@@ -140,15 +140,6 @@ fn prune(caller: &Caller, group: &mut Group) -> bool {
     !(group.apps.is_empty() && group.groups.is_empty())
 }
 
-/// A hint without the id of an app that the caller may not see. Such an id follows the colon.
-pub fn without_others(caller: &Caller, hint: &str) -> String {
-    let other = hint.split(' ').nth(1).filter(|word| word.starts_with('/'));
-    match other.filter(|id| !caller.may(Action::ViewApps, &Object::app(id))) {
-        Some(id) => hint.replacen(&format!(" {id} "), " another app ", 1),
-        None => hint.to_owned(),
-    }
-}
-
 impl Call {
     /// Removes what the caller may not see. Refuses a group of which that is all, but for the root.
     pub fn prune(&self, group: &mut Group) -> Result<(), Error> {
