@@ -41,14 +41,19 @@ pub fn store<L: Hosted>(
 pub fn store_moves(instance: &Instance<Services>) {
     let instance = instance.clone();
     tokio::spawn(async move {
-        let mut stored = BTreeSet::new();
+        let (mut stored, mut stored_in) = (BTreeSet::new(), None);
         while instance.statuses().has_changed().is_ok() {
-            if instance.leads()
-                && let Ok(moving) = instance.read(|services, _| services.moving_tasks()).await
-                && moving != stored
-                && instance.ask(Request::StoreMoves).await.is_ok()
-            {
-                stored = moving;
+            if let Leader::This { term } = instance.status().leader {
+                // An export ignores the moves of a previous term.
+                if stored_in.replace(term) != Some(term) {
+                    stored.clear();
+                }
+                if let Ok(moving) = instance.read(|services, _| services.moving_tasks()).await
+                    && moving != stored
+                    && instance.ask(Request::StoreMoves).await.is_ok()
+                {
+                    stored = moving;
+                }
             }
             tokio::time::sleep(MOVES_EVERY).await;
         }

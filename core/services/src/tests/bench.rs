@@ -41,7 +41,7 @@ pub struct Bench {
     /// The tasks that were reported in a terminal state.
     pub ended: BTreeSet<TaskId>,
     config: Config,
-    term: u64,
+    pub term: u64,
 }
 
 fn restore(config: &Config, now: Now, term: u64, entries: &Entries) -> Services {

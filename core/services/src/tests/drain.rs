@@ -75,3 +75,20 @@ fn the_tasks_of_a_removed_app_do_not_wait() {
     bench.change(Change::DeleteApp(path("/web")));
     assert_eq!(bench.reap(), 1);
 }
+
+#[test]
+fn an_export_has_the_moves_of_the_current_leader_only() {
+    let mut bench = Bench::new();
+    bench.deploy(&app("/web", 2));
+    let task = bench.task_ids("/web").remove(0);
+    let exported = |bench: &Bench| {
+        let entry = |key: &str| bench.entries.get(key).map(|value| &value[..]);
+        Vec::from_iter(export::stored_moves(entry, bench.term))
+    };
+    let order = Request::Move(vec![(task.clone(), None)]);
+    bench.request(order).expect("accepted");
+    bench.request(Request::StoreMoves).expect("accepted");
+    assert_eq!(exported(&bench), [task]);
+    bench.fail_over();
+    assert_eq!(exported(&bench), []);
+}
