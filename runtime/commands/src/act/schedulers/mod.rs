@@ -293,6 +293,18 @@ fn send<T: DeserializeOwned>(
     })
 }
 
+/// Withdraws a "Fits" that has not counted the earlier definitions of the same file.
+fn without_verdict(mut planned: Planned) -> Planned {
+    let preview = &mut planned.preview;
+    if preview.fits == Some(true) {
+        preview.fits = None;
+        let why = "Cannot tell whether it fits together with the definitions before it: \
+                   the master has checked it alone.";
+        preview.effects.insert(0, why.into());
+    }
+    planned
+}
+
 /// Makes a change, if the user agrees. `None` after a dry run.
 fn make(
     session: &mut Session<'_, '_>,
@@ -310,8 +322,11 @@ fn make(
         send(session, change, of, alone)?
     } else {
         let after = json!({ "force": force, "dry_run": true, "earlier": earlier });
-        // A master of 0.2.0 rejects that key.
-        send(session, change, of, after).or_else(|_| send(session, change, of, alone))?
+        match send(session, change, of, after) {
+            Ok(planned) => planned,
+            // A master of 0.2.0 rejects that key.
+            Err(_) => without_verdict(send(session, change, of, alone)?),
+        }
     };
     match source {
         _ if !planned.preview.needs_file() => {}
