@@ -4,7 +4,7 @@ use crate::orders::Question;
 use crate::progress::Progress;
 use crate::room::Room;
 use crate::work::Work;
-use crate::{Capacity, Error, Verdict};
+use crate::{Capacity, Doubt, Error, Verdict};
 use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 use alloc::sync::Arc;
@@ -15,7 +15,7 @@ use tepui_core::resources::Resources;
 use tepui_export::Framework;
 use tepui_jobs::Job;
 use tepui_services::placement::{AppPlacement, UpgradeLimits};
-use tepui_services::{ActionKind, Change, Changed, Definition, PathId, Services};
+use tepui_services::{ActionKind, AppDifference, Change, Changed, Definition, PathId, Services};
 use tepui_workload::Census;
 
 /// The answer about a change.
@@ -32,6 +32,42 @@ pub struct Prediction {
 enum Approval {
     Pending,
     Given,
+}
+
+/// A change, and the deployment that its scheduler would start for it.
+struct Planned<'a> {
+    framework: &'a Framework,
+    services: &'a Services,
+    change: &'a Change,
+    changed: &'a Changed,
+    approval: Approval,
+}
+
+impl Planned<'_> {
+    /// The rules for the tasks of `app` during an action.
+    fn placement(&self, app: &AppDifference, kind: ActionKind) -> AppPlacement {
+        let definition = app.after.as_ref().or(app.before.as_ref());
+        let definition = definition.expect("an app exists before or after its change");
+        let mut placement = self.services.placement_after(definition, Some(kind));
+        let is_paused = self.changed.is_paused;
+        let keeps_version =
+            (app.before.as_ref()).is_some_and(|before| before.app.same_tasks(&definition.app));
+        // Scaling does not approve a held version. A restart does, unless it begins paused.
+        let is_restart = matches!(self.change, Change::Restart(_));
+        let stays_held = keeps_version && (is_paused || !is_restart);
+        if self.approval == Approval::Pending
+            && kind == ActionKind::Restart
+            && stays_held
+            && let Some(mut held) = self.services.placement_until_approval(&app.id)
+        {
+            held.wanted = placement.wanted;
+            placement = held;
+        }
+        if is_paused && kind == ActionKind::Scale {
+            placement.paused_at = app.before.as_ref().map(|one| one.app.instances as usize);
+        }
+        placement
+    }
 }
 
 impl<'a> Capacity<'a> {
@@ -51,12 +87,26 @@ impl<'a> Capacity<'a> {
         let changed = self.plan(scheduler, change, force)?;
         let subjects = self.subjects(scheduler, change, &changed, Approval::Pending)?;
         let is_held = (subjects.iter()).any(|one| one.work.is_held || one.stops_at_canaries);
+        let refills = refills(&subjects);
         let prediction = self.prediction(subjects);
         if !is_held || changed.is_paused || prediction.verdict != Verdict::Fits {
             return Ok(prediction);
         }
         let subjects = self.subjects(scheduler, change, &changed, Approval::Given)?;
-        Ok(self.prediction(subjects))
+        let mut prediction = self.prediction(subjects.clone());
+        if prediction.verdict == Verdict::Fits
+            && let Some(first) = refills.first()
+        {
+            // The instances that start before the approval must be replaced after it. They are
+            // counted as if they never stopped, so a lack of capacity is only possible.
+            let name = first.work.name.clone();
+            let mut both = [refills, subjects].concat();
+            both.sort_by_key(|one| one.step);
+            if self.prediction(both).verdict != Verdict::Fits {
+                prediction.verdict = Verdict::CannotTell(Doubt::OpenDeployment(name));
+            }
+        }
+        Ok(prediction)
     }
 
     /// Gives the definitions in a change the commands of the export, so that an app counts as
@@ -97,7 +147,7 @@ impl<'a> Capacity<'a> {
         planned.map_err(Error::Refused)
     }
 
-    /// The apps of a planned change.
+    /// The apps of a planned change, in the order of their steps.
     fn subjects(
         &self,
         scheduler: &FrameworkId,
@@ -105,61 +155,32 @@ impl<'a> Capacity<'a> {
         changed: &Changed,
         approval: Approval,
     ) -> Result<Vec<Progress>, Error> {
-        let (framework, deployment) = (self.framework(scheduler)?, &changed.deployment);
-        let services = &self.schedulers[scheduler];
+        let planned = Planned {
+            framework: self.framework(scheduler)?,
+            services: &self.schedulers[scheduler],
+            change,
+            changed,
+            approval,
+        };
+        let deployment = &changed.deployment;
         let mut subjects = Vec::new();
         for (step, actions) in deployment.steps.iter().enumerate() {
             for action in actions.iter().filter(|one| one.kind != ActionKind::Start) {
                 let found = (deployment.apps).binary_search_by(|app| app.id.cmp(&action.app));
                 let app = &deployment.apps[found.expect("each action has its app")];
-                let definition = app.after.as_ref().or(app.before.as_ref());
-                let definition = definition.expect("an app exists before or after its change");
-                let mut placement = services.placement_after(definition, Some(action.kind));
-                let keeps_version = (app.before.as_ref())
-                    .is_some_and(|before| before.app.same_tasks(&definition.app));
-                if approval == Approval::Pending
-                    && action.kind == ActionKind::Restart
-                    && keeps_version
-                    && (changed.is_paused || !matches!(change, Change::Restart(_)))
-                    && let Some(mut held) = services.placement_until_approval(&app.id)
-                {
-                    held.wanted = placement.wanted;
-                    placement = held;
-                }
-                self.agents.spend(placement.instances.len() as u64);
-                if changed.is_paused && action.kind == ActionKind::Scale {
-                    placement.paused_at = app.before.as_ref().map(|one| one.app.instances as usize);
-                }
-                let mut refill = None;
-                if action.kind == ActionKind::Restart && !placement.is_held {
-                    let now = self.agents.now();
-                    let previous = services.version_beside_canaries((change, deployment), app, now);
-                    let canaries = previous
-                        .as_ref()
-                        .map_or(0, |_| definition.app.rollout.canaries);
-                    placement.canaries = placement.wanted.min(canaries as usize);
-                    if approval == Approval::Pending
-                        && let Some(previous) = previous
-                    {
-                        refill = self.refill(framework, services, &previous, &placement);
-                    }
-                }
-                let work = Work::of_app(&self.agents, framework, services, placement);
-                let mut own = subject(work, action.kind, 2 * step + 1);
-                if let Some(refill) = refill {
-                    subjects.push(subject(refill, ActionKind::Scale, 2 * step));
-                    own.stops_at_canaries = true;
-                }
-                subjects.push(own);
+                subjects.extend(self.subjects_of_action(&planned, app, action.kind, step));
             }
         }
-        // Nothing changes for these apps, but they may be waiting for room.
+        // Nothing changes for these apps, but they may be waiting for capacity.
         if let Change::Apps { apps, .. } = change {
             for (id, _) in apps {
                 let is_deployed = deployment.apps.iter().any(|app| app.id == *id);
-                if !is_deployed && let Some(placement) = services.placement(id) {
-                    let work = Work::of_app(&self.agents, framework, services, placement);
-                    subjects.push(subject(work, ActionKind::Scale, 1));
+                if !is_deployed && let Some(placement) = planned.services.placement(id) {
+                    subjects.push(subject(
+                        self.work(&planned, placement),
+                        ActionKind::Scale,
+                        1,
+                    ));
                 }
             }
         }
@@ -167,25 +188,72 @@ impl<'a> Capacity<'a> {
         Ok(subjects)
     }
 
+    /// The app of one action. Its previous version comes first, if the scheduler starts missing
+    /// instances of that before the canaries.
+    fn subjects_of_action(
+        &self,
+        planned: &Planned<'_>,
+        app: &AppDifference,
+        kind: ActionKind,
+        step: usize,
+    ) -> Vec<Progress> {
+        let mut placement = planned.placement(app, kind);
+        self.agents.spend(placement.instances.len() as u64);
+        let mut refill = None;
+        if kind == ActionKind::Restart && !placement.is_held {
+            let (deployment, now) = (&planned.changed.deployment, self.agents.now());
+            let previous =
+                (planned.services).version_beside_canaries(planned.change, deployment, app, now);
+            placement.canaries = 0;
+            if let Some(previous) = previous {
+                let canaries = placement.definition.app.rollout.canaries as usize;
+                placement.canaries = placement.wanted.min(canaries);
+                if planned.approval == Approval::Pending {
+                    refill = self.refill(planned, &previous, &placement);
+                }
+            }
+        }
+        let mut work = self.work(planned, placement);
+        match refill {
+            None => Vec::from([subject(work, kind, step_of_own(step))]),
+            // Which version gets which volume is not modelled.
+            Some(previous) if previous.has_volumes() => {
+                work.doubt_if_fits = Some(Doubt::OpenDeployment(previous.name));
+                Vec::from([subject(work, kind, step_of_own(step))])
+            }
+            Some(previous) => {
+                let mut own = subject(work, kind, step_of_own(step));
+                own.stops_at_canaries = true;
+                Vec::from([
+                    subject(previous, ActionKind::Scale, step_of_previous(step)),
+                    own,
+                ])
+            }
+        }
+    }
+
+    fn work(&self, planned: &Planned<'_>, placement: AppPlacement) -> Work {
+        Work::of_app(&self.agents, planned.framework, planned.services, placement)
+    }
+
     /// The previous version of an app, if that gets further instances before the canaries start.
     fn refill(
         &self,
-        framework: &Framework,
-        services: &Services,
+        planned: &Planned<'_>,
         previous: &Arc<Definition>,
         next: &AppPlacement,
     ) -> Option<Work> {
         let capacity = UpgradeLimits::of(&next.definition.app, next.wanted).capacity;
         let wanted = next.wanted.min(capacity.saturating_sub(next.canaries));
         // Other old instances are the canaries of an abandoned version, and are replaced.
-        let mut placement = services.placement_after(previous, None);
+        let mut placement = planned.services.placement_after(previous, None);
         let all = placement.instances.iter();
         let staying = all.filter(|one| !one.task.is_outdated).count();
-        if staying >= wanted || previous.app.is_resident() || previous.app.every_agent {
+        if staying >= wanted || previous.app.every_agent {
             return None;
         }
         placement.wanted = wanted + (placement.instances.len() - staying);
-        let work = Work::of_app(&self.agents, framework, services, placement);
+        let work = self.work(planned, placement);
         // The canaries do not wait for a version that cannot start.
         work.why_blocked.is_none().then_some(work)
     }
@@ -219,7 +287,7 @@ impl<'a> Capacity<'a> {
         let mut hidden = Resources::EMPTY;
         // What waits has no use for the room that is free now.
         if subjects.iter().any(Progress::has_kills) {
-            hidden = crate::quota::plain(&self.agents.export.waiting);
+            hidden = self.waiting.clone();
         }
         let verdict = self.decide(&Question {
             room: Room::new(&self.agents),
@@ -279,6 +347,30 @@ impl<'a> Capacity<'a> {
         let found = all.find(|framework| framework.info.id.as_ref() == Some(id));
         found.ok_or_else(|| Error::NoScheduler(id.clone()))
     }
+}
+
+/// The subjects that start instances of a previous version before an approval, as mere rivals.
+fn refills(subjects: &[Progress]) -> Vec<Progress> {
+    let mut refills = Vec::new();
+    for one in subjects {
+        let is_previous = one.work.is_held || one.step == step_of_previous(one.step / 2);
+        if is_previous && one.missing() > 0 {
+            let mut refill = one.clone();
+            refill.goal = None;
+            refill.step = step_of_previous(one.step / 2);
+            refills.push(refill);
+        }
+    }
+    refills
+}
+
+/// In each step of a deployment, previous versions get their missing instances first.
+const fn step_of_previous(step: usize) -> usize {
+    2 * step
+}
+
+const fn step_of_own(step: usize) -> usize {
+    2 * step + 1
 }
 
 fn subject(mut work: Work, action: ActionKind, step: usize) -> Progress {

@@ -51,6 +51,7 @@ use core::cell::OnceCell;
 use progress::Progress;
 use room::{Arrival, Room};
 use tepui_core::ids::FrameworkId;
+use tepui_core::resources::Resources;
 use tepui_export::Export;
 use tepui_services::{PathId, Services};
 use work::Work;
@@ -73,6 +74,8 @@ pub struct Capacity<'a> {
     stuck: Vec<Progress>,
     /// The apps of [`Capacity::assume`], in the order of their steps.
     earlier: Vec<Progress>,
+    /// What takes capacity once some becomes free, and is not in `stuck`.
+    waiting: Resources,
     jobs: OnceCell<Vec<JobAgents<'a>>>,
 }
 
@@ -116,10 +119,19 @@ impl<'a> Capacity<'a> {
             advancing: Vec::new(),
             stuck: Vec::new(),
             earlier: Vec::new(),
+            waiting: quota::plain(&export.waiting),
             jobs: OnceCell::new(),
         };
         capacity.index_apps();
         Ok(capacity)
+    }
+
+    /// How many of `missing` instances of an app with volumes lack a large enough reservation, and
+    /// cannot enlarge one now.
+    fn unreserved(&self, work: &Work, missing: usize) -> usize {
+        let mut room = Room::new(&self.agents);
+        let idle = work.idle.iter().take(missing);
+        missing - idle.filter(|one| room.relaunch(work, one)).count()
     }
 
     fn index_apps(&mut self) {
@@ -129,6 +141,12 @@ impl<'a> Capacity<'a> {
             }
             let mut progress = Progress::new(work);
             progress.stops_at_canaries = work.canaries > 0 && !work.promotes_itself;
+            if work.keeps_failing && work.has_volumes() {
+                // Its tasks never count, but their reservations outlast them.
+                let amounts =
+                    proof::times(&work.amounts(), self.unreserved(work, progress.missing()));
+                agents::add(&mut self.waiting, &quota::plain(&amounts));
+            }
             if progress.is_settled() || work.why_blocked.is_some() {
                 continue;
             }

@@ -16,6 +16,8 @@ const SAMPLES: u64 = 24;
 const VARIED_MAX: usize = 6;
 /// In how many random orders offers arrive one at a time.
 const SINGLY: u64 = 8;
+/// The same, if the choice of one agent can decide whether the quota is enough.
+const SINGLY_WITH_QUOTA: u64 = 48;
 /// With more agents, a sample of orders is not worth its cost: it cannot show that apps fit.
 const SAMPLED_AGENTS_MAX: usize = 200;
 
@@ -94,7 +96,7 @@ impl Capacity<'_> {
     }
 
     /// An outage frees no room, but it frees quota.
-    fn frees_quota(&self, question: &Question<'_>, waiting: &Progress) -> bool {
+    pub(crate) fn frees_quota(&self, question: &Question<'_>, waiting: &Progress) -> bool {
         let role = &waiting.work.role;
         let Some(before) = self.agents.usage.allowance(&self.agents, role) else {
             return false;
@@ -113,11 +115,12 @@ impl Trial<'_, '_> {
         } = self.question;
         let all: Vec<&Progress> = subjects.iter().chain(self.others.iter().copied()).collect();
         let is_alone = all.len() == 1 && hidden.is_empty();
-        if is_alone && !subjects[0].work.depends_on_first_choice {
+        if is_alone && !subjects[0].work.depends_on_first_choice && !self.mixes_quota() {
             return self.verdict_of(&[self.cheap_order()]);
         }
+        let port_doubt = || proof::endangered_port(room, &all).map(Verdict::CannotTell);
         if proof::holds(room, &all, hidden) {
-            return Verdict::Fits;
+            return port_doubt().unwrap_or(Verdict::Fits);
         }
         let is_sampled = !self.has_one_order() && subjects.len() > PERMUTED_MAX;
         let verdict = if is_sampled && room.agents.all.len() > SAMPLED_AGENTS_MAX {
@@ -128,6 +131,7 @@ impl Trial<'_, '_> {
         match verdict {
             Verdict::Fits if !hidden.is_empty() => Verdict::CannotTell(Doubt::HiddenLoad),
             Verdict::Fits if is_sampled => Verdict::CannotTell(Doubt::TooManyApps(subjects.len())),
+            Verdict::Fits => port_doubt().unwrap_or(Verdict::Fits),
             other => other,
         }
     }
@@ -153,6 +157,13 @@ impl Trial<'_, '_> {
             }
         }
         failure.map_or(Verdict::Fits, Verdict::DoesNotFit)
+    }
+
+    /// Whether a task can use less of a quota on some agents, because they have reserved resources.
+    fn mixes_quota(&self) -> bool {
+        let Question { room, subjects, .. } = self.question;
+        let has_quota = |one: &Progress| room.allowance(&one.work.role).is_some();
+        room.agents.has_reservations && subjects.iter().any(has_quota)
     }
 
     fn changing_other(&self) -> Option<&Progress> {
@@ -213,7 +224,12 @@ impl Trial<'_, '_> {
             || !export.operator.quotas.is_empty()
             || export.agents.values().any(|agent| !agent.load.is_empty())
         {
-            arrivals.extend((0..SINGLY).map(Arrival::Singly));
+            let count = if self.mixes_quota() {
+                SINGLY_WITH_QUOTA
+            } else {
+                SINGLY
+            };
+            arrivals.extend((0..count).map(Arrival::Singly));
         }
         arrivals
     }

@@ -10,11 +10,13 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 use tepui_core::ids::AgentId;
 use tepui_core::resources::{Resources, Role};
 use tepui_export::{Framework, Gap};
+use tepui_services::Task;
 use tepui_workload::Needs;
 
 /// An instance that is replaced later counts as lost. A rehearsal has the same default.
@@ -108,6 +110,11 @@ impl Capacity<'_> {
                 progress.goal = (scope == Scope::AllTasks).then_some(progress.work.wanted);
                 question.subjects.push(progress);
             }
+            // What waits has no use for the capacity that is free now, but it can use the quota.
+            let mut subjects = question.subjects.iter();
+            if subjects.any(|one| self.frees_quota(&question, one)) {
+                add(&mut question.hidden, &self.waiting);
+            }
         }
         match scope {
             Scope::MovableApps => stranded.clear(),
@@ -117,7 +124,26 @@ impl Capacity<'_> {
                 stranded.extend(self.foreign_with_volumes(&agents));
             }
         }
-        self.with_stranded(self.decide(&question), stranded)
+        let mut verdict = self.decide(&question);
+        if verdict == Verdict::Fits
+            && let Some(work) = self.app_that_loses_a_canary(&by_app)
+        {
+            // Only instances were counted. The promotion also needs capacity for that canary.
+            verdict = Verdict::CannotTell(Doubt::OpenDeployment(work.name.clone()));
+        }
+        self.with_stranded(verdict, stranded)
+    }
+
+    /// `lost` has the indices of apps, and of their instances.
+    fn app_that_loses_a_canary(&self, lost: &BTreeMap<usize, Vec<usize>>) -> Option<&Work> {
+        lost.iter().find_map(|(app, instances)| {
+            let work = &*self.apps[*app];
+            let mut tasks = instances.iter().map(|one| &work.instances[*one].task);
+            // A held app is placed in its previous version, so the new one counts as outdated.
+            let is_canary =
+                |task: &Arc<Task>| task.is_outdated && task.definition.app.rollout.canaries > 0;
+            (work.is_held && tasks.any(is_canary)).then_some(work)
+        })
     }
 
     /// `lost` are the app's instances on the `count` agents of the outage.

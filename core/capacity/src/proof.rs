@@ -4,6 +4,7 @@
 //! `t / k` of it. So an app is safe if enough agents have room for it and for `t / k` more. It is
 //! also safe if it has a spare agent for each task of the others.
 
+use crate::Doubt;
 use crate::progress::Progress;
 use crate::room::{Arrival, Room};
 use crate::work::Work;
@@ -17,6 +18,8 @@ use tepui_workload::{Demand, Needs};
 const DIVISORS: [usize; 6] = [1, 2, 4, 8, 16, 64];
 /// How many unsuitable agents an attempt passes before the next `k` is tried.
 const MISSES_MAX: usize = 200;
+/// A smaller chance that a random port takes a fixed one is ignored.
+const NEGLIGIBLE_ONE_IN: usize = 1_000;
 
 /// What competes with one app.
 #[derive(Default)]
@@ -53,7 +56,47 @@ pub fn holds(room: &Room<'_>, all: &[&Progress], hidden: &Resources) -> bool {
     })
 }
 
-fn times(amounts: &Quantities, count: usize) -> Quantities {
+/// A doubt, if the random ports of other new tasks can take a fixed port on all agents that an app
+/// could spare.
+pub fn endangered_port(room: &Room<'_>, all: &[&Progress]) -> Option<Doubt> {
+    for (index, progress) in all.iter().enumerate() {
+        let (work, count) = (&*progress.work, progress.missing());
+        let Some(port) = work.needs.ports.iter().find(|port| **port != 0) else {
+            continue;
+        };
+        // The port of an app with volumes is reserved.
+        if progress.goal.is_none() || count == 0 || work.has_volumes() {
+            continue;
+        }
+        let others = all[..index].iter().chain(&all[index + 1..]);
+        let random = others.filter(|other| other.work.needs.ports.contains(&0));
+        let attempt = Attempt {
+            needs: work.needs.clone(),
+            spoiled: random.map(|other| other.missing()).sum(),
+            misses_max: usize::MAX,
+        };
+        if attempt.spoiled == 0 {
+            continue;
+        }
+        let trial = progress.begin();
+        let has_spare_agents = attempt.succeeds(room, work, count, 0);
+        trial.end();
+        if !has_spare_agents && attempt.spoiled * NEGLIGIBLE_ONE_IN >= fewest_ports(room) {
+            return Some(Doubt::RandomPort(work.name.clone(), *port));
+        }
+    }
+    None
+}
+
+/// The size of the smallest port range among the agents that have one.
+fn fewest_ports(room: &Room<'_>) -> usize {
+    room.agents.spend(room.agents.all.len() as u64);
+    let hosts = room.agents.all.iter();
+    let counts = hosts.map(|host| Capacity::of(&host.total).ports as usize);
+    counts.filter(|count| *count > 0).min().unwrap_or(0)
+}
+
+pub fn times(amounts: &Quantities, count: usize) -> Quantities {
     let mut product = Quantities::ZERO;
     for (name, milli) in amounts.iter() {
         let milli = milli.saturating_mul(count as i64).min(Scalar::MAX.milli());

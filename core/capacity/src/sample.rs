@@ -356,6 +356,31 @@ impl Cluster {
         movable.map(|app| app.counts.running).collect()
     }
 
+    /// Lets time pass.
+    pub fn wait(&mut self, time: Duration) {
+        let end = self.now.mono + time;
+        while self.now.mono < end {
+            self.settle();
+        }
+    }
+
+    /// Cancels all deployments, without a rollback.
+    pub fn cancel_deployments(&mut self) {
+        for view in self.services.deployments() {
+            let request = Request::Cancel(view.deployment.id.clone());
+            let answer = self.step(|services, now, step| services.on_request(now, request, step));
+            answer.expect("it is open");
+        }
+        self.settle();
+    }
+
+    /// Lets all tasks exit with 0.
+    pub fn finish_tasks(&mut self) {
+        for task in core::mem::take(&mut self.tasks).into_values() {
+            self.report(&task, TaskState::Finished);
+        }
+    }
+
     /// Returns whether each app has as many instances again.
     pub fn lose(&mut self, agent: usize) -> bool {
         let before = self.running();

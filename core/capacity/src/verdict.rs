@@ -98,6 +98,10 @@ pub enum Doubt {
     Rescued(Name),
     /// An agent has a volume of the app that its scheduler has not found yet.
     UnknownVolume(Name),
+    /// The app needs this fixed port, which a new task of another app may get by chance.
+    RandomPort(Name, u16),
+    /// The app scales down during a rolling update, while an instance waits for its volume.
+    ChoiceOfVolume(Name),
     /// The app needs this named network, in which no task runs yet.
     UnusedNetwork(Name, String),
 }
@@ -148,6 +152,14 @@ impl fmt::Display for Doubt {
                 f,
                 "An agent has a volume of {name} that is not listed yet. You may have to choose \
                  its data."
+            ),
+            Doubt::ChoiceOfVolume(name) => write!(
+                f,
+                "An instance of {name} waits for its volume, and may be the one that is kept."
+            ),
+            Doubt::RandomPort(name, port) => write!(
+                f,
+                "{name} needs port {port}, which another new task may get as its random port."
             ),
             Doubt::UnusedNetwork(name, network) => write!(
                 f,

@@ -54,6 +54,8 @@ pub struct Work {
     pub is_held: bool,
     /// See [`AppPlacement::paused_at`].
     pub paused_at: Option<usize>,
+    /// Whether all tasks of its version fail. Then it has [`Self::why_blocked`].
+    pub keeps_failing: bool,
     /// Whether it has instances, and all have run for long without passing their checks.
     pub never_passes_checks: bool,
     pub is_on_every_agent: bool,
@@ -111,6 +113,7 @@ impl Work {
             is_changing: false,
             is_held: false,
             paused_at: None,
+            keeps_failing: false,
             never_passes_checks: false,
             is_on_every_agent: false,
             closed_host: None,
@@ -209,6 +212,11 @@ impl Work {
                 let host = task.agent.hostname.clone();
                 self.doubt_if_fits = Some(Doubt::SilentHost(self.name.clone(), host));
             }
+            // While it scales down, the scheduler may keep an instance that waits for its volume.
+            let before = view.map_or(0, |view| view.instances as usize);
+            if !self.old.is_empty() && self.wanted < before && self.instances.len() < before {
+                self.doubt_if_fits = Some(Doubt::ChoiceOfVolume(self.name.clone()));
+            }
         }
         if let Some(doubt) = agents.networks.doubt(app) {
             self.doubt_if_fits = Some(doubt);
@@ -249,6 +257,7 @@ impl Work {
             Reliability::Works => {}
             Reliability::Mixed => self.doubt_if_fits = Some(Doubt::Failures(self.name.clone())),
             Reliability::Fails => {
+                self.keeps_failing = true;
                 let why = format!("The tasks of this version keep failing: see `tepui why {id}`.");
                 self.why_blocked.get_or_insert(why);
             }

@@ -49,7 +49,8 @@ impl Services {
     #[must_use]
     pub fn version_beside_canaries(
         &self,
-        (change, deployment): (&Change, &Deployment),
+        change: &Change,
+        deployment: &Deployment,
         app: &AppDifference,
         now: Now,
     ) -> Option<Arc<Definition>> {

@@ -41,9 +41,9 @@ impl Service {
     ) -> Reliability {
         let last_end = self.last_end(answers);
         let last_end = last_end.filter(|end| app.same_tasks(&end.config.app));
-        let has_missed_deadline = self.has_missed_deadline(app);
+        let is_abandoned = self.has_missed_deadline(app) || self.was_cancelled_early(app);
         let all = self.tasks.all().values();
-        if last_end.is_none() && !has_missed_deadline && !all.clone().any(|one| is_unhealthy(one)) {
+        if last_end.is_none() && !is_abandoned && !all.clone().any(|one| is_unhealthy(one)) {
             return Reliability::Works;
         }
         let own = all.filter(|task| app.same_tasks(&task.definition.app));
@@ -60,7 +60,7 @@ impl Service {
             None => Reliability::Works,
         };
         // It may only have lacked room.
-        let is_unproven = has_missed_deadline && !own.iter().any(|task| task.is_serving());
+        let is_unproven = is_abandoned && !own.iter().any(|task| task.is_serving());
         if reliability == Reliability::Works && is_unproven {
             return Reliability::Mixed;
         }
@@ -76,6 +76,17 @@ impl Service {
             });
             has_failed && app.same_tasks(&active.app)
         })
+    }
+
+    /// Whether `app` is the active version, and its deployment was cancelled before it was ready.
+    fn was_cancelled_early(&self, app: &App) -> bool {
+        let Some(active) = &self.active else {
+            return false;
+        };
+        self.action.is_none()
+            && self.unserved.contains(&active.last_config_change_at)
+            && self.tasks.count(|class| class.is_outdated) > 0
+            && app.same_tasks(&active.app)
     }
 
     /// `own` are the tasks of the configuration whose task has ended.
@@ -97,9 +108,14 @@ impl Service {
         let is_current = is_soon_after(now) || own.iter().any(is_unproven_retry);
         // An upgrade may be held because its previous version was broken.
         let is_last_sign = own.is_empty() && self.config() != Some(config);
+        // An app may be suspended because it was crashing.
+        let was_failing_when_suspended = self
+            .active
+            .as_ref()
+            .is_some_and(|active| active.app.instances == 0 && is_soon_after(active.version.0));
         if !own.iter().any(is_steady) && (has_never_served || (is_repeated && is_current)) {
             Reliability::Fails
-        } else if is_current || is_last_sign {
+        } else if is_current || is_last_sign || was_failing_when_suspended {
             Reliability::Mixed
         } else {
             Reliability::Works

@@ -161,4 +161,29 @@ mod tests {
         }
         assert!(results.scores[&Tool::Rehearse].wrong >= 45, "{results:#?}");
     }
+
+    #[test]
+    fn rare_causes_are_not_overlooked() {
+        let (folder, mut results) = (tempfile::tempdir().unwrap(), Results::default());
+        let seeds = [
+            (35_742, "a move that waits"),
+            (51_279, "a volume on a host that is gone"),
+            (53_884, "a drain, with a quota and reserved resources"),
+            (54_084, "a crashing app that was suspended"),
+            (54_241, "a new app, with a quota and reserved resources"),
+            (57_194, "a restart, with a quota and reserved resources"),
+            (60_168, "scaling before a promotion"),
+            (79_773, "a crashing app that reserves what is freed"),
+            (91_077, "the same, during a rehearsal"),
+            (95_153, "a waiting app that takes what a removed one frees"),
+            (97_707, "scaling down while an instance waits"),
+            (111_866, "a random port that takes a fixed one"),
+        ];
+        for (seed, cause) in seeds {
+            results.add_simulated(seed, folder.path()).unwrap();
+            for (tool, score) in &results.scores {
+                assert_eq!(score.false_fits, [""; 0], "{tool:?}: {cause}");
+            }
+        }
+    }
 }

@@ -4,6 +4,7 @@ use crate::change::Change;
 use crate::cluster::{Cluster, Service};
 use tepui_capacity::{Capacity, Doubt, Name, Outage, Verdict};
 use tepui_core::ids::AgentId;
+use tepui_services::placement::Reliability;
 use tepui_services::{App, AppChange, Change as Request, Mode, PathId, Services};
 
 /// A sentence, if such work leaves a doubt. `seeds` have different losses.
@@ -25,7 +26,14 @@ pub fn doubt(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<String
     let mut waiting = waiting.map(Service::app).filter(|app| app.is_resident());
     let searched = waiting.find(|app| !change.orders.after.contains_key(app.id.as_str()));
     let hit = other_framework(cluster, change, seeds);
-    if searched.is_none() && hit.is_none() && cluster.export.waiting.is_zero() {
+    // The runs do not know when such an app tries again.
+    let reserves_later = |one: &Service| {
+        one.app().is_resident() && one.waits() && one.reliability.contains(&Reliability::Fails)
+    };
+    let has_load = !cluster.export.waiting.is_zero() || cluster.apps.values().any(reserves_later);
+    // What a removed app frees is offered at the moment at which the new apps ask.
+    let races = !change.orders.removed.is_empty() && cluster.apps.values().any(Service::waits);
+    if searched.is_none() && hit.is_none() && !has_load && !races {
         return None;
     }
     let verdicts = verdicts(cluster, change, seeds)?;
@@ -44,7 +52,8 @@ pub fn doubt(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<String
         return None;
     }
     let restarts = |name| format!("{name} loses tasks, and may take the room for them first.");
-    searched.map(rescued).or(hit.map(restarts))
+    let race = races.then(|| Doubt::HiddenLoad.to_string());
+    searched.map(rescued).or(hit.map(restarts)).or(race)
 }
 
 fn rescued(app: &App) -> String {

@@ -1,6 +1,7 @@
 //! Rehearsals on saved copies.
 
 mod doubts;
+mod troubled;
 
 use crate::{Flags, copy, rehearse};
 use clap::Parser;
