@@ -11,7 +11,7 @@ pub fn cell(text: &str) -> String {
 /// Compares the results of a test with a document. With `TEPUI_REWRITE=1` it writes the document.
 pub fn kept(name: &str, found: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("docs")
+        .join("docs/reference")
         .join(name);
     if std::env::var_os("TEPUI_REWRITE").is_some() {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
