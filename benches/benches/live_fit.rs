@@ -66,7 +66,7 @@ fn state() -> PathBuf {
     }
     text += r#"],"completed_frameworks":[]}"#;
     let path = std::env::temp_dir().join(format!("tepui-live-fit-{}.json", std::process::id()));
-    std::fs::write(&path, text).expect("the folder for temporary files takes a file");
+    std::fs::write(&path, text).expect("the directory for temporary files takes a file");
     path
 }
 

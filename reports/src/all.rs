@@ -3,7 +3,7 @@
 
 use crate::commands::containers::cost::FORMER;
 use crate::commands::frameworks::SPARK_HOME;
-use crate::commands::{Error, at, target_folder};
+use crate::commands::{Error, at, target_directory};
 use crate::page::commit_of;
 use crate::setup::{PUBLISHED, Setup, is_current, uncommitted};
 use Need::{Binary, Former, Optimised, Root, Shared};
@@ -139,18 +139,20 @@ impl Entry {
         // The checkout may have been edited since the first report, or during this one.
         refuse_uncommitted(out)?;
         // Some reports write partial results. Those must not replace a report, or count as current.
-        let draft = target_folder().join("reports").join(self.name);
+        let draft = target_directory().join("reports").join(self.name);
         if draft.exists() {
             at(draft.display(), fs::remove_dir_all(&draft))?;
         }
-        let folder = if self.name == MUTANTS { out } else { &draft };
+        let directory = if self.name == MUTANTS { out } else { &draft };
         let mut command = self.command(selection, setup)?;
-        let status = at(self.name, command.arg("--out").arg(folder).status())?;
+        let status = at(self.name, command.arg("--out").arg(directory).status())?;
         if !status.success() {
-            let folder = folder.display();
-            return Err(Error(format!("{status}; partial results are in {folder}")));
+            let directory = directory.display();
+            return Err(Error(format!(
+                "{status}; partial results are in {directory}"
+            )));
         }
-        if folder == out {
+        if directory == out {
             return Ok(());
         }
         refuse_uncommitted(out)?;

@@ -48,22 +48,23 @@ struct Interval {
     upper_bound: f64,
 }
 
-/// The latest estimates below `folder` whose id starts with `prefix`, sorted by id.
+/// The latest estimates below `directory` whose id starts with `prefix`, sorted by id.
 ///
 /// # Errors
-/// If the folder or a file in it cannot be read, or is not from Criterion.
-pub fn estimates(folder: &Path, prefix: &str) -> Result<Vec<Estimate>, String> {
+/// If the directory or a file in it cannot be read, or is not from Criterion.
+pub fn estimates(directory: &Path, prefix: &str) -> Result<Vec<Estimate>, String> {
     let mut found = Vec::new();
-    let mut folders = vec![folder.to_owned()];
-    while let Some(folder) = folders.pop() {
-        let entries = fs::read_dir(&folder)
-            .map_err(|error| format!("{}: {error}: run the benchmark first", folder.display()))?;
+    let mut directories = vec![directory.to_owned()];
+    while let Some(directory) = directories.pop() {
+        let entries = fs::read_dir(&directory).map_err(|error| {
+            format!("{}: {error}: run the benchmark first", directory.display())
+        })?;
         for entry in entries.flatten() {
             let path = entry.path();
             if path.file_name().is_some_and(|name| name == "new") {
                 found.push(estimate(&path)?);
             } else if path.is_dir() {
-                folders.push(path);
+                directories.push(path);
             }
         }
     }
@@ -72,9 +73,9 @@ pub fn estimates(folder: &Path, prefix: &str) -> Result<Vec<Estimate>, String> {
     Ok(found)
 }
 
-fn estimate(folder: &Path) -> Result<Estimate, String> {
-    let benchmark: BenchmarkFile = read(&folder.join("benchmark.json"))?;
-    let EstimatesFile { median } = read(&folder.join("estimates.json"))?;
+fn estimate(directory: &Path) -> Result<Estimate, String> {
+    let benchmark: BenchmarkFile = read(&directory.join("benchmark.json"))?;
+    let EstimatesFile { median } = read(&directory.join("estimates.json"))?;
     Ok(Estimate {
         id: benchmark.full_id,
         elements: match benchmark.throughput {

@@ -88,8 +88,8 @@ impl Report {
         at(out.display(), self.write_files(out, name, conditions))
     }
 
-    fn write_files(&self, folder: &Path, name: &str, conditions: Table) -> io::Result<()> {
-        fs::create_dir_all(folder)?;
+    fn write_files(&self, directory: &Path, name: &str, conditions: Table) -> io::Result<()> {
+        fs::create_dir_all(directory)?;
         let mut markdown = format!("# {}\n\n", self.title);
         let mut page = Page::new(&self.title);
         for part in self.parts.iter().chain([&Part::Table(conditions)]) {
@@ -104,8 +104,8 @@ impl Report {
                 }
                 Part::Plot { name, plot } => {
                     let svg = plot.svg().map_err(io::Error::other)?;
-                    fs::write(folder.join(format!("{name}.svg")), &svg)?;
-                    plot.png(&folder.join(format!("{name}.png")))
+                    fs::write(directory.join(format!("{name}.svg")), &svg)?;
+                    plot.png(&directory.join(format!("{name}.png")))
                         .map_err(io::Error::other)?;
                     let _ = write!(markdown, "![{name}]({name}.svg)\n\n");
                     page.figure(&svg, "");
@@ -114,9 +114,9 @@ impl Report {
         }
         let command = command(std::env::args().skip(1));
         let _ = writeln!(markdown, "Made by `{command}`.");
-        fs::write(folder.join(format!("{name}.md")), markdown)?;
+        fs::write(directory.join(format!("{name}.md")), markdown)?;
         let page = page.html(&format!("Made by <code>{}</code>.", escape(&command)));
-        fs::write(folder.join(format!("{name}.html")), page)
+        fs::write(directory.join(format!("{name}.html")), page)
     }
 }
 

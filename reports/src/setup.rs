@@ -1,6 +1,6 @@
 //! What is measured and where the results go, and the conditions that every report states.
 
-use crate::commands::{Error, at, target_folder};
+use crate::commands::{Error, at, target_directory};
 use clap::Args;
 use serde::de::DeserializeOwned;
 use std::cell::OnceCell;
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-/// The folder of the reports that are committed.
+/// The directory of the reports that are committed.
 pub const PUBLISHED: &str = "reports/published";
 
 /// Changed reports do not change the code that was measured.
@@ -27,7 +27,8 @@ pub struct SetupFlags {
     /// The `tepui` to measure [default: the one of this checkout, built for release].
     #[arg(long, global = true)]
     pub binary: Option<PathBuf>,
-    /// The profile that --binary was built with [default: from its folder, `release` or `debug`].
+    /// The profile that --binary was built with [default: from its directory, `release` or
+    /// `debug`].
     #[arg(long, global = true)]
     pub profile: Option<String>,
 }
@@ -67,7 +68,7 @@ impl Setup {
                 if !at("cargo build", Command::new("cargo").args(build).status())?.success() {
                     return Err(Error("tepui does not build".to_owned()));
                 }
-                target_folder().join("release/tepui")
+                target_directory().join("release/tepui")
             }
         };
         let binary = at(binary.display(), binary.canonicalize())?;
@@ -106,8 +107,11 @@ impl Setup {
             };
             return own.to_owned();
         };
-        let folder = binary.parent().and_then(Path::file_name);
-        let profile = match (&self.flags.profile, folder.and_then(|name| name.to_str())) {
+        let directory = binary.parent().and_then(Path::file_name);
+        let profile = match (
+            &self.flags.profile,
+            directory.and_then(|name| name.to_str()),
+        ) {
             (Some(given), _) => given,
             (None, Some("release")) => "release",
             (None, Some("debug")) => "dev",
@@ -139,7 +143,7 @@ fn output_of(command: &mut Command) -> Option<String> {
     output.status.success().then_some(text)
 }
 
-/// The output of git in the current folder. `None` if it fails.
+/// The output of git in the current directory. `None` if it fails.
 pub(crate) fn git(arguments: &[&str]) -> Option<String> {
     output_of(Command::new("git").args(arguments))
 }

@@ -1,4 +1,4 @@
-# What breaks: agents are killed with -9, one after the other and again and again, while their
+# What breaks: agents are killed with -9, one after the other and repeatedly, while their
 # disks are slow: with launches, updates and acknowledgements under way at every step.
 # What must hold: executors and their tasks go on without the agent, which takes them back when it
 # returns; what executors said meanwhile, or what was not durable yet, they say again; no task that

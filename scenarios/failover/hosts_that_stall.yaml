@@ -1,4 +1,4 @@
-# What breaks: hosts stall for half a second, again and again: agents, and the leader for less than
+# What breaks: hosts stall for half a second, repeatedly: agents, and the leader for less than
 # its lease.
 # What must hold: nothing happens. No master starts an election, no agent registers again and no
 # scheduler subscribes again.

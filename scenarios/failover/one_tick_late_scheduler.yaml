@@ -1,6 +1,6 @@
 # What breaks: two schedulers die. One comes back just before its framework's failover timeout of
 # 10 s ends, the other just after (MESOS-1219, MESOS-1575).
-# What must hold: the first finds all its tasks running; the second is refused for ever, and its
+# What must hold: the first finds all its tasks running; the second is refused forever, and its
 # tasks are killed and its resources free: nothing of it stays.
 seed: 25
 cluster:

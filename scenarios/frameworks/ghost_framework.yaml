@@ -2,7 +2,7 @@
 # and once when it has the id and its slow disk may not; each time it may come back as if for the
 # first time, and leaves behind a ghost that holds offers.
 # What must hold: nothing is launched under an id that is not durable; the ghosts expire after
-# their time-out and their offers return to the others; every instance is started once.
+# their timeout and their offers return to the others; every instance is started once.
 cluster: { masters: 3, agents: 4 }
 workload:
   - service: { name: web, instances: 8, framework: { failover_timeout: 5s } }

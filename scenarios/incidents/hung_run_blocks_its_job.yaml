@@ -1,5 +1,5 @@
 # What breaks: a job's runs hang, and runs may not overlap. The leading master dies as well.
-# What must hold: every due time starts a run within a minute. A time limit ends the earlier run.
+# What must hold: every scheduled time starts a run within a minute. A time limit ends the earlier run.
 cluster: { masters: 3, agents: 2 }
 workload:
   - jobs:

@@ -1,5 +1,5 @@
 # What breaks: a random part of the network is clogged node by node and unclogged in another order,
-# again and again (FoundationDB's swizzle-clogging).
+# repeatedly (FoundationDB's swizzle-clogging).
 # What must hold: no invariant breaks, and the cluster is whole again soon after the last clog.
 cluster: { masters: 3, agents: 10 }
 workload:

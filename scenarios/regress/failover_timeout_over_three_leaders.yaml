@@ -1,7 +1,7 @@
-# A failover time-out goes on when the leader changes.
-# What breaks: a scheduler never returns, and leaders die before its framework's time-out of 30 s has
+# A failover timeout goes on when the leader changes.
+# What breaks: a scheduler never returns, and leaders die before its framework's timeout of 30 s has
 # ended. Agents may take 10 minutes to return after an election.
-# What must hold: the time-out neither begins anew with each leader nor is stretched to that of
+# What must hold: the timeout neither begins anew with each leader nor is stretched to that of
 # agents. The framework's tasks end, and another framework gets their resources.
 cluster:
   masters: 3

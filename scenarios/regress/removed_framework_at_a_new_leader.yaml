@@ -1,5 +1,5 @@
 # A framework that stayed away too long returns to a new leader.
-# What breaks: a framework's failover time-out ends and it is removed. Then the leader dies, and the
+# What breaks: a framework's failover timeout ends and it is removed. Then the leader dies, and the
 # framework's scheduler returns with the old id.
 # What must hold: the scheduler is refused, as by the leader that removed the framework (see
 # scenarios/failover/one_tick_late_scheduler.yaml), and nothing is launched under the old id.

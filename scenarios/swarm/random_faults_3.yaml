@@ -2,7 +2,7 @@
 # random, a part of it in each seed: processes, hosts, disks, clocks, connections and the network.
 # Schedulers and executors die, frameworks end and begin anew, services shrink and grow, while tasks
 # run, resources are reserved and volumes are made. Operators drain, deactivate and reactivate
-# agents, give them up for ever, take machines down and up again, tear frameworks down, set quotas
+# agents, give them up forever, take machines down and up again, tear frameworks down, set quotas
 # and weights, and reserve resources themselves.
 # What must hold: at every moment every invariant of log, registry, offers, tasks and operations,
 # and everything that was reported to schedulers and operators. Once all faults are over, the

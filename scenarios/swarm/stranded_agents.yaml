@@ -1,4 +1,4 @@
-# What breaks: agents are cut off from the leader, again and again and for long. Other faults are
+# What breaks: agents are cut off from the leader, repeatedly and for long. Other faults are
 # rare enough that a leader lasts until it hands over, and messages are lost and late meanwhile.
 # What must hold: every promise, with masters and agents of two releases.
 cluster:

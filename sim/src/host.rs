@@ -126,8 +126,8 @@ impl ExecutorSim {
 /// The label by which a scenario makes a task ignore SIGTERM.
 pub const STUBBORN_LABEL: &str = "sim.ignores-sigterm";
 
-/// The script that simulates a task's command. A command that is missing or not supported runs for
-/// ever.
+/// The script that simulates a task's command. A command that is missing or not supported runs
+/// forever.
 #[must_use]
 pub fn script_of(command: Option<&tepui_core::model::CommandInfo>) -> Script {
     command

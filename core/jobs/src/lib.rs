@@ -4,20 +4,21 @@
 //! [`Request`]s, and read a [`JobStatus`] for each [`Job`].
 //!
 //! # Promises
-//! The *window* of a due time lasts from that time until the job's epsilon and 5 s have passed.
+//! The *window* of a scheduled time lasts from that time until the job's epsilon and 5 s have
+//! passed.
 //!
-//! 1. Never early: no run starts before its due time, by the leader's clock.
-//! 2. Never missed: a due time starts within its window, if for 10 s of it the scheduler has a
-//!    master, an agent has room, and no earlier run of the job is going.
+//! 1. Never early: no run starts before its scheduled time, by the leader's clock.
+//! 2. Never missed: a scheduled time starts within its window, if for 10 s of it the scheduler has
+//!    a master, an agent has room, and no earlier run of the job is going.
 //! 3. Never doubled: a run gets another attempt only after the last one has surely ended.
 //! 4. Never overlapping: unless a job is `concurrent`, one of its tasks runs at a time.
-//! 5. Never silent: each due time ends in exactly one stored [`Outcome`].
-//! 6. Never lost: an accepted job is stored, and only due times count against `Rn`.
+//! 5. Never silent: each scheduled time ends in exactly one stored [`Outcome`].
+//! 6. Never lost: an accepted job is stored, and only scheduled times count against `Rn`.
 //! 7. Never forgotten: which parents have succeeded is stored, and each round starts a child once.
-//! 8. Zones: due times follow the bundled zone rules, not the host's.
+//! 8. Zones: scheduled times follow the bundled zone rules, not the host's.
 //!
-//! They rest on one rule: a due time is spent, its run is opened, and each launch is recorded in
-//! the job's stored state before the launch is sent. [`OnLost::Retry`] gives up 3 and 4. A
+//! They rest on one rule: a scheduled time is spent, its run is opened, and each launch is recorded
+//! in the job's stored state before the launch is sent. [`OnLost::Retry`] gives up 3 and 4. A
 //! teardown of the framework gives up 4 for tasks on agents that are cut off at that time.
 //!
 //! # Map

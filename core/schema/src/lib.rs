@@ -1,8 +1,8 @@
 //! Pins how types are encoded, so that no change makes stored data unreadable. Only tests use this.
 //!
 //! A package that stores or sends values has one test, with `schema` in its name. The test passes
-//! the types of whole values to a [`Tracer`], and calls [`Schema::pin`] with the package's folder
-//! for these files:
+//! the types of whole values to a [`Tracer`], and calls [`Schema::pin`] with the package's
+//! directory for these files:
 //!
 //! | file | content |
 //! |---|---|

@@ -7,13 +7,13 @@ use std::path::Path;
 const REWRITE: &str = "TEPUI_REWRITE=1 cargo test --workspace --lib schema";
 
 impl Schema {
-    /// Checks this schema against the files in `folder`. With `TEPUI_REWRITE` set, an allowed
+    /// Checks this schema against the files in `directory`. With `TEPUI_REWRITE` set, an allowed
     /// change is written to them.
     ///
     /// # Panics
     /// When the change is not allowed, or the files are out of date.
-    pub fn pin(&self, folder: &str) {
-        let paths = ["schema.txt", "versions.txt"].map(|name| Path::new(folder).join(name));
+    pub fn pin(&self, directory: &str) {
+        let paths = ["schema.txt", "versions.txt"].map(|name| Path::new(directory).join(name));
         let old = (paths.each_ref()).map(|path| fs::read_to_string(path).unwrap_or_default());
         let versions = self.follows(&old[0], &old[1]);
         let versions = versions.unwrap_or_else(|why| panic!("{}: {why}", paths[0].display()));

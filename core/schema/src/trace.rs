@@ -1,8 +1,8 @@
 //! Finds out how a type is encoded, by deserialising it from nothing.
 //!
 //! A deserialiser sees which parts a type asks for, but only along one path: one variant of each
-//! enum, and no element of an empty list. So the type is read again and again. Each time the path
-//! leads to a part that was not seen before, and is as short as possible otherwise.
+//! enum, and no element of an empty list. So the type is read repeatedly. Each time the path leads
+//! to a part that was not seen before, and is as short as possible otherwise.
 
 use super::found::Found;
 use super::text::{Kind, Schema};

@@ -57,8 +57,8 @@ pub struct Config {
 /// For which apps kept volumes are deleted early, once the app has waited for their disk space.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reclaim {
-    /// Like `ByPermission`, but also for an app whose authors are not recorded. This is for open
-    /// clusters, in which every caller may wipe every volume.
+    /// Like `ByPermission`, but also for an app whose authors are not recorded. This is for
+    /// insecure clusters, in which every caller may wipe every volume.
     #[default]
     Always,
     /// For an app whose authors have the permission to wipe those volumes.

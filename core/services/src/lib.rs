@@ -19,7 +19,7 @@
 //!
 //! # Where it differs from Marathon
 //!
-//! - Labels, dependencies, readiness checks and the rules for upgrades, back-off and kills change
+//! - Labels, dependencies, readiness checks and the rules for upgrades, backoff and kills change
 //!   without a restart.
 //! - Tasks with the wanted definition are kept, whichever version launched them. So a rollback
 //!   never kills the tasks that it returns to.
@@ -27,7 +27,7 @@
 //! - A task is killed at its `maxConsecutiveFailures`-th failed check, not at the next one.
 //! - Health is stored, so load balancers keep their backends during a failover.
 //! - A forced change does not approve an upgrade that is paused or waits for its promotion.
-//! - Tasks that fail together count as one failure for the back-off.
+//! - Tasks that fail together count as one failure for the backoff.
 #![no_std]
 
 extern crate alloc;

@@ -40,7 +40,7 @@ pub enum Change {
     },
     /// Records that a host has a certificate of this authority.
     Renew { id: HostId, authority: u64 },
-    /// Refuses a host for ever.
+    /// Refuses a host forever.
     Revoke { id: HostId, at: Wall },
     /// Adds or replaces a principal.
     SetPrincipal { name: String, principal: Principal },
@@ -106,7 +106,7 @@ fn check_name(name: &str, what: &str) -> Applied {
     })
 }
 
-/// Checks the name of a secret. It is also a path below an agent's folder of secrets.
+/// Checks the name of a secret. It is also a path below an agent's directory of secrets.
 ///
 /// # Errors
 /// The rule that it breaks.

@@ -31,7 +31,7 @@ pub struct Rights {
     pub secrets: Vec<String>,
     /// Names of replicated schedulers whose instances the principal may run.
     pub schedulers: Vec<String>,
-    /// Folders of hosts that tasks may use, with all below them: `PATH` or `PATH:ro`.
+    /// Directories of hosts that tasks may use, with all below them: `PATH` or `PATH:ro`.
     pub host_paths: Vec<String>,
     /// Whether tasks may have what amounts to root on their host.
     pub privileged: bool,
@@ -87,13 +87,13 @@ pub struct Launch {
     pub users: Vec<String>,
     /// The settings that amount to root on the host, by their names for messages.
     pub privileges: Vec<String>,
-    /// The files and folders of the host that it uses.
+    /// The files and directories of the host that it uses.
     pub host_paths: Vec<HostPath>,
     /// The names of its secrets.
     pub secrets: Vec<String>,
 }
 
-/// A file or folder of the host that a task uses.
+/// A file or directory of the host that a task uses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostPath {
     /// The absolute path.
@@ -275,8 +275,8 @@ impl Acls {
 impl HostPath {
     fn is_within(&self, allowed: &str) -> bool {
         let read_only = allowed.strip_suffix(":ro");
-        let folder = read_only.unwrap_or(allowed).trim_end_matches('/');
-        let rest = self.path.strip_prefix(folder);
+        let directory = read_only.unwrap_or(allowed).trim_end_matches('/');
+        let rest = self.path.strip_prefix(directory);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
             && !self.path.split('/').any(|part| part == "..")
             && !(self.is_writable && read_only.is_some())

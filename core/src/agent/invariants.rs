@@ -145,7 +145,7 @@ pub const INVARIANTS: &[Invariant<AgentNode>] = &[
                     ExecutorState::Registering | ExecutorState::Terminating
                 );
                 if timed && agent.timers.at(&timer).is_none() {
-                    return Err(format!("{container_id} may take for ever"));
+                    return Err(format!("{container_id} may take forever"));
                 }
             }
             Ok(())

@@ -19,9 +19,9 @@ pub enum IdError {
     /// Longer than [`ID_BYTES_MAX`].
     #[error("an id of {0} bytes is too long: at most {ID_BYTES_MAX}")]
     Long(usize),
-    /// `.` or `..`, which name folders.
-    #[error("'{0}' is not allowed as an id: it names a folder")]
-    Folder(String),
+    /// `.` or `..`, which name directories.
+    #[error("'{0}' is not allowed as an id: it names a directory")]
+    Directory(String),
     /// A character that could escape a path or a terminal.
     #[error("an id must not contain {0:?}")]
     Character(char),
@@ -36,7 +36,7 @@ pub(crate) fn validate(text: &str) -> Result<(), IdError> {
         return Err(IdError::Long(text.len()));
     }
     if text == "." || text == ".." {
-        return Err(IdError::Folder(text.to_string()));
+        return Err(IdError::Directory(text.to_string()));
     }
     match text
         .chars()

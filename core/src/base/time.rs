@@ -36,7 +36,7 @@ impl Time {
     }
 }
 
-/// Saturates: a time-out of a billion years is "never", not "at once" (MESOS-1575).
+/// Saturates: a timeout of a billion years is "never", not "at once" (MESOS-1575).
 impl Add<Duration> for Time {
     type Output = Time;
     fn add(self, duration: Duration) -> Time {
@@ -63,7 +63,7 @@ pub struct Wall(pub i64);
 /// When an input is handled. The driver passes it with every input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Now {
-    /// For all time-outs, and for ordering.
+    /// For all timeouts, and for ordering.
     pub mono: Time,
     /// For time stamps, and for the age of old agents in the registry.
     pub wall: Wall,

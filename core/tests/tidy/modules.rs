@@ -30,18 +30,18 @@ pub fn reached(sources: &BTreeMap<String, String>) -> BTreeMap<String, Reached> 
             continue;
         }
         reached.insert(path.clone(), how);
-        let folder = children_folder(&path);
+        let directory = children_directory(&path);
         for line in text.lines() {
-            // Test programs share the files of a folder beside their own.
+            // Test programs share the files of a directory beside their own.
             let beside = line.strip_prefix("#[path = \"../");
-            if let (Some(file), Some((around, _))) = (beside, folder.rsplit_once('/')) {
+            if let (Some(file), Some((around, _))) = (beside, directory.rsplit_once('/')) {
                 waiting.push((format!("{around}/{}", file.trim_end_matches("\"]")), how));
             }
         }
         for (name, declared) in declared(text) {
             let how = how.min(declared);
-            waiting.push((format!("{folder}/{name}.rs"), how));
-            waiting.push((format!("{folder}/{name}/mod.rs"), how));
+            waiting.push((format!("{directory}/{name}.rs"), how));
+            waiting.push((format!("{directory}/{name}/mod.rs"), how));
         }
     }
     reached
@@ -49,25 +49,25 @@ pub fn reached(sources: &BTreeMap<String, String>) -> BTreeMap<String, Reached> 
 
 fn is_root(path: &str) -> bool {
     let parts: Vec<&str> = path.split('/').collect();
-    // Packages nest, so the package's own folder ends where the first of these begins.
+    // Packages nest, so the package's own directory ends where the first of these begins.
     let targets = ["src", "tests", "benches", "examples", "build.rs"];
     let start = parts[1..].iter().position(|part| targets.contains(part));
     match parts[start.map_or(0, |start| start + 1)..] {
         ["build.rs"] | ["src", "lib.rs" | "main.rs"] | ["src", "bin", _] => true,
         ["tests" | "benches" | "examples", _] => true,
-        // A program in a folder of its own, also beside a library.
+        // A program in a directory of its own, also beside a library.
         ["src" | "tests" | "benches" | "examples", _, "main.rs"] => true,
         _ => false,
     }
 }
 
-/// The folder for the modules that a file declares.
-fn children_folder(path: &str) -> String {
-    let (folder, file) = path.rsplit_once('/').unwrap();
+/// The directory for the modules that a file declares.
+fn children_directory(path: &str) -> String {
+    let (directory, file) = path.rsplit_once('/').unwrap();
     if is_root(path) || file == "mod.rs" {
-        folder.to_string()
+        directory.to_string()
     } else {
-        format!("{folder}/{}", file.trim_end_matches(".rs"))
+        format!("{directory}/{}", file.trim_end_matches(".rs"))
     }
 }
 

@@ -27,13 +27,13 @@ impl Source {
     }
 }
 
-/// The workspace's folder.
+/// The workspace's directory.
 pub fn workspace() -> PathBuf {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     package.parent().unwrap().to_path_buf()
 }
 
-/// The files below `roots` with one of these extensions, sorted. Folders that do not exist are
+/// The files below `roots` with one of these extensions, sorted. Directories that do not exist are
 /// skipped.
 pub fn files(roots: &[&str], extensions: &[&str]) -> Vec<String> {
     let mut found = Vec::new();

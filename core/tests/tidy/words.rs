@@ -119,7 +119,10 @@ pub fn local(text: &str) -> Vec<(usize, String)> {
     lines
         .filter_map(|(index, line)| {
             let path = paths.iter().find(|path| line.contains(*path))?;
-            Some((index + 1, format!("`{path}`: nobody else has this folder")))
+            Some((
+                index + 1,
+                format!("`{path}`: nobody else has this directory"),
+            ))
         })
         .collect()
 }

@@ -44,7 +44,7 @@ pub use definition::{
     ARGUMENT_BYTES_MAX, CheckPort, CheckResult, Container, ContainerKind, DefaultUser, Discovery,
     DiskKind, Fetch, GroupMember, GroupSpec, HealthCheck, Limit, LinuxInfo, NamedNetwork, Network,
     PersistentVolume, Port, Probe, Protocol, ResourceLimits, SERVICE_PORT_LABEL, SecretVersions,
-    Secrets, SharedFolder, TaskAmounts, TaskSpec, Volume, VolumeSource, command, port_variables,
+    Secrets, SharedDirectory, TaskAmounts, TaskSpec, Volume, VolumeSource, command, port_variables,
     variable_name,
 };
 pub use kills::Kills;

@@ -59,8 +59,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
             return Err(Error("the benchmark allocator_cycle failed".to_owned()));
         }
     }
-    let folder = super::target_folder().join("criterion");
-    let found = estimates(&folder, GROUP).map_err(Error)?;
+    let directory = super::target_directory().join("criterion");
+    let found = estimates(&directory, GROUP).map_err(Error)?;
     let mut cycles: Vec<Cycle> = found.iter().filter_map(parse).collect();
     if cycles.is_empty() {
         return Err(Error(

@@ -13,9 +13,14 @@ pub struct Options {
     /// How long each run takes.
     #[arg(long, default_value_t = 5)]
     seconds: u32,
-    /// A folder on the disk to measure.
-    #[arg(long, default_value = "target")]
-    folder: PathBuf,
+    /// A directory on the disk to measure.
+    #[arg(
+        long = "folder",
+        visible_alias = "dir",
+        value_name = "DIR",
+        default_value = "target"
+    )]
+    directory: PathBuf,
 }
 
 /// The output of `tepui measure append`.
@@ -52,7 +57,7 @@ const GOAL_SYNCS: f64 = 3.0;
 /// If the masters elect no leader, or the disk fails.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let seconds = options.seconds.to_string();
-    let folder = options.folder.display().to_string();
+    let directory = options.directory.display().to_string();
     let measured: Measured = setup.measure(&[
         "append",
         "--writers",
@@ -60,7 +65,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         "--seconds",
         &seconds,
         "--folder",
-        &folder,
+        &directory,
     ])?;
     let mut report = Report::new("Durable appends", NO_TASKS);
     report.text(format!(

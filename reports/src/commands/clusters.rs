@@ -104,8 +104,8 @@ impl Cluster {
     }
 
     fn measure(&self, program: &Path) -> Result<[String; 9], Error> {
-        let folder = tempfile::tempdir()?;
-        let file = folder.path().join("cluster.yaml");
+        let directory = tempfile::tempdir()?;
+        let file = directory.path().join("cluster.yaml");
         at(file.display(), fs::write(&file, self.scenario()))?;
         let before = children_cpu();
         let mut child = Command::new(program)

@@ -1,6 +1,6 @@
 //! Measures Spark on our `libmesos.so`: the way to its first executor, and a change of leader.
 
-use super::{Error, at, real_isolation, target_folder};
+use super::{Error, at, real_isolation, target_directory};
 use crate::{Report, Setup};
 use clap::Args;
 use std::fs;
@@ -17,7 +17,7 @@ pub struct Options {
     /// How many drivers are submitted. The leader is killed once beside each.
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
-    /// Spark's home folder. `.ci/tools` installs the default.
+    /// Spark's home directory. `.ci/tools` installs the default.
     #[arg(long, default_value = SPARK_HOME)]
     spark: PathBuf,
     /// The `libmesos.so` to measure [default: the one of this checkout, built for release].
@@ -54,10 +54,10 @@ const ROWS: [(&str, Option<f64>); 6] = [
 /// # Errors
 /// If Spark or the library is missing, or a driver fails.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
-    let (library, folder) = (library(options)?, tempfile::tempdir()?);
+    let (library, directory) = (library(options)?, tempfile::tempdir()?);
     let mut cluster = Cluster::start(Plan {
         binary: setup.tepui()?.to_owned(),
-        folder: folder.path().to_owned(),
+        directory: directory.path().to_owned(),
         masters: 3,
         agents: 1,
         resources: String::from("cpus:1;mem:2048"),
@@ -67,9 +67,9 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     })?;
     let (runtime, mut runs) = (tokio::runtime::Runtime::new()?, Vec::new());
     for _ in 0..options.runs {
-        let folder = tempfile::tempdir()?;
-        let submit = submit(options, &library, &cluster, folder.path())?;
-        runs.push(runtime.block_on(measure(&mut cluster, submit, folder.path()))?);
+        let directory = tempfile::tempdir()?;
+        let submit = submit(options, &library, &cluster, directory.path())?;
+        runs.push(runtime.block_on(measure(&mut cluster, submit, directory.path()))?);
     }
     drop(cluster);
     let mut table = Table::new(&[
@@ -93,8 +93,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     }
     let mut report = Report::new("Spark on libmesos.so", &real_isolation(setup)?);
     report.text(format!(
-        "Unmodified Spark 3.5 in client mode, with one executor, on three masters and one agent of \
-         an open cluster. {} drivers are submitted, one after the other.",
+        "Unmodified Spark 3.5 in client mode, with one executor, on three masters and one agent \
+         of an insecure cluster. {} drivers are submitted, one after the other.",
         options.runs
     ));
     report.table(table);
@@ -109,7 +109,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
 }
 
 fn library(options: &Options) -> Result<PathBuf, Error> {
-    let built = target_folder().join("release/libmesos.so");
+    let built = target_directory().join("release/libmesos.so");
     let build = ["build", "--release", "-p", "tepui-libmesos"];
     if options.library.is_none() && !Command::new("cargo").args(build).status()?.success() {
         return Err(Error(String::from("libmesos.so does not build")));
@@ -118,7 +118,7 @@ fn library(options: &Options) -> Result<PathBuf, Error> {
     at(library.display(), library.canonicalize())
 }
 
-/// `spark-submit` of [`JOB`], with all times in `spark.log` and `jvm.log` of the folder.
+/// `spark-submit` of [`JOB`], with all times in `spark.log` and `jvm.log` of the directory.
 fn submit(
     options: &Options,
     library: &Path,
@@ -146,12 +146,12 @@ fn submit(
 async fn measure(
     cluster: &mut Cluster,
     mut submit: Command,
-    folder: &Path,
+    directory: &Path,
 ) -> Result<[f64; 6], Error> {
     cluster.wait_for_replicas(PATIENCE).await.map_err(Error)?;
     cluster.wait_for_all_agents(PATIENCE).await.map_err(Error)?;
     let submitted = std::time::UNIX_EPOCH.elapsed()?.as_secs_f64() * 1e3;
-    let mut driver = Running::start(&mut submit, &folder.join("spark.log"));
+    let mut driver = Running::start(&mut submit, &directory.join("spark.log"));
     let started = Instant::now();
     while !driver.log_text().contains("Registered executor") {
         if started.elapsed() > PATIENCE || driver.child.try_wait()?.is_some() {
@@ -160,11 +160,11 @@ async fn measure(
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     let failover = failover(cluster).await?;
-    fs::remove_file(folder.join("job.py"))?;
+    fs::remove_file(directory.join("job.py"))?;
     if driver.wait() != 0 {
         return Err(Error(format!("the driver failed:\n{}", driver.log_text())));
     }
-    let log = driver.log_text() + &fs::read_to_string(folder.join("jvm.log"))?;
+    let log = driver.log_text() + &fs::read_to_string(directory.join("jvm.log"))?;
     let time = |text: &str| {
         let line = log.lines().find(|line| line.contains(text));
         let ms = line.and_then(|line| line.strip_prefix('[')?.split_once("ms]")?.0.parse().ok());

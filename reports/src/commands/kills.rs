@@ -40,11 +40,11 @@ pub fn run(options: &Options, setup: &Setup) -> Result<ExitCode, Error> {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     let fresh = || u64::from(since.unwrap_or_default().subsec_nanos());
     let seed = options.seed.unwrap_or_else(fresh);
-    let folder = tempfile::Builder::new().prefix("tepui-kills-").tempdir()?;
-    eprintln!("seed {seed}; logs in {}", folder.path().display());
+    let directory = tempfile::Builder::new().prefix("tepui-kills-").tempdir()?;
+    eprintln!("seed {seed}; logs in {}", directory.path().display());
     let outcome = containers::run(&containers::Options {
         binary: binary.to_owned(),
-        folder: folder.path().to_owned(),
+        directory: directory.path().to_owned(),
         seed,
         containers: options.containers,
         at_once: options.at_once,
@@ -54,7 +54,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<ExitCode, Error> {
         report(options, seed, &outcome, setup)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let path = folder.keep().join("findings.txt");
+    let path = directory.keep().join("findings.txt");
     let findings = outcome.failures.join("\n") + "\n";
     at(path.display(), std::fs::write(&path, findings))?;
     let kinds = outcome.failure_kinds.iter();
@@ -74,7 +74,7 @@ fn report(options: &Options, seed: u64, outcome: &Outcome, setup: &Setup) -> Res
         "One agent ran {} containers, at most {} at a time, in {:.0} s, from the seed {seed}. \
          Meanwhile tasks, processes of containers, keepers, the agent and Docker Engine were \
          killed. Every task ended in one state that fits what happened to it. Afterwards no \
-         process, mount, control group, network, firewall rule or file was left.",
+         process, mount, cgroup, network, firewall rule or file was left.",
         options.containers, options.at_once, outcome.seconds
     ));
     report.table(table("containers", &outcome.kinds, |kind| {

@@ -12,7 +12,7 @@ use tepui_render::Table;
 /// How to measure.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// The folder of the driver `launch_bench.py`, with which Mesos was measured.
+    /// The directory of the driver `launch_bench.py`, with which Mesos was measured.
     #[arg(long, default_value = "../shared/bench")]
     driver: PathBuf,
     /// The Python interpreter for the driver and for the shared executor.

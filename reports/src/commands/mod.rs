@@ -57,8 +57,8 @@ pub(crate) fn at<T, E: Display>(place: impl Display, result: Result<T, E>) -> Re
     result.map_err(|error| Error(format!("{place}: {error}")))
 }
 
-/// Cargo's target folder.
-pub(crate) fn target_folder() -> PathBuf {
+/// Cargo's target directory.
+pub(crate) fn target_directory() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| PathBuf::from("target"), PathBuf::from)
 }
 

@@ -52,16 +52,16 @@ const TYPES: &str = "name,cpus,mem,gpus,model,price\n\
 /// # Errors
 /// If `tepui` cannot be run, or refuses a question.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
-    let (program, folder) = (setup.tepui()?.canonicalize()?, tempfile::tempdir()?);
+    let (program, directory) = (setup.tepui()?.canonicalize()?, tempfile::tempdir()?);
     let columns = [
         "hosts", "command", "tasks", "CPU, s", "goal, s", "MB", "met", "answer",
     ];
     let (mut table, mut met) = (Table::new(&columns), 0);
     for &hosts in &options.hosts {
-        write_cluster(folder.path(), hosts)?;
+        write_cluster(directory.path(), hosts)?;
         for (arguments, tasks, goals) in COMMANDS {
             eprintln!("{hosts} hosts: {arguments}");
-            let measured = measure(&program, folder.path(), arguments, tasks);
+            let measured = measure(&program, directory.path(), arguments, tasks);
             let (seconds, mb, answer) = at(arguments, measured.map_err(|Error(why)| why))?;
             let goal = goals[usize::from(hosts > SMALL)];
             let is_met = seconds <= goal && mb <= GOAL_MB;
@@ -98,17 +98,17 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
 /// The CPU seconds, the peak memory in MB, and the first line of the answer.
 fn measure(
     program: &Path,
-    folder: &Path,
+    directory: &Path,
     arguments: &str,
     tasks: &str,
 ) -> Result<(f64, u64, String), Error> {
     let mut command = Command::new(program);
     command
-        .current_dir(folder)
+        .current_dir(directory)
         .arg("plan")
         .args(arguments.split(' '));
     command.args(["--nodes", "hosts.csv", "--tasks", &format!("{tasks}.csv")]);
-    command.stdout(File::create(folder.join("answer"))?);
+    command.stdout(File::create(directory.join("answer"))?);
     let (before, mut child, mut kib) = (children_cpu(), command.spawn()?, 0);
     let status = loop {
         kib = kib.max(peak_memory_kib(child.id()));
@@ -121,7 +121,7 @@ fn measure(
     if !matches!(status.code(), Some(0 | 2)) {
         return Err(Error(status.to_string()));
     }
-    let answer = fs::read_to_string(folder.join("answer"))?;
+    let answer = fs::read_to_string(directory.join("answer"))?;
     let verdict = answer.lines().next().unwrap_or_default().to_owned();
     Ok((
         (children_cpu() - before).as_secs_f64(),
@@ -130,7 +130,7 @@ fn measure(
     ))
 }
 
-fn write_cluster(folder: &Path, hosts: usize) -> Result<(), Error> {
+fn write_cluster(directory: &Path, hosts: usize) -> Result<(), Error> {
     let mut random = SplitMix64::new(1);
     let mut below = |count: usize| random.below(count);
     let mut list = String::from("sn,cpu_milli,memory_mib,gpu,model,attributes\n");
@@ -183,8 +183,8 @@ fn write_cluster(folder: &Path, hosts: usize) -> Result<(), Error> {
         }
         tasks += taken.len();
     }
-    fs::write(folder.join("hosts.csv"), list)?;
-    fs::write(folder.join("running.csv"), running)?;
-    fs::write(folder.join("arriving.csv"), arriving)?;
-    Ok(fs::write(folder.join("types.csv"), TYPES)?)
+    fs::write(directory.join("hosts.csv"), list)?;
+    fs::write(directory.join("running.csv"), running)?;
+    fs::write(directory.join("arriving.csv"), arriving)?;
+    Ok(fs::write(directory.join("types.csv"), TYPES)?)
 }

@@ -18,7 +18,7 @@ use tepui_render::{Cell, Plot, Shape, Table};
 /// Where the trace is, and how often each thing is measured.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// The folder with openb's machines, tasks and orders.
+    /// The directory with openb's machines, tasks and orders.
     #[arg(long, default_value = "../shared/traces/openb")]
     trace: PathBuf,
     /// How often each value is measured; the report contains the medians.
@@ -45,11 +45,11 @@ struct Trace {
     measure: Measure,
 }
 
-fn load(folder: &Path, nodes: &str) -> Result<Trace, Error> {
-    let machines = folder.join(format!("openb_node_list_{nodes}_node.csv"));
-    let tasks = folder.join("openb_pod_list_default.csv");
+fn load(directory: &Path, nodes: &str) -> Result<Trace, Error> {
+    let machines = directory.join(format!("openb_node_list_{nodes}_node.csv"));
+    let tasks = directory.join("openb_pod_list_default.csv");
     let workload = at("openb", read(&machines, &tasks, &Mapping::default()))?;
-    let path = folder.join("orders/default_seed42.json");
+    let path = directory.join("orders/default_seed42.json");
     // The published order contains only machines with GPUs.
     let order = match nodes {
         "gpu" => read_order(&path, &workload),

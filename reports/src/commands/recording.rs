@@ -1,6 +1,6 @@
 //! Measures what the flight recorder costs a busy master.
 
-use super::{Error, SIMULATED, target_folder};
+use super::{Error, SIMULATED, target_directory};
 use crate::profile::{self, Profile};
 use crate::{Report, Setup};
 use clap::Args;
@@ -122,7 +122,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
             setup.tepui()?,
             &run,
             PARTS,
-            &target_folder().join("profile"),
+            &target_directory().join("profile"),
         );
         let sampled = "one run, with the process that simulates the agents and the scheduler";
         Profile::show(profile, sampled, &mut report);

@@ -45,8 +45,8 @@ const CHANGES: [(&str, [&str; 2]); 4] = [
 /// # Errors
 /// If `tepui` cannot be run, or a change does not fit.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
-    let (program, folder) = (setup.tepui()?, tempfile::tempdir()?);
-    let file = folder.path().join("copy.json");
+    let (program, directory) = (setup.tepui()?, tempfile::tempdir()?);
+    let file = directory.path().join("copy.json");
     let mut table = Table::new(&["agents", "change", "until", "s", "goal, s", "met"]);
     let (mut met, mut goals) = (0, 0);
     for (agents, goal) in CLUSTERS {

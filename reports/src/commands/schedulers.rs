@@ -127,8 +127,12 @@ fn large_parts(apps: u32) -> [Part; 2] {
             ),
             rows: &[
                 ("posted", "all jobs are stored, up to 10,000 at once", None),
-                ("first", "from the due time to the first start", None),
-                ("last", "from the due time to the last start", Some(5_000)),
+                ("first", "from the scheduled time to the first start", None),
+                (
+                    "last",
+                    "from the scheduled time to the last start",
+                    Some(5_000),
+                ),
             ],
         },
     ]

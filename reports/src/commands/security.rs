@@ -82,12 +82,12 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let isolation = real_isolation(setup)? + " Simulated agents start no process.";
     let mut report = Report::new("What security costs", &isolation);
     report.text(format!(
-        "Each measurement runs on an open cluster and on a secure one, in {pairs} pairs whose \
-         order alternates. On the secure one, all connections use TLS, and the client has the \
-         operator's token. The clients share the host's cores, so their side of TLS counts too. \
-         A run's figure for failovers is the mean of 25, because the parts pause at random before \
-         they try again. Each `GET /v2/apps` has a new connection. The table has the medians of \
-         the runs, and the median of the pairs' ratios."
+        "Each measurement runs on an insecure cluster and on a secure one, in {pairs} pairs \
+         whose order alternates. On the secure one, all connections use TLS, and the client has \
+         the operator's token. The clients share the host's cores, so their side of TLS counts \
+         too. A run's figure for failovers is the mean of 25, because the parts pause at random \
+         before they try again. Each `GET /v2/apps` has a new connection. The table has the \
+         medians of the runs, and the median of the pairs' ratios."
     ));
     let goal = format!("at most {RATIO_GOAL}");
     let mut table = Table::new(&["ms", "open", "secure", "ratio", "range of ratios", &goal]);
@@ -161,13 +161,13 @@ impl Drop for Host {
 }
 
 /// Runs `command` on free ports of loopback, and waits until the host is ready.
-fn host(mut command: Command, folder: &Path, is_master: bool) -> Result<Host, Error> {
+fn host(mut command: Command, directory: &Path, is_master: bool) -> Result<Host, Error> {
     let flags = ["agent_port", "port", "service_port", "cron_port"];
     let ports = free_ports(if is_master { flags.len() } else { 1 })?;
     let flags = flags.iter().zip(&ports);
     command.args(flags.map(|(flag, port)| format!("--{flag}={port}")));
     command.arg("--ip=127.0.0.1").arg("--work_dir");
-    command.arg(folder.join(ports[0].to_string()));
+    command.arg(directory.join(ports[0].to_string()));
     let mut host = Host(command.stdout(Stdio::piped()).spawn()?);
     let output = BufReader::new(host.0.stdout.as_mut().expect("it is piped"));
     let mut lines = output.lines().map_while(Result::ok);
@@ -198,16 +198,16 @@ fn joins(binary: &Path, count: u8) -> Result<Table, Error> {
 
 /// Founds a cluster, and returns the milliseconds in which a second host joins it.
 fn join(binary: &Path, purpose: &str) -> Result<f64, Error> {
-    let folder = tempfile::tempdir()?;
+    let directory = tempfile::tempdir()?;
     let tepui = |arguments: &[&str]| {
         let mut command = Command::new(binary);
         for variable in ["XDG_CONFIG_HOME", "XDG_STATE_HOME"] {
-            command.env(variable, folder.path().join(variable));
+            command.env(variable, directory.path().join(variable));
         }
         command.args(arguments);
         command
     };
-    let _first = host(tepui(&["init"]), folder.path(), true)?;
+    let _first = host(tepui(&["init"]), directory.path(), true)?;
     let output = at(
         "tepui token",
         tepui(&["token", "create", "--join", purpose]).output(),
@@ -218,7 +218,7 @@ fn join(binary: &Path, purpose: &str) -> Result<f64, Error> {
         .find_map(|line| line.trim().strip_prefix("tepui "));
     let line = line.ok_or_else(|| Error(String::from("tepui token has printed no command")))?;
     let (command, start) = (tepui(&line.split(' ').collect::<Vec<_>>()), Instant::now());
-    let _second = host(command, folder.path(), purpose == "master")?;
+    let _second = host(command, directory.path(), purpose == "master")?;
     Ok(start.elapsed().as_secs_f64() * 1e3)
 }
 

@@ -82,11 +82,11 @@ pub fn run(options: &Options, setup: &Setup) -> Result<ExitCode, Error> {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     let fresh = || u64::from(since.unwrap_or_default().subsec_nanos());
     let seed = options.seed.unwrap_or_else(fresh);
-    let folder = tempfile::Builder::new().prefix("tepui-soak-").tempdir()?;
+    let directory = tempfile::Builder::new().prefix("tepui-soak-").tempdir()?;
     let stop = Arc::new(AtomicBool::new(false));
     let soak = soak::Options {
         binary: binary.to_owned(),
-        folder: folder.path().to_owned(),
+        directory: directory.path().to_owned(),
         seed,
         first_round: options.round,
         only: options.only.clone(),
@@ -98,7 +98,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<ExitCode, Error> {
         secure: options.secure.map(Duration::from_secs),
         stop: Arc::clone(&stop),
     };
-    eprintln!("seed {seed}; logs in {}", folder.path().display());
+    eprintln!("seed {seed}; logs in {}", directory.path().display());
     let outcome = perform(&soak, options.json)?;
     if options.json {
         println!("{}", serde_json::to_string(&outcome)?);
@@ -110,7 +110,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<ExitCode, Error> {
         return Ok(ExitCode::SUCCESS);
     };
     let round = options.round + outcome.rounds;
-    let logs = folder.keep();
+    let logs = directory.keep();
     Err(Error(format!(
         "a promise was broken in round {round}\n  promised: {}\n  seen:     {}\n  logs:     {}\n  \
          repeat:   {} --round {round}",

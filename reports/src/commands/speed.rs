@@ -1,6 +1,6 @@
 //! Compares the speed of the simulator with its goals and with public simulators.
 
-use super::{Error, SIMULATED, at, children_cpu, target_folder};
+use super::{Error, SIMULATED, at, children_cpu, target_directory};
 use crate::criterion::estimates;
 use crate::{Report, Setup, profile};
 use clap::Args;
@@ -83,9 +83,9 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
 const RUNS: usize = 9;
 
 fn write_scenario(name: &str, scenario: &str) -> Result<String, Error> {
-    let folder = target_folder().join("profile");
-    at(folder.display(), fs::create_dir_all(&folder))?;
-    let file = folder.join(format!("{name}.yaml"));
+    let directory = target_directory().join("profile");
+    at(directory.display(), fs::create_dir_all(&directory))?;
+    let file = directory.join(format!("{name}.yaml"));
     at(file.display(), fs::write(&file, scenario))?;
     Ok(file.display().to_string())
 }
@@ -111,7 +111,7 @@ fn measure(setup: &Setup, name: &str, scenario: &str, runs: usize) -> Result<(u6
 
 fn from_benchmark(name: &str) -> Result<(u64, f64), Error> {
     let id = format!("sim_speed/{name}");
-    let found = estimates(&target_folder().join("criterion"), &id).map_err(Error)?;
+    let found = estimates(&target_directory().join("criterion"), &id).map_err(Error)?;
     let result = found
         .first()
         .and_then(|one| Some((one.elements?, one.median_ns / 1e9)));
@@ -127,7 +127,7 @@ fn explain(setup: &Setup, name: &str, scenario: &str, report: &mut Report) -> Re
     let run = [
         "sim", "run", &file, "--seeds", SEEDS, "--jobs", "1", "--json",
     ];
-    let scratch = target_folder().join("profile");
+    let scratch = target_directory().join("profile");
     let profile = profile::of(setup.tepui()?, &run, profile::SIMULATOR, &scratch);
     profile::Profile::show(profile, &format!("seeds {SEEDS}"), report);
     Ok(())

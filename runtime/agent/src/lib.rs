@@ -4,7 +4,7 @@
 //! - [`node`]: the ports that perform its effects, and the executor of command tasks.
 //! - [`http`]: Mesos' APIs for executors and operators, its classic pages, and files.
 //! - [`container`]: executors and tasks as processes, their sandboxes and their end. It uses the
-//!   packages beside this folder: `isolation`, `images` and `docker`.
+//!   packages beside this directory: `isolation`, `images` and `docker`.
 
 pub mod cli;
 pub mod container;

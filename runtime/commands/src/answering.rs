@@ -1,5 +1,5 @@
 //! Which master to ask first. A host that is switched off or frozen refuses no connection, so a
-//! request to it would wait for its whole time-out.
+//! request to it would wait for its whole timeout.
 
 use std::time::Duration;
 use tepui_node::http::client;

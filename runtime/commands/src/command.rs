@@ -70,7 +70,7 @@ pub enum Command {
     Cp(Box<files::Copy>),
     /// Kill tasks. Their schedulers may start others.
     Kill(Box<others::Kill>),
-    /// End a framework and all of its tasks, for ever.
+    /// End a framework and all of its tasks, forever.
     Teardown(Box<others::OfFramework>),
     /// Take back offers that frameworks do not answer.
     Rescind(Box<others::Rescind>),
@@ -115,7 +115,7 @@ pub enum Command {
     Complete(completion::Words),
     /// Write the JSON schema of definitions, for editors.
     Schema(scheduled::Schema),
-    /// Write manual pages into a folder.
+    /// Write manual pages into a directory.
     Man(program::Manual),
 }
 

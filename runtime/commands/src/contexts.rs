@@ -164,7 +164,7 @@ pub struct Contexts {
 impl Contexts {
     /// Reads the file. Without one, there are no contexts.
     pub fn read(settings: Option<&Path>) -> Result<Contexts, Failure> {
-        let Some(path) = settings.map(|folder| folder.join(FILE)) else {
+        let Some(path) = settings.map(|directory| directory.join(FILE)) else {
             return Ok(Contexts::default());
         };
         let text = match fs::read_to_string(&path) {
@@ -179,14 +179,14 @@ impl Contexts {
 
     /// Replaces the file.
     pub fn write(&self, settings: Option<&Path>) -> Result<PathBuf, Failure> {
-        let Some(folder) = settings else {
+        let Some(directory) = settings else {
             return Err(Failure::usage(
                 "set HOME: contexts are kept in a file there",
             ));
         };
-        let path = folder.join(FILE);
+        let path = directory.join(FILE);
         let text = toml::to_string(self).map_err(|error| wrong(&path, &error))?;
-        fs::create_dir_all(folder).map_err(|error| wrong(&path, &error))?;
+        fs::create_dir_all(directory).map_err(|error| wrong(&path, &error))?;
         // Only the owner can read the file, because an address of ZooKeeper can have a password.
         replaced::write(&path, text.as_bytes()).map_err(|error| wrong(&path, &error))?;
         Ok(path)

@@ -87,12 +87,12 @@ fn within<T>(
     Ok(done)
 }
 
-/// The folder for the user's settings.
+/// The directory for the user's settings.
 #[must_use]
 pub fn settings() -> Option<PathBuf> {
-    let folder = |name: &str| std::env::var_os(name).filter(|path| !path.is_empty());
-    let own = folder("XDG_CONFIG_HOME").map(PathBuf::from);
-    let own = own.or_else(|| Some(PathBuf::from(folder("HOME")?).join(".config")));
+    let directory = |name: &str| std::env::var_os(name).filter(|path| !path.is_empty());
+    let own = directory("XDG_CONFIG_HOME").map(PathBuf::from);
+    let own = own.or_else(|| Some(PathBuf::from(directory("HOME")?).join(".config")));
     Some(own?.join("tepui"))
 }
 

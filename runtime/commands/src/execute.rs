@@ -276,7 +276,7 @@ async fn serve(
 async fn leave(ports: &mut FrameworkPorts<Execute>) {
     ports.masters.close_all();
     if let Some(link) = ports.last_link.take() {
-        // Ignore a time-out: a master that no longer reads notices the end of the connection.
+        // Ignore a timeout: a master that no longer reads notices the end of the connection.
         let _ = tokio::time::timeout(LEAVE_TIMEOUT, link).await;
     }
 }

@@ -27,7 +27,7 @@ const MESSAGE_MAX: usize = 300;
 /// Flags of `tepui ls`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct List {
-    /// A task and a folder of its sandbox, as in cart.17:data.
+    /// A task and a directory of its sandbox, as in cart.17:data.
     #[arg(value_name = "TASK[:FOLDER]")]
     place: String,
     /// The framework's name or id, if several have such a task. Without it: the newest task.
@@ -76,7 +76,7 @@ pub struct Copy {
     pub to: To,
 }
 
-/// A file or a folder of a task, as in `cart.17:data`.
+/// A file or a directory of a task, as in `cart.17:data`.
 struct Place<'a> {
     task: TaskRow,
     file: &'a str,
@@ -149,8 +149,12 @@ pub fn list(session: &mut Session<'_, '_>, flags: &List) -> Result<(), Failure> 
     let screen = session.around.screen.map(|screen| screen.columns);
     let mut table = Table::new(heads, screen, session.around.has_colour);
     let rows = entries.iter().map(|entry| {
-        let name = format!("{}{}", entry.name, if entry.is_folder { "/" } else { "" });
-        let size = if entry.is_folder {
+        let name = format!(
+            "{}{}",
+            entry.name,
+            if entry.is_directory { "/" } else { "" }
+        );
+        let size = if entry.is_directory {
             "-".to_string()
         } else {
             bytes(entry.size)

@@ -113,18 +113,18 @@ fn list(around: &mut Surroundings<'_>, file: &Contexts) -> Result<(), Failure> {
 #[derive(Clone, Debug, Args)]
 pub struct Manual {
     /// Where to write the pages, one file for each command.
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 pub fn man(around: &mut Surroundings<'_>, flags: &Manual) -> Result<(), Failure> {
-    let folder = &flags.folder;
+    let directory = &flags.directory;
     let program = (around.program)().disable_help_subcommand(true);
     let written =
-        fs::create_dir_all(folder).and_then(|()| clap_mangen::generate_to(program, folder));
+        fs::create_dir_all(directory).and_then(|()| clap_mangen::generate_to(program, directory));
     written.map_err(|error| {
         Failure::new(
             code::FAILED,
-            format!("cannot write to {}: {error}", folder.display()),
+            format!("cannot write to {}: {error}", directory.display()),
         )
     })
 }

@@ -15,7 +15,7 @@ pub fn tasks(session: &mut Session<'_, '_>, part: &str) -> bool {
     }
     // Masters of earlier releases cannot do that. The command goes on with what they have.
     let mut ask = || session.view::<Recalled>(&format!("sandboxes?name={}", encoded(part)));
-    // A sandbox is a folder with the id as its name.
+    // A sandbox is a directory with the id as its name.
     !part.contains('/') && ask().is_ok_and(|answer| answer.added > 0)
 }
 

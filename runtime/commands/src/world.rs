@@ -103,7 +103,7 @@ pub struct Surroundings<'a> {
     pub screen: Option<Screen>,
     /// Whether texts may have colours. False if `NO_COLOR` is set, or output is no terminal.
     pub has_colour: bool,
-    /// The folder of `contexts.toml`: `$XDG_CONFIG_HOME/tepui` or `~/.config/tepui`.
+    /// The directory of `contexts.toml`: `$XDG_CONFIG_HOME/tepui` or `~/.config/tepui`.
     pub settings: Option<PathBuf>,
     /// The variable `MESOS_MASTER`. It is used if nothing else names a master.
     pub mesos_master: Option<String>,

@@ -10,7 +10,7 @@ pub struct Timeouts {
     /// For each [`Timeouts::stall_bytes`] of a body.
     pub stall: Duration,
     /// A transfer that is slower than this per [`Timeouts::stall`] counts as stalled. Otherwise a
-    /// server could block a transfer for ever by sending single bytes.
+    /// server could block a transfer forever by sending single bytes.
     pub stall_bytes: u64,
     /// The delay before the first retry. It doubles with each further retry, up to 30 s.
     pub retry: Duration,

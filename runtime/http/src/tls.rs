@@ -37,8 +37,8 @@ impl TlsError {
 }
 
 /// Trusts the host's certificates, which the variables `SSL_CERT_FILE` and `SSL_CERT_DIR` replace,
-/// and those in `more`. That is a PEM file, or a folder as Docker has one for a registry: trusted
-/// certificates in `*.crt`, and the client's own in `NAME.cert` and `NAME.key`.
+/// and those in `more`. That is a PEM file, or a directory as Docker has one for a registry:
+/// trusted certificates in `*.crt`, and the client's own in `NAME.cert` and `NAME.key`.
 ///
 /// # Errors
 /// When `more` cannot be read, or contains invalid certificates.
@@ -104,13 +104,13 @@ fn with_verifier(verifier: Verifier, more: Option<&Path>) -> Result<TlsConnector
     Ok(Arc::new(config.map_err(TlsError::cannot(action))?).into())
 }
 
-/// The files with this extension, sorted. Empty unless `folder` is one.
-fn files_in(folder: Option<&Path>, extension: &str) -> Result<Vec<PathBuf>, TlsError> {
-    let Some(folder) = folder.filter(|path| path.is_dir()) else {
+/// The files with this extension, sorted. Empty unless `directory` is one.
+fn files_in(directory: Option<&Path>, extension: &str) -> Result<Vec<PathBuf>, TlsError> {
+    let Some(directory) = directory.filter(|path| path.is_dir()) else {
         return Ok(Vec::new());
     };
-    let entries = folder.read_dir();
-    let entries = entries.map_err(TlsError::cannot(format!("list {}", folder.display())))?;
+    let entries = directory.read_dir();
+    let entries = entries.map_err(TlsError::cannot(format!("list {}", directory.display())))?;
     let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     paths.retain(|path| path.extension().is_some_and(|own| own == extension));
     paths.sort();

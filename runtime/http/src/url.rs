@@ -131,8 +131,8 @@ impl Url {
         } else if location.is_empty() {
             Err("an empty text is no http address".to_owned())
         } else {
-            let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
-            self.with_target(&format!("{folder}/{location}"))
+            let directory = path.rsplit_once('/').map_or("", |(directory, _)| directory);
+            self.with_target(&format!("{directory}/{location}"))
         };
         url.map(Url::without_dots)
     }

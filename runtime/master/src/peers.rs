@@ -246,7 +246,8 @@ impl PeerGuard {
     }
 
     /// Waits until the registry has the founding of `tepui init`. Before that the core decides as
-    /// in an open cluster: it would give a scheduler no name, and so its tasks to no app or job.
+    /// in an insecure cluster: it would give a scheduler no name, and so its tasks to no app or
+    /// job.
     async fn founded(&self) -> Result<(), String> {
         let mut access = self.access.clone();
         let founded = access.wait_for(|access| access.mode != Mode::Open);
@@ -309,7 +310,7 @@ fn lacking(kind: Kind, caller: &Caller) -> Option<&'static str> {
     }
 }
 
-/// The principal that a caller acts for; `None` for masters, and in open clusters.
+/// The principal that a caller acts for; `None` for masters, and in insecure clusters.
 pub(crate) fn principal(caller: &Caller) -> Option<&str> {
     let is_master = matches!(caller.node(), Some(Name::Master { .. }));
     (!is_master && !caller.is_open()).then_some(&caller.known().name)
@@ -440,13 +441,13 @@ pub(crate) fn call(
 mod tests {
     use super::*;
     use std::net::IpAddr;
-    use tepui_node::access::{Audit, Directory, Identifying};
+    use tepui_node::access::{Audit, Identifying, IdentityProvider};
 
     /// A master of `tepui init` is secure from its start, whatever its registry has yet.
     #[derive(Debug)]
     struct Founder;
 
-    impl Directory for Founder {
+    impl IdentityProvider for Founder {
         fn mode(&self) -> Mode {
             Mode::Secure
         }

@@ -66,7 +66,7 @@ impl Bridge {
         let connector = Client::connector().with_session_timeout(self.session_timeout);
         let client = self.address.sign_in(connector);
         let client = client.connect(&self.address.servers).await?;
-        self.make_folder(&client).await?;
+        self.make_directory(&client).await?;
         let mut state = client.state_watcher();
         let mut mine: Option<String> = None;
         loop {
@@ -98,7 +98,7 @@ impl Bridge {
     }
 
     /// Creates the path of the nodes, unless it exists.
-    async fn make_folder(&self, client: &Client) -> Result<(), Error> {
+    async fn make_directory(&self, client: &Client) -> Result<(), Error> {
         let path = &self.address.path;
         // Look first: creating a node that exists fails too if its parent is read-only.
         if client.check_stat(path).await?.is_none() {

@@ -265,9 +265,9 @@ pub fn accepts(header: Option<&str>, media_type: &str) -> bool {
             let weight = part.strip_prefix("q=");
             weight.is_some_and(|weight| weight.trim().parse() == Ok(0.0))
         });
-        let folder = range.strip_suffix("/*");
-        let within = |folder: &str| media_type.split('/').next() == Some(folder);
-        let named = range == media_type || range == "*/*" || folder.is_some_and(within);
+        let directory = range.strip_suffix("/*");
+        let within = |directory: &str| media_type.split('/').next() == Some(directory);
+        let named = range == media_type || range == "*/*" || directory.is_some_and(within);
         named && !refused
     })
 }

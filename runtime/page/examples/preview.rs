@@ -159,9 +159,9 @@ fn serve(world: &World, mut stream: TcpStream) -> Option<()> {
 /// The newest text of a script or style, instead of the one in the program.
 fn from_disk(path: &str, mut response: Response) -> Response {
     let name = path.rsplit('/').next().unwrap_or_default();
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/assets/");
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/assets/");
     if path.starts_with("/ui/assets/")
-        && let Ok(bytes) = std::fs::read(format!("{folder}{name}"))
+        && let Ok(bytes) = std::fs::read(format!("{directory}{name}"))
     {
         response.body = bytes.into();
         response
@@ -187,10 +187,10 @@ fn send_events(world: &World, stream: &mut TcpStream) -> Option<()> {
 /// Made-up results of what only a real master can do.
 fn given(need: &Need) -> Given {
     match need {
-        Need::Folder(_) => Given::Folder(Ok(["stderr", "stdout", "data"]
+        Need::Directory(_) => Given::Directory(Ok(["stderr", "stdout", "data"]
             .map(|name| Entry {
                 name: name.to_string(),
-                is_folder: name == "data",
+                is_directory: name == "data",
                 size: 48_211,
                 changed_at: sample::NOW,
             })

@@ -1,11 +1,11 @@
-//! Scripts, style and icon, embedded into the program. Their folder's name changes with their
-//! contents, so browsers may keep them for ever.
+//! Scripts, style and icon, embedded into the program. Their directory's name changes with their
+//! contents, so browsers may keep them forever.
 
 use crate::answer::Response;
 use std::sync::LazyLock;
 
 /// What the paths of all assets begin with.
-pub const FOLDER: &str = "/ui/assets/";
+pub const DIRECTORY: &str = "/ui/assets/";
 
 /// One file.
 struct Asset {
@@ -43,8 +43,8 @@ const ALL: &[Asset] = assets! {
     "times.js": SCRIPT,
 };
 
-/// The folder with a hash of all files (FNV-1a): if one changes, all have new addresses, so that a
-/// page never mixes scripts of two versions.
+/// The directory with a hash of all files (FNV-1a): if one changes, all have new addresses, so that
+/// a page never mixes scripts of two versions.
 static CURRENT: LazyLock<String> = LazyLock::new(|| {
     let bytes = ALL
         .iter()
@@ -52,16 +52,16 @@ static CURRENT: LazyLock<String> = LazyLock::new(|| {
     let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
     });
-    format!("{FOLDER}{hash:016x}")
+    format!("{DIRECTORY}{hash:016x}")
 });
 
 /// Where pages find the assets.
 #[must_use]
-pub fn folder() -> &'static str {
+pub fn directory() -> &'static str {
     &CURRENT
 }
 
-/// Answers a path below [`FOLDER`]. Assets tell nothing about the cluster, so every caller gets
+/// Answers a path below [`DIRECTORY`]. Assets tell nothing about the cluster, so every caller gets
 /// them.
 pub(crate) fn answer(path: &str) -> Response {
     let (hash, name) = path.split_once('/').unwrap_or(("", path));

@@ -28,7 +28,7 @@ struct Form<'a> {
 #[must_use]
 pub fn form(next: &str, problem: Option<&str>, is_from_elsewhere: bool) -> Response {
     let form = Form {
-        assets: assets::folder(),
+        assets: assets::directory(),
         next: own_page(next),
         problem,
         is_from_elsewhere,

@@ -13,14 +13,14 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
 #[must_use]
 pub fn encoded(text: &str) -> String {
     match text {
-        // A part of dots alone would mean the folder above.
+        // A part of dots alone would mean the directory above.
         "." | ".." => text.replace('.', "%2E"),
         _ => utf8_percent_encode(text, RESERVED).to_string(),
     }
 }
 
 #[test]
-fn names_cannot_add_parameters_or_leave_their_folder() {
+fn names_cannot_add_parameters_or_leave_their_directory() {
     assert_eq!(encoded("/a b&offset=1%"), "%2Fa%20b%26offset%3D1%25");
     assert_eq!([encoded(".."), encoded("a.é")], ["%2E%2E", "a.%C3%A9"]);
 }

@@ -127,7 +127,7 @@ pub trait Policy: Sync {
     }
 }
 
-/// Every caller may do everything, as in an open cluster.
+/// Every caller may do everything, as in an insecure cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct AllowAll;
 

@@ -83,7 +83,7 @@ pub const ROUTES: &[Route] = &[
         "tasks/*/*/files",
         Verb::AccessSandboxes,
         task,
-        files::folder,
+        files::directory,
     ),
     get(
         "tasks/*/*/download",

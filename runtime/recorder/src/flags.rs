@@ -14,11 +14,12 @@ pub struct RecordingFlags {
     #[arg(long = "recording_size", env = "TEPUI_RECORDING_SIZE")]
     #[arg(value_name = "SIZE", value_parser = size)]
     recording_size: Option<u64>,
-    /// The flight recorder's folder, for this process alone [default: `recording` in --work_dir].
+    /// The flight recorder's directory, for this process alone [default: `recording` in
+    /// --work_dir].
     #[arg(
         long = "recording_dir",
         env = "TEPUI_RECORDING_DIR",
-        value_name = "FOLDER"
+        value_name = "DIR"
     )]
     recording_dir: Option<PathBuf>,
 }
@@ -26,7 +27,7 @@ pub struct RecordingFlags {
 /// Where and what to record.
 #[derive(Clone, Debug)]
 pub struct Recording {
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     /// The limit of all segments together, in bytes.
     pub size: u64,
     pub role: &'static str,
@@ -34,14 +35,14 @@ pub struct Recording {
 }
 
 impl RecordingFlags {
-    /// The folder. It may have segments although the recorder is off now.
+    /// The directory. It may have segments although the recorder is off now.
     #[must_use]
-    pub fn folder(&self, work_dir: &Path) -> PathBuf {
+    pub fn directory(&self, work_dir: &Path) -> PathBuf {
         let given = self.recording_dir.clone();
         given.unwrap_or_else(|| work_dir.join("recording"))
     }
 
-    /// Whether the recorder is asked for, but has no folder unless there is a work directory.
+    /// Whether the recorder is asked for, but has no directory unless there is a work directory.
     #[must_use]
     pub fn needs_work_dir(&self) -> bool {
         self.recording_size.is_some_and(|size| size > 0) && self.recording_dir.is_none()
@@ -53,7 +54,7 @@ impl RecordingFlags {
         let default = if role == "master" { SIZE_OF_MASTERS } else { 0 };
         let size = self.recording_size.unwrap_or(default);
         (size > 0).then(|| Recording {
-            folder: self.folder(work_dir),
+            directory: self.directory(work_dir),
             size,
             role,
             node,

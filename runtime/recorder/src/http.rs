@@ -1,7 +1,7 @@
 //! The routes from which an incident is gathered. Like all below `/debug`, they are for
 //! administrators.
 
-use crate::folder::{Listed, list};
+use crate::directory::{Listed, list};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -21,26 +21,26 @@ const PIECE_BYTES: u64 = 2 << 20;
 ///
 /// # Errors
 /// If the file cannot be read.
-pub fn piece(folder: &std::path::Path, number: u64, offset: u64) -> io::Result<Vec<u8>> {
-    let (mut file, mut bytes) = (File::open(Listed::path(folder, number))?, Vec::new());
+pub fn piece(directory: &std::path::Path, number: u64, offset: u64) -> io::Result<Vec<u8>> {
+    let (mut file, mut bytes) = (File::open(Listed::path(directory, number))?, Vec::new());
     file.seek(SeekFrom::Start(offset))?;
     file.take(PIECE_BYTES).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
-/// Serves the segments in `folder`.
-pub fn router(folder: PathBuf) -> Routes {
-    let all = async |State(folder): State<PathBuf>| {
-        answer(Box::new(move || Ok(reply::json(&list(&folder)?, None)))).await
+/// Serves the segments in `directory`.
+pub fn router(directory: PathBuf) -> Routes {
+    let all = async |State(directory): State<PathBuf>| {
+        answer(Box::new(move || Ok(reply::json(&list(&directory)?, None)))).await
     };
-    let one = async |State(folder): State<PathBuf>, Path((number, offset))| {
-        let read = move || Ok(piece(&folder, number, offset)?.into_response());
+    let one = async |State(directory): State<PathBuf>, Path((number, offset))| {
+        let read = move || Ok(piece(&directory, number, offset)?.into_response());
         answer(Box::new(read)).await
     };
     Routes::new()
         .route(ROUTE, get(all))
         .route("/debug/recording/{number}/{offset}", get(one))
-        .with_state(folder)
+        .with_state(directory)
 }
 
 async fn answer(read: Box<dyn FnOnce() -> io::Result<Response> + Send>) -> Response {

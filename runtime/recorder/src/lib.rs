@@ -1,7 +1,7 @@
 //! The flight recorder: a bounded recording of a node's inputs, without secrets.
 //!
-//! A recording is a folder of segments. Each begins with the state of the node, and continues with
-//! steps: an input, and a checksum of each of its effects. So each segment replays on its own.
+//! A recording is a directory of segments. Each begins with the state of the node, and continues
+//! with steps: an input, and a checksum of each of its effects. So each segment replays on its own.
 //!
 //! | module | contents |
 //! |---|---|
@@ -11,7 +11,7 @@
 //! | [`tape`] | results that a node computes from hidden values |
 //! | `nodes` | what differs between the kinds of nodes |
 //! | `tap` | the work on the node's thread |
-//! | `writer`, `folder` | the work on the recorder's thread |
+//! | `writer`, `directory` | the work on the recorder's thread |
 //! | [`http`] | the routes from which an incident is gathered |
 
 #![allow(
@@ -19,8 +19,8 @@
     reason = "fields and variants are explained by their names"
 )]
 
+mod directory;
 mod flags;
-mod folder;
 pub mod format;
 mod hidden;
 pub mod http;
@@ -31,8 +31,8 @@ pub mod tape;
 pub mod unpack;
 mod writer;
 
+pub use directory::{Listed, list};
 pub use flags::{Recording, RecordingFlags};
-pub use folder::{Listed, list};
 pub use nodes::{Recorded, read_through_tape};
 pub use tap::{Ending, Tapped};
 

@@ -3,7 +3,7 @@
 //! Unlike [`tepui_core::wire`], it needs no lengths of structs, because only the same build reads
 //! it. So a large state goes to the disk piece by piece.
 
-use crate::folder::Folder;
+use crate::directory::Directory;
 use crate::format;
 pub use crate::hidden::Key;
 use crate::hidden::{self, Hidden, TOKEN_BYTES, quick_hash};
@@ -13,7 +13,7 @@ use std::fmt;
 /// The size of the pieces of a state.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// The value cannot be encoded, or the folder has refused a piece.
+/// The value cannot be encoded, or the directory has refused a piece.
 #[derive(Clone, Copy, Debug)]
 pub struct Refused;
 
@@ -47,7 +47,7 @@ pub struct Packer {
     omits_hidden: bool,
     pub(crate) is_scheduler: bool,
     /// Takes the pieces of a state.
-    pub(crate) folder: Option<Box<Folder>>,
+    pub(crate) directory: Option<Box<Directory>>,
 }
 
 impl Packer {
@@ -61,7 +61,7 @@ impl Packer {
             is_checksum: false,
             omits_hidden: false,
             is_scheduler: false,
-            folder: None,
+            directory: None,
         }
     }
 
@@ -163,11 +163,11 @@ impl Packer {
         })
     }
 
-    /// Writes the bytes so far to the folder, if there is one.
+    /// Writes the bytes so far to the directory, if there is one.
     pub(crate) fn spill(&mut self) -> Packed {
-        if let Some(folder) = &mut self.folder {
+        if let Some(directory) = &mut self.directory {
             for piece in self.bytes.chunks(format::PAYLOAD_BYTES_MAX) {
-                folder.write(format::STATE, piece).ok_or(Refused)?;
+                directory.write(format::STATE, piece).ok_or(Refused)?;
             }
             self.bytes.clear();
         }

@@ -1,4 +1,4 @@
-use crate::folder::{Folder, TOO_SMALL};
+use crate::directory::{Directory, TOO_SMALL};
 use crate::format::{self, Next, Stretch, frame, read_frame};
 use crate::pack::{Key, Packed, Packer};
 use crate::unpack::Unpacker;
@@ -22,19 +22,19 @@ fn again<T: serde::Serialize + serde::de::DeserializeOwned>(value: &T, key: Opti
     Unpacker::new(packer.bytes).unpack().unwrap()
 }
 
-fn recording(folder: &Path) -> Recording {
+fn recording(directory: &Path) -> Recording {
     Recording {
-        folder: folder.to_owned(),
+        directory: directory.to_owned(),
         size: 1 << 30,
         role: "master",
         node: String::from("master-1"),
     }
 }
 
-/// The frames of all segments in a folder.
-fn frames(folder: &Path) -> Vec<(u8, Vec<u8>)> {
-    let paths = list(folder).unwrap().into_iter();
-    let bytes = paths.flat_map(|one| std::fs::read(Listed::path(folder, one.number)).unwrap());
+/// The frames of all segments in a directory.
+fn frames(directory: &Path) -> Vec<(u8, Vec<u8>)> {
+    let paths = list(directory).unwrap().into_iter();
+    let bytes = paths.flat_map(|one| std::fs::read(Listed::path(directory, one.number)).unwrap());
     let bytes: Vec<u8> = bytes.collect();
     let mut rest = bytes.as_slice();
     let next = || match read_frame(&mut rest).unwrap().0 {
@@ -110,7 +110,7 @@ fn a_message_hides_what_it_quotes_even_if_it_is_cut() {
 }
 
 #[test]
-fn a_folder_serves_one_process_and_a_useless_one_gets_ever_fewer_states() {
+fn a_directory_serves_one_process_and_a_useless_one_gets_ever_fewer_states() {
     let dir = tempfile::tempdir().unwrap();
     let first = Writer::start(recording(dir.path())).unwrap();
     assert!(Writer::start(recording(dir.path())).is_none());
@@ -169,9 +169,9 @@ fn a_frame_never_changes_and_a_cut_is_no_damage() {
 }
 
 #[test]
-fn a_folder_keeps_its_size_and_leaves_the_reserve_to_the_journal() {
+fn a_directory_keeps_its_size_and_leaves_the_reserve_to_the_journal() {
     let dir = tempfile::tempdir().unwrap();
-    let mut folder = Folder::new(dir.path().to_owned(), 10_000);
+    let mut directory = Directory::new(dir.path().to_owned(), 10_000);
     let bytes = || {
         list(dir.path())
             .unwrap()
@@ -179,12 +179,12 @@ fn a_folder_keeps_its_size_and_leaves_the_reserve_to_the_journal() {
             .map(|one| one.bytes)
             .sum::<u64>()
     };
-    folder.reserved = 0;
+    directory.reserved = 0;
     for _ in 0..20 {
-        folder.begin(1, b"{}");
-        folder.end_state(true);
-        while !folder.is_segment_full() {
-            folder.write(format::STEPS, &[1; 100]).unwrap();
+        directory.begin(1, b"{}");
+        directory.end_state(true);
+        while !directory.is_segment_full() {
+            directory.write(format::STEPS, &[1; 100]).unwrap();
             assert!(bytes() <= 10_000);
         }
     }
@@ -195,9 +195,9 @@ fn a_folder_keeps_its_size_and_leaves_the_reserve_to_the_journal() {
         .permissions();
     assert!(oldest > 1 && bytes() > 8_000 && mode.mode() & 0o777 == 0o600);
 
-    folder.begin(1, b"{}");
+    directory.begin(1, b"{}");
     assert_eq!(
-        folder.write(format::STATE, &[1; 4_000]),
+        directory.write(format::STATE, &[1; 4_000]),
         None,
         "{TOO_SMALL}"
     );
@@ -207,13 +207,13 @@ fn a_folder_keeps_its_size_and_leaves_the_reserve_to_the_journal() {
             .all(|(_, payload)| payload.len() < 4_000)
     );
 
-    folder.begin(1, b"{}");
-    folder.end_state(true);
-    folder.reserved = u64::MAX;
-    assert_eq!(folder.write(format::STEPS, &[1]), None);
+    directory.begin(1, b"{}");
+    directory.end_state(true);
+    directory.reserved = u64::MAX;
+    assert_eq!(directory.write(format::STEPS, &[1]), None);
     let (kind, why) = frames(dir.path()).pop().unwrap();
     assert!(kind == format::END && why.starts_with(b"the disk has less"));
-    (0..20).for_each(|_| assert!(!folder.has_space()));
+    (0..20).for_each(|_| assert!(!directory.has_space()));
     assert_eq!(bytes(), 0);
 }
 

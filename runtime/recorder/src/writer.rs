@@ -1,7 +1,7 @@
 //! The recorder's thread, and the bounded queue to it. The thread holds the lock only to swap.
 
 use crate::Recording;
-use crate::folder::{self, Folder};
+use crate::directory::{self, Directory};
 use crate::format::{self, Header, Stretch};
 use crate::pack::{Key, Packed, Packer};
 use parking_lot::{Condvar, Mutex};
@@ -92,12 +92,12 @@ fn wall() -> i64 {
 impl Writer {
     pub fn start(recording: Recording) -> Option<Writer> {
         let warn = |error| tracing::warn!("the flight recorder is off: {error}");
-        let lock = folder::lock(&recording.folder).map_err(warn).ok()?;
-        let key = folder::key(&recording.folder).map_err(warn).ok()?;
+        let lock = directory::lock(&recording.directory).map_err(warn).ok()?;
+        let key = directory::key(&recording.directory).map_err(warn).ok()?;
         let (shared, size) = (Arc::<Shared>::default(), recording.size);
         shared.queue.lock().needs_state = true;
         let mut packer = Packer::new(Some(key));
-        packer.folder = Some(Box::new(Folder::new(recording.folder, size)));
+        packer.directory = Some(Box::new(Directory::new(recording.directory, size)));
         let header = Header {
             release: env!("CARGO_PKG_VERSION").to_owned(),
             commit: tepui_node::http::version::commit().to_owned(),
@@ -160,11 +160,11 @@ impl Writer {
 
     /// Whether a state with this many tasks and agents may fit. If not, a gap begins.
     pub fn has_room_for(&self, things: usize) -> bool {
-        let fits = things as u64 * THING_BYTES <= folder::state_bytes_max(self.size);
+        let fits = things as u64 * THING_BYTES <= directory::state_bytes_max(self.size);
         if !fits {
             let mut queue = self.shared.queue.lock();
             queue.needs_state = false;
-            queue.interrupt(folder::TOO_SMALL);
+            queue.interrupt(directory::TOO_SMALL);
         }
         fits
     }
@@ -194,8 +194,8 @@ fn json(value: &impl serde::Serialize) -> Vec<u8> {
 }
 
 fn run(shared: &Shared, mut packer: Packer, mut header: Header) {
-    fn folder(packer: &mut Packer) -> &mut Folder {
-        packer.folder.as_mut().expect("it was set at the start")
+    fn directory(packer: &mut Packer) -> &mut Directory {
+        packer.directory.as_mut().expect("it was set at the start")
     }
     let (mut retry_at, mut retry_after) = (Instant::now(), RETRY_AFTER_MIN);
     loop {
@@ -211,34 +211,34 @@ fn run(shared: &Shared, mut packer: Packer, mut header: Header) {
                 Item::Start(pack, at) => {
                     let began = Instant::now();
                     header.at = at;
-                    folder(&mut packer).begin(at, &json(&header));
+                    directory(&mut packer).begin(at, &json(&header));
                     let packed = pack(&mut packer).and_then(|()| packer.spill());
                     packer.bytes = Vec::new();
-                    folder(&mut packer).end_state(packed.is_ok());
-                    let is_written = folder(&mut packer).is_open();
+                    directory(&mut packer).end_state(packed.is_ok());
+                    let is_written = directory(&mut packer).is_open();
                     retry_after = self::retry_after(retry_after, began.elapsed(), is_written);
                     retry_at = Instant::now() + retry_after;
                 }
                 Item::Steps(steps, stretch) => {
-                    folder(&mut packer).write(format::STEPS, &steps);
-                    folder(&mut packer).write(format::STRETCH, &json(&stretch));
+                    directory(&mut packer).write(format::STEPS, &steps);
+                    directory(&mut packer).write(format::STRETCH, &json(&stretch));
                 }
                 Item::Gap(why) => {
-                    folder(&mut packer).give_up(why);
+                    directory(&mut packer).give_up(why);
                     retry_at = Instant::now() + retry_after;
                 }
             }
         }
-        let folder = folder(&mut packer);
+        let directory = directory(&mut packer);
         if is_stopping {
-            folder.end(format::STOPPED);
+            directory.end(format::STOPPED);
             shared.queue.lock().has_stopped = true;
             shared.changed.notify_all();
             return;
         }
-        let needs_state = match folder.is_open() {
-            true => folder.is_segment_full(),
-            false => retry_at <= Instant::now() && folder.has_space(),
+        let needs_state = match directory.is_open() {
+            true => directory.is_segment_full(),
+            false => retry_at <= Instant::now() && directory.has_space(),
         };
         let mut queue = shared.queue.lock();
         // The node may have begun the next segment meanwhile.
@@ -247,7 +247,7 @@ fn run(shared: &Shared, mut packer: Packer, mut header: Header) {
             .iter()
             .any(|item| matches!(item, Item::Start(..)))
         {
-            queue.is_open &= folder.is_open();
+            queue.is_open &= directory.is_open();
             queue.needs_state |= needs_state;
         }
     }

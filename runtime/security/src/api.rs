@@ -209,7 +209,7 @@ pub enum Purpose {
 pub struct NewToken {
     pub purpose: Purpose,
     pub principal: Option<String>,
-    /// By default a join token lasts a day, and a principal's for ever.
+    /// By default a join token lasts a day, and a principal's forever.
     pub ttl_seconds: Option<u64>,
     /// How many hosts may join. By default one master, or any number of agents.
     pub uses: Option<u32>,

@@ -4,7 +4,7 @@ pub mod acls;
 pub mod api;
 pub mod bytes;
 pub mod certificates;
-pub mod folder;
+pub mod directory;
 pub mod seal;
 pub mod secrets;
 pub mod token;

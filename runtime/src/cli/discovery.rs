@@ -9,7 +9,7 @@ use tepui_discovery::{dns, haproxy};
 use tepui_node::cli::flags::{EndWithParent, Logging};
 use tepui_node::cli::process::{self, Signals};
 use tepui_node::cli::{Failure, logging};
-use tepui_security::folder::Folder;
+use tepui_security::directory::Directory;
 
 #[derive(Debug, Args)]
 pub(super) struct DnsFlags {
@@ -44,14 +44,14 @@ struct Proof {
         value_name = "PATH"
     )]
     token_file: Option<PathBuf>,
-    /// Instead of a token, on a master's host: the folder with that host's identity.
+    /// Instead of a token, on a master's host: the directory with that host's identity.
     #[arg(long, env = "TEPUI_SECURITY_DIR", value_name = "DIR")]
     security_dir: Option<PathBuf>,
 }
 
 impl Proof {
-    /// Returns the host's folder, if that is used.
-    fn install(&self) -> Result<Option<Folder>, Failure> {
+    /// Returns the host's directory, if that is used.
+    fn install(&self) -> Result<Option<Directory>, Failure> {
         let reach = Reach {
             // The masters issue the tickets for a scheduler that runs as a task.
             master: Vec::from_iter(std::env::var("TEPUI_MASTER")),
@@ -61,10 +61,10 @@ impl Proof {
         let (false, Some(path)) = (reach.use_given_token()?, &self.security_dir) else {
             return Ok(None);
         };
-        let folder = Folder::new(path);
-        let identity = folder.install().map_err(Failure::run)?;
+        let directory = Directory::new(path);
+        let identity = directory.install().map_err(Failure::run)?;
         match identity.and_then(|identity| identity.signer) {
-            Some(_) => Ok(Some(folder)),
+            Some(_) => Ok(Some(directory)),
             None => Err(Failure::usage(format!(
                 "--security_dir: {} has no master's identity, and an agent's may not view tasks. \
                  Use --token_file, with a token from `tepui principal add NAME --may view`",
@@ -74,14 +74,14 @@ impl Proof {
     }
 }
 
-/// The host's master renews the certificate in the folder.
-async fn follow_renewals(folder: Folder) {
+/// The host's master renews the certificate in the directory.
+async fn follow_renewals(directory: Directory) {
     let mut installed = None;
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
         // After an error the former certificate stays in use, and the next round tries again.
-        if folder.identity().is_ok_and(|stored| stored != installed) {
-            installed = folder.install().unwrap_or_default();
+        if directory.identity().is_ok_and(|stored| stored != installed) {
+            installed = directory.install().unwrap_or_default();
         }
     }
 }
@@ -100,13 +100,13 @@ fn until_signal(
     proof: &Proof,
     work: impl Future<Output = Result<(), String>>,
 ) -> Result<ExitCode, Failure> {
-    let folder = proof.install()?;
+    let directory = proof.install()?;
     process::block_on(2, async {
         let mut signals = Signals::listen(&EndWithParent {
             end_with_parent: false,
         })?;
-        if let Some(folder) = folder {
-            tokio::spawn(follow_renewals(folder));
+        if let Some(directory) = directory {
+            tokio::spawn(follow_renewals(directory));
         }
         let stopped = async {
             tepui_node::cli::notify::ready();

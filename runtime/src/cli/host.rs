@@ -37,14 +37,14 @@ use tepui_node::http::secure::Name;
 /// Where a host has its files.
 #[derive(Clone, Debug, Args)]
 struct Place {
-    /// The folder for all files of this host [default: /var/lib/tepui/node for root, else
+    /// The directory for all files of this host [default: /var/lib/tepui/node for root, else
     /// ~/.local/state/tepui/node].
     #[arg(long = "work_dir", env = "TEPUI_WORK_DIR")]
     work_dir: Option<PathBuf>,
 }
 
 impl Place {
-    fn folder(&self) -> Result<PathBuf, Failure> {
+    fn directory(&self) -> Result<PathBuf, Failure> {
         let usual = || process::default_state_dir().join("node");
         std::path::absolute(self.work_dir.clone().unwrap_or_else(usual))
             .map_err(|error| Failure::usage(format!("--work_dir: {error}")))
@@ -52,8 +52,8 @@ impl Place {
 
     /// The command that starts this host again, for messages.
     fn start_command(&self) -> String {
-        match (&self.work_dir, self.folder()) {
-            (Some(_), Ok(folder)) => format!("tepui start --work_dir={}", folder.display()),
+        match (&self.work_dir, self.directory()) {
+            (Some(_), Ok(directory)) => format!("tepui start --work_dir={}", directory.display()),
             _ => String::from("tepui start"),
         }
     }
@@ -67,16 +67,16 @@ pub(super) fn keep_only(
     access: &Access,
 ) -> Result<Option<String>, Failure> {
     let work_dir = std::path::absolute(work_dir).unwrap_or_default();
-    let folder = work_dir
+    let directory = work_dir
         .parent()
         .filter(|_| work_dir.ends_with(Role::Master.name()));
-    let Some(host) = folder.and_then(|folder| Host::open(folder).ok()) else {
+    let Some(host) = directory.and_then(|directory| Host::open(directory).ok()) else {
         return Ok(None);
     };
     let Some((id, address)) = host.id.zip(host.config.advertised(Role::Master)) else {
         return Ok(None);
     };
-    let shown = host.folder.display();
+    let shown = host.directory.display();
     // Such a master would lead, but neither its schedulers nor new masters could work with it.
     if let Ok(Some(identity)) = host.security.identity()
         && let Ok(Name::Master { host, .. }) = identity.name()
@@ -95,11 +95,11 @@ pub(super) fn keep_only(
         )));
     }
     // The agent would write the former list again.
-    units::check_stopped(&host.folder)?;
-    let _lock = WorkDirLock::take(&host.folder)?;
+    units::check_stopped(&host.directory)?;
+    let _lock = WorkDirLock::take(&host.directory)?;
     replaced::write_public(&host.masters_file(), format!("{id}={address}\n").as_bytes())
         .map_err(|error| Failure::run(error.to_string()))?;
-    Ok(Some(match units::exist_for(&host.folder) {
+    Ok(Some(match units::exist_for(&host.directory) {
         true => units::START.into(),
         false => format!("tepui start --work_dir={shown}"),
     }))
@@ -132,25 +132,25 @@ pub struct StartFlags {
 /// # Errors
 /// When the host is in no cluster, its configuration is wrong, or a part cannot start.
 pub fn start(flags: &StartFlags) -> Result<ExitCode, Failure> {
-    let folder = flags.place.folder()?;
+    let directory = flags.place.directory()?;
     let Some(name) = &flags.part else {
-        let host = Host::open(&folder)?;
-        let _lock = WorkDirLock::take(&folder)?;
+        let host = Host::open(&directory)?;
+        let _lock = WorkDirLock::take(&directory)?;
         return process::block_on(1, running::run(&host, async || ()));
     };
     let Ok(role) = Role::from_str(name, false) else {
         return here::discovery(name);
     };
     if flags.prepare {
-        return Ok(owners::prepare(&folder, role));
+        return Ok(owners::prepare(&directory, role));
     }
-    let host = Host::open(&folder)?;
+    let host = Host::open(&directory)?;
     host.config
         .parts
         .contains_key(&role)
         .then_some(())
         .ok_or_else(|| {
-            let (name, file) = (role.name(), folder.join(config::FILE));
+            let (name, file) = (role.name(), directory.join(config::FILE));
             Failure::usage(format!(
                 "this host runs no {name}: {} has no [{name}]",
                 file.display()

@@ -1,8 +1,8 @@
 //! `tepui local`: a whole cluster on this host, as separate processes of this same binary.
 
 mod cluster;
+mod directory;
 mod exposure;
-mod folder;
 mod ports;
 
 use super::supervisor::{StopSignals, Supervisor, print};
@@ -55,10 +55,10 @@ pub struct Flags {
     /// gpupacking, fgd, fgdx or fgdq40 [default: random].
     #[arg(long = "agent_order", env = "TEPUI_AGENT_ORDER")]
     pub(crate) agent_order: Option<AgentOrder>,
-    /// The folder for all files [default: a temporary folder, deleted at the end].
+    /// The directory for all files [default: a temporary directory, deleted at the end].
     #[arg(long = "work_dir", env = "TEPUI_WORK_DIR")]
     pub(crate) work_dir: Option<PathBuf>,
-    /// The folder with the files of Mesos' own web interface.
+    /// The directory with the files of Mesos' own web interface.
     #[arg(long = "webui_dir", env = "TEPUI_WEBUI_DIR")]
     pub(crate) webui_dir: Option<PathBuf>,
     /// Publishes the leader in ZooKeeper: zk://host:port[,host:port..]/path.
@@ -84,44 +84,50 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
 async fn serve(flags: &Flags) -> Result<ExitCode, Failure> {
     let signals = StopSignals::listen()?;
     let ports = Ports::choose(flags)?;
-    // A temporary folder is deleted when `_temporary` is dropped.
-    let (folder, _temporary) = match &flags.work_dir {
-        Some(folder) => (folder.clone(), None),
+    // A temporary directory is deleted when `_temporary` is dropped.
+    let (directory, _temporary) = match &flags.work_dir {
+        Some(directory) => (directory.clone(), None),
         None => {
             let made = tempfile::Builder::new()
                 .prefix("tepui-local-")
                 .tempdir()
-                .map_err(|error| Failure::run(format!("cannot make a folder: {error}")))?;
+                .map_err(|error| Failure::run(format!("cannot make a directory: {error}")))?;
             (made.path().to_owned(), Some(made))
         }
     };
-    let _lock = WorkDirLock::take(&folder)?;
-    folder::prepare(&folder, flags.masters)?;
-    let live = async |supervisor: &mut Supervisor| live(flags, &ports, &folder, supervisor).await;
-    Supervisor::new(&folder).run(signals, live).await
+    let _lock = WorkDirLock::take(&directory)?;
+    directory::prepare(&directory, flags.masters)?;
+    let live =
+        async |supervisor: &mut Supervisor| live(flags, &ports, &directory, supervisor).await;
+    Supervisor::new(&directory).run(signals, live).await
 }
 
 /// Starts all nodes and watches them. Returns only if the cluster cannot go on, with the reason.
-async fn live(flags: &Flags, ports: &Ports, folder: &Path, supervisor: &mut Supervisor) -> Failure {
+async fn live(
+    flags: &Flags,
+    ports: &Ports,
+    directory: &Path,
+    supervisor: &mut Supervisor,
+) -> Failure {
     let host = flags.host();
     let mut cluster = Cluster { supervisor, host };
-    if let Err(failure) = cluster.start(flags, ports, folder) {
+    if let Err(failure) = cluster.start(flags, ports, directory) {
         return failure;
     }
-    match tokio::time::timeout(READY_TIMEOUT, cluster.ready(flags, ports, folder)).await {
+    match tokio::time::timeout(READY_TIMEOUT, cluster.ready(flags, ports, directory)).await {
         Ok(Ok(())) => {}
         Ok(Err(failure)) => return failure,
         Err(_) => {
             return Failure::run(format!(
                 "the cluster was not ready within {} s: see {}",
                 READY_TIMEOUT.as_secs(),
-                folder.join("logs").display()
+                directory.join("logs").display()
             ));
         }
     }
     report(format_args!(
         "logs and sandboxes are in {}",
-        folder.display()
+        directory.display()
     ));
     if !nix::unistd::geteuid().is_root() {
         report("you are not root: tasks have no images, networks or limits of memory");

@@ -126,7 +126,7 @@ impl Supervised {
         ))
     }
 
-    /// Reports its end, and starts it again. Returns false instead if it ends again and again.
+    /// Reports its end, and starts it again. Returns false instead if it ends repeatedly.
     pub(super) fn revive(&mut self) -> Result<bool, Failure> {
         let (name, why) = (&self.part.name, why_ended(&self.log));
         report(format_args!("{name} ended by itself: {why}"));
@@ -155,10 +155,10 @@ pub(super) struct Supervisor {
 }
 
 impl Supervisor {
-    /// The logs of the parts will be in the folder `logs` of `folder`.
-    pub(super) fn new(folder: &Path) -> Supervisor {
+    /// The logs of the parts will be in the directory `logs` of `directory`.
+    pub(super) fn new(directory: &Path) -> Supervisor {
         Supervisor {
-            logs: folder.join("logs"),
+            logs: directory.join("logs"),
             parts: Vec::new(),
         }
     }
@@ -295,10 +295,10 @@ fn why_ended(log: &Path) -> String {
     let lines: Vec<&str> = text.lines().collect();
     let from = lines.len().saturating_sub(TAIL_LINES);
     let mut why = lines[from..].join("\n");
-    if let Some(folder) = log.parent()
-        && let Err(error) = write_there(folder)
+    if let Some(directory) = log.parent()
+        && let Err(error) = write_there(directory)
     {
-        why = format!("{why}\ncannot write to {}: {error}", folder.display());
+        why = format!("{why}\ncannot write to {}: {error}", directory.display());
     }
     match why.is_empty() {
         true => format!("it left no message in {}", log.display()),
@@ -320,8 +320,8 @@ fn tail(log: &Path) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-fn write_there(folder: &Path) -> io::Result<()> {
-    let mut file = tempfile::tempfile_in(folder)?;
+fn write_there(directory: &Path) -> io::Result<()> {
+    let mut file = tempfile::tempfile_in(directory)?;
     file.write_all(&vec![0; ROOM_LEAST])?;
     file.sync_all()
 }

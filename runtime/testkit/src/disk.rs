@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 /// The name of the file with which a disk is filled.
 const BALLAST: &str = "ballast";
 
-/// Copies a folder with all that is in it; `to` must not exist.
+/// Copies a directory with all that is in it; `to` must not exist.
 ///
 /// # Errors
 /// When a file cannot be read or written.
@@ -30,21 +30,21 @@ pub fn copy(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Replaces the content of `folder` by the content of a copy.
+/// Replaces the content of `directory` by the content of a copy.
 ///
 /// # Errors
 /// When a file cannot be removed, read or written.
-pub fn restore(copy_of_it: &Path, folder: &Path) -> io::Result<()> {
-    empty(folder)?;
-    copy(copy_of_it, folder)
+pub fn restore(copy_of_it: &Path, directory: &Path) -> io::Result<()> {
+    empty(directory)?;
+    copy(copy_of_it, directory)
 }
 
-/// Removes the content of a folder. The folder itself stays: it may be a mount point.
+/// Removes the content of a directory. The directory itself stays: it may be a mount point.
 ///
 /// # Errors
 /// When a file cannot be removed.
-pub fn empty(folder: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
+pub fn empty(directory: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
             fs::remove_dir_all(entry.path())?;
@@ -120,24 +120,24 @@ impl Journal {
     }
 }
 
-/// A small disk in memory, mounted on a folder while this value lives.
+/// A small disk in memory, mounted on a directory while this value lives.
 #[derive(Debug)]
 pub struct SmallDisk {
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl SmallDisk {
-    /// Mounts a new disk of this size on `folder`.
+    /// Mounts a new disk of this size on `directory`.
     ///
     /// # Errors
     /// When this process may not mount.
-    pub fn mount(folder: &Path, mebibytes: u32) -> io::Result<SmallDisk> {
-        fs::create_dir_all(folder)?;
+    pub fn mount(directory: &Path, mebibytes: u32) -> io::Result<SmallDisk> {
+        fs::create_dir_all(directory)?;
         let size = format!("size={mebibytes}m");
         let kind = Some("tmpfs");
-        mount(kind, folder, kind, MsFlags::empty(), Some(size.as_str()))?;
+        mount(kind, directory, kind, MsFlags::empty(), Some(size.as_str()))?;
         Ok(SmallDisk {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
         })
     }
 
@@ -146,7 +146,7 @@ impl SmallDisk {
     /// # Errors
     /// When writing fails for another reason than that the disk is full.
     pub fn fill(&self) -> io::Result<()> {
-        let mut file = File::create(self.folder.join(BALLAST))?;
+        let mut file = File::create(self.directory.join(BALLAST))?;
         let block = [1; 4096];
         loop {
             match file.write(&block) {
@@ -162,15 +162,15 @@ impl SmallDisk {
     /// # Errors
     /// When the disk was not filled.
     pub fn free(&self) -> io::Result<()> {
-        fs::remove_file(self.folder.join(BALLAST))
+        fs::remove_file(self.directory.join(BALLAST))
     }
 }
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // Files may still be open there. A lazy unmount frees the folder at once.
-        if let Err(error) = umount2(&self.folder, MntFlags::MNT_DETACH) {
-            eprintln!("{} stays mounted: {error}", self.folder.display());
+        // Files may still be open there. A lazy unmount frees the directory at once.
+        if let Err(error) = umount2(&self.directory, MntFlags::MNT_DETACH) {
+            eprintln!("{} stays mounted: {error}", self.directory.display());
         }
     }
 }
@@ -180,24 +180,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_restored_folder_is_what_it_was() {
+    fn a_restored_directory_is_what_it_was() {
         let scratch = std::env::temp_dir().join(format!("tepui-disk-{}", std::process::id()));
-        let (folder, saved) = (scratch.join("folder"), scratch.join("saved"));
-        fs::create_dir_all(folder.join("log")).unwrap();
-        fs::write(folder.join("log/journal-3"), b"abc\0\0").unwrap();
-        copy(&folder, &saved).unwrap();
+        let (directory, saved) = (scratch.join("folder"), scratch.join("saved"));
+        fs::create_dir_all(directory.join("log")).unwrap();
+        fs::write(directory.join("log/journal-3"), b"abc\0\0").unwrap();
+        copy(&directory, &saved).unwrap();
 
-        let journal = Journal::open(&folder).unwrap();
+        let journal = Journal::open(&directory).unwrap();
         assert_eq!(journal.written, 3);
         journal.flip(0).unwrap();
         journal.zero_tail(1).unwrap();
-        let text = || fs::read(folder.join("log/journal-3")).unwrap();
+        let text = || fs::read(directory.join("log/journal-3")).unwrap();
         assert_eq!(text(), b"qb\0\0\0");
-        fs::write(folder.join("new"), "").unwrap();
+        fs::write(directory.join("new"), "").unwrap();
 
-        restore(&saved, &folder).unwrap();
+        restore(&saved, &directory).unwrap();
         assert_eq!(text(), b"abc\0\0");
-        assert!(!folder.join("new").exists());
+        assert!(!directory.join("new").exists());
         fs::remove_dir_all(&scratch).unwrap();
     }
 }

@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A shell script that starts the engine again whenever it ends, until its input ends. Then it
-/// removes all that the engine has left. Its arguments are the engine's folder, the name of its
-/// control group, and more arguments for the engine.
+/// removes all that the engine has left. Its arguments are the engine's directory, the name of its
+/// cgroup, and more arguments for the engine.
 pub const SCRIPT: &str = r#"
 folder=$1 group=$2; shift 2
 while [ ! -e "$folder/stop" ]; do
@@ -44,7 +44,7 @@ rm -rf "$folder"
 #[derive(Debug)]
 pub struct Engine {
     script: Child,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Engine {
@@ -54,12 +54,12 @@ impl Engine {
     /// # Errors
     /// When it does not start. The error contains its log.
     pub fn start(has_bridge: bool) -> io::Result<Engine> {
-        let folder = tempfile::Builder::new().prefix("engine-").tempdir()?.keep();
-        let group = folder.file_name().unwrap_or_default().to_owned();
+        let directory = tempfile::Builder::new().prefix("engine-").tempdir()?.keep();
+        let group = directory.file_name().unwrap_or_default().to_owned();
         let alone = ["--bridge=none", "--iptables=false", "--ip6tables=false"];
         let script = Command::new("unshare")
             .args(["--mount", "sh", "-c", SCRIPT, "sh"])
-            .args([folder.as_os_str(), group.as_os_str()])
+            .args([directory.as_os_str(), group.as_os_str()])
             .args(alone.iter().filter(|_| !has_bridge))
             // Ctrl-C ends this program, but not the script, which removes what the engine has left.
             .process_group(0)
@@ -67,7 +67,7 @@ impl Engine {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()?;
-        let engine = Engine { script, folder };
+        let engine = Engine { script, directory };
         engine.wait()?;
         Ok(engine)
     }
@@ -80,7 +80,7 @@ impl Engine {
         let start = Instant::now();
         while self.ask("/version").is_none() {
             if start.elapsed() > START_TIMEOUT {
-                let log = fs::read_to_string(self.folder.join("log")).unwrap_or_default();
+                let log = fs::read_to_string(self.directory.join("log")).unwrap_or_default();
                 return Err(io::Error::other(format!(
                     "Docker Engine does not start: {log}"
                 )));
@@ -93,7 +93,7 @@ impl Engine {
     /// The path of its socket.
     #[must_use]
     pub fn socket(&self) -> String {
-        self.folder.join("docker.sock").display().to_string()
+        self.directory.join("docker.sock").display().to_string()
     }
 
     /// Sends a signal to the engine. It is started again whenever it ends.
@@ -101,7 +101,7 @@ impl Engine {
     /// # Errors
     /// When it does not run at the moment.
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
-        let pid = fs::read_to_string(self.folder.join("pid"))?;
+        let pid = fs::read_to_string(self.directory.join("pid"))?;
         let pid = pid.trim().parse().map_err(io::Error::other)?;
         Ok(kill(Pid::from_raw(pid), signal)?)
     }

@@ -60,13 +60,13 @@ pub fn processes_with(text: &str) -> io::Result<Vec<(u32, String)>> {
     Ok(found)
 }
 
-/// Everything that is mounted on or below a folder.
+/// Everything that is mounted on or below a directory.
 ///
 /// # Errors
 /// When the mounts cannot be read.
-pub fn mounts_below(folder: &Path) -> io::Result<Vec<String>> {
+pub fn mounts_below(directory: &Path) -> io::Result<Vec<String>> {
     let mounts = fs::read_to_string("/proc/thread-self/mountinfo")?;
     let points = mounts.lines().filter_map(|line| line.split(' ').nth(4));
-    let below = points.filter(|point| Path::new(point).starts_with(folder));
+    let below = points.filter(|point| Path::new(point).starts_with(directory));
     Ok(below.map(str::to_owned).collect())
 }

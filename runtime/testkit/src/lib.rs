@@ -4,7 +4,7 @@
 //! It drives the binary from outside, through its flags, its ports and its files, and shares no
 //! code with it.
 //!
-//! - [`support`]: what a test needs: the binary, a folder, a cluster, a framework, and skips.
+//! - [`support`]: what a test needs: the binary, a directory, a cluster, a framework, and skips.
 //! - [`cluster`]: a cluster for measurements and long runs, which reports failures as errors.
 //! - [`node`]: the processes of both kinds of clusters.
 //! - [`hosts`]: identities for the nodes of a secure cluster.
@@ -31,11 +31,11 @@
 //! use std::time::Duration;
 //! use tepui_testkit::cluster::{Cluster, Plan};
 //!
-//! # async fn example(binary: std::path::PathBuf, folder: std::path::PathBuf) {
+//! # async fn example(binary: std::path::PathBuf, directory: std::path::PathBuf) {
 //! let patience = Duration::from_secs(60);
 //! let mut cluster = Cluster::start_apart(Plan {
 //!     binary, // env!("CARGO_BIN_EXE_tepui") in tests of the runtime
-//!     folder, // work directories, and a log for each node
+//!     directory, // work directories, and a log for each node
 //!     masters: 3,
 //!     agents: 1,
 //!     resources: String::from("cpus:4;mem:1024;disk:1024"),

@@ -29,7 +29,7 @@ pub struct Registry {
     /// `host:port`.
     pub address: String,
     /// Its files.
-    pub folder: TempDir,
+    pub directory: TempDir,
 }
 
 impl Drop for Registry {
@@ -53,11 +53,11 @@ impl Registry {
     }
 
     /// As [`Registry::start`], with a certificate for `127.0.0.1` in `certificate.pem` of its
-    /// folder.
+    /// directory.
     #[must_use]
     pub fn with_tls() -> Registry {
-        Registry::with(TLS, |folder| {
-            add_certificate(folder);
+        Registry::with(TLS, |directory| {
+            add_certificate(directory);
             String::new()
         })
     }
@@ -65,24 +65,24 @@ impl Registry {
     /// As [`Registry::with_tls`] and [`Registry::with_password`] together.
     #[must_use]
     pub fn with_tls_and_password() -> Registry {
-        Registry::with(TLS, |folder| {
-            add_certificate(folder);
-            add_user(folder)
+        Registry::with(TLS, |directory| {
+            add_certificate(directory);
+            add_user(directory)
         })
     }
 
     fn with(http: &str, prepare: impl FnOnce(&Path) -> String) -> Registry {
-        let folder = tempfile::tempdir().unwrap();
-        let more = prepare(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let more = prepare(directory.path());
         let address = format!("127.0.0.1:{}", free_ports(1).unwrap()[0]);
-        let data = folder.path().join("data");
-        let http = http.replace("FOLDER", folder.path().to_str().unwrap());
+        let data = directory.path().join("data");
+        let http = http.replace("FOLDER", directory.path().to_str().unwrap());
         let settings = format!(
             "version: 0.1\nlog: {{level: error}}\nhttp:\n  addr: {address}\n  {http}\n\
              storage: {{filesystem: {{rootdirectory: {}}}}}\n{more}",
             data.display()
         );
-        let path = folder.path().join("registry.yml");
+        let path = directory.path().join("registry.yml");
         fs::write(&path, settings).unwrap();
         let process = Command::new("docker-registry")
             .arg("serve")
@@ -94,7 +94,7 @@ impl Registry {
         let registry = Registry {
             process,
             address,
-            folder,
+            directory,
         };
         let start = Instant::now();
         while TcpStream::connect(&registry.address).is_err() {
@@ -109,7 +109,7 @@ impl Registry {
 
     /// Uploads an image under `name:tag`. `arguments` are for `skopeo copy`. Returns the full name.
     pub fn push(&self, source: &Builder, name: &str, arguments: &[&str]) -> String {
-        let policy = self.folder.path().join("policy.json");
+        let policy = self.directory.path().join("policy.json");
         fs::write(
             &policy,
             r#"{"default":[{"type":"insecureAcceptAnything"}]}"#,
@@ -131,8 +131,8 @@ impl Registry {
 }
 
 /// Returns the settings that require the user.
-fn add_user(folder: &Path) -> String {
-    let path = folder.join("users");
+fn add_user(directory: &Path) -> String {
+    let path = directory.join("users");
     fs::write(&path, USERS).unwrap();
     format!(
         "auth: {{htpasswd: {{realm: test, path: {}}}}}\n",
@@ -140,8 +140,8 @@ fn add_user(folder: &Path) -> String {
     )
 }
 
-fn add_certificate(folder: &Path) {
-    let (key, certificate) = (folder.join("key.pem"), folder.join("certificate.pem"));
+fn add_certificate(directory: &Path) {
+    let (key, certificate) = (directory.join("key.pem"), directory.join("certificate.pem"));
     let (key, certificate) = (key.to_str().unwrap(), certificate.to_str().unwrap());
     run(
         "openssl",
@@ -170,7 +170,7 @@ fn add_certificate(folder: &Path) {
 /// An image that is built layer by layer.
 #[derive(Debug)]
 pub struct Builder {
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl Default for Builder {
@@ -184,7 +184,7 @@ impl Builder {
     #[must_use]
     pub fn new() -> Builder {
         let builder = Builder {
-            folder: tempfile::tempdir().unwrap(),
+            directory: tempfile::tempdir().unwrap(),
         };
         run(
             "umoci",
@@ -195,14 +195,14 @@ impl Builder {
     }
 
     fn layout(&self) -> PathBuf {
-        self.folder.path().join("image")
+        self.directory.path().join("image")
     }
 
     fn image(&self) -> String {
         format!("{}:t", self.layout().display())
     }
 
-    /// Adds a layer with a copy of a file or folder.
+    /// Adds a layer with a copy of a file or directory.
     pub fn insert(&self, source: &Path, target: &str) -> &Builder {
         run(
             "umoci",
@@ -219,7 +219,7 @@ impl Builder {
 
     /// Adds a layer with one new file.
     pub fn write(&self, target: &str, content: &str) -> &Builder {
-        let path = self.folder.path().join("file");
+        let path = self.directory.path().join("file");
         fs::write(&path, content).unwrap();
         self.insert(&path, target)
     }
@@ -233,9 +233,9 @@ impl Builder {
         self
     }
 
-    /// Adds a layer in which a folder has only the file `name`.
-    pub fn replace_folder(&self, target: &str, name: &str) -> &Builder {
-        let path = self.folder.path().join("replacement");
+    /// Adds a layer in which a directory has only the file `name`.
+    pub fn replace_directory(&self, target: &str, name: &str) -> &Builder {
+        let path = self.directory.path().join("replacement");
         let _ = fs::remove_dir_all(&path);
         fs::create_dir(&path).unwrap();
         fs::write(path.join(name), name).unwrap();
@@ -265,7 +265,7 @@ impl Builder {
 }
 
 /// Mounts layers as a container would, in a mount namespace that ends with the script, and runs the
-/// script in the root folder.
+/// script in the root directory.
 pub fn run_in(layers: &[PathBuf], script: &str) -> String {
     let highest_first: Vec<_> = layers
         .iter()

@@ -8,7 +8,7 @@ use crate::support::until;
 use serde_json::{Value, json};
 use std::fs;
 
-/// A task whose health check runs `command` again and again.
+/// A task whose health check runs `command` repeatedly.
 fn checked(line: &str, command: &Value) -> Value {
     let mut checked = task("t", line, &little());
     checked["health_check"] = json!({

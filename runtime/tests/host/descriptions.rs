@@ -43,8 +43,8 @@ fn volumes_are_mounted() {
     if !is_root() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let [data, fixed] = ["data", "fixed"].map(|name| folder.path().join(name));
+    let directory = tempfile::tempdir().unwrap();
+    let [data, fixed] = ["data", "fixed"].map(|name| directory.path().join(name));
     fs::create_dir(&data).unwrap();
     fs::create_dir(&fixed).unwrap();
     fs::write(fixed.join("file"), "old").unwrap();
@@ -81,7 +81,7 @@ fn volumes_are_mounted() {
     assert!(refused(&host, &escapes).contains("without '..'"));
     let fixed = json!({ "type": "MESOS", "volumes": [volume("RW", "x", &fixed)] });
     assert!(refused(&host, &fixed).contains("use the mode RO"));
-    // A link cannot lead out of the allowed folder either.
+    // A link cannot lead out of the allowed directory either.
     std::os::unix::fs::symlink("/etc", data.join("link")).unwrap();
     let link = data.join("link/ssl");
     let link = json!({ "type": "MESOS", "volumes": [volume("RW", "x", &link)] });
@@ -89,7 +89,7 @@ fn volumes_are_mounted() {
 }
 
 #[test]
-fn tasks_of_a_group_share_folders() {
+fn tasks_of_a_group_share_directories() {
     if !is_root() {
         return;
     }
@@ -123,8 +123,8 @@ fn rights_and_limits_are_those_of_the_description() {
     let profile = r#"{"defaultAction":"SCMP_ACT_ALLOW","syscalls":[
         {"names":["mkdir","mkdirat"],"action":"SCMP_ACT_ERRNO"}]}"#;
     fs::write(profiles.path().join("no-folders.json"), profile).unwrap();
-    let folder = format!("--seccomp_config_dir={}", profiles.path().display());
-    let host = Host::start(&[&folder]);
+    let directory = format!("--seccomp_config_dir={}", profiles.path().display());
+    let host = Host::start(&[&directory]);
     let linux = |info: Value| json!({ "type": "MESOS", "linux_info": info });
     let few =
         json!({ "effective_capabilities": { "capabilities": ["NET_BIND_SERVICE", "CHOWN"] } });

@@ -3,7 +3,7 @@
 use super::{Host, sandboxes};
 use crate::support::cluster::{Cluster, free_address};
 use crate::support::framework::{amount, little, task};
-use crate::support::{Folder, http_json, tepui, until};
+use crate::support::{Directory, http_json, tepui, until};
 use serde_json::json;
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -42,10 +42,10 @@ fn sandboxes_go_when_they_are_old_and_not_before_their_containers_end() {
         shown.contains("/executors/lives/") && !shown.contains("/executors/ends/"),
         "{shown}"
     );
-    // The empty folders around the deleted sandbox are deleted as well.
+    // The empty directories around the deleted sandbox are deleted as well.
     let executors = left[0].ancestors().nth(3).unwrap();
     until("one executor is left", || {
-        (super::folders_in(executors).len() == 1).then_some(())
+        (super::directories_in(executors).len() == 1).then_some(())
     });
 }
 
@@ -176,17 +176,17 @@ pub fn until_executor_ends(agent: &Node, id: &str) {
     });
 }
 
-/// A disk of 64 MB for one test, and its folder. `None` if this process may not mount one.
-pub fn small_disk() -> Option<(SmallDisk, Folder)> {
-    let folder = Folder::new();
-    let disk = SmallDisk::mount(folder.path(), 64);
+/// A disk of 64 MB for one test, and its directory. `None` if this process may not mount one.
+pub fn small_disk() -> Option<(SmallDisk, Directory)> {
+    let directory = Directory::new();
+    let disk = SmallDisk::mount(directory.path(), 64);
     let disk = disk.inspect_err(|error| skip(format!("needs root, to mount a disk: {error}")));
-    Some((disk.ok()?, folder))
+    Some((disk.ok()?, directory))
 }
 
 /// Replaces the agent by one with 64 MB of disk, which refuses tasks while fewer than 20 MB are
 /// free.
-fn small(host: &mut Host, disk: &Folder) -> Node {
+fn small(host: &mut Host, disk: &Directory) -> Node {
     host.agents[0].kill();
     let mut command = tepui();
     command.arg("agent").arg(host.master_flag());

@@ -37,8 +37,8 @@ fn docker_tasks_run_through_the_engine() {
     let registry = Registry::start();
     let image = image(&registry);
     let engine = Engine::start(false).unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let link = folder.path().join("socket");
+    let directory = tempfile::tempdir().unwrap();
+    let link = directory.path().join("socket");
     symlink(engine.socket(), &link).unwrap();
     let socket = format!("--docker_socket={}", link.display());
     let flags = [
@@ -238,8 +238,8 @@ fn an_agent_that_exits_waits_a_limited_time_for_the_removal_of_its_containers() 
     let registry = Registry::start();
     let image = image(&registry);
     let engine = Engine::start(false).unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("socket");
+    let directory = tempfile::tempdir().unwrap();
+    let socket = directory.path().join("socket");
     let gate = forward(&socket, engine.socket());
     let flag = format!("--docker_socket={}", socket.display());
     for is_answered in [true, false] {

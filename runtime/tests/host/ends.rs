@@ -111,7 +111,7 @@ fn an_agent_that_cannot_start_keeps_no_task_alive() {
     until("the agent has a keeper", || keeper(&host.path("agent")));
     host.agents[0].kill();
     until(
-        "every task ended though an agent was started again and again",
+        "every task ended though an agent was started repeatedly",
         || {
             let flags = ["--resources=cpus:1;mem:1", "--recovery_timeout=1hrs"];
             let mut again = host.agent_node(&free_address(), 0, &flags);
@@ -151,7 +151,7 @@ fn the_end_of_a_task_is_reported_once_nothing_is_left_of_it() {
 fn containers_that_do_not_start_leave_no_control_groups() {
     let groups = Groups::find("mesos");
     if !groups.is_usable() {
-        return skip("needs root, and control groups that it may create");
+        return skip("needs root, and cgroups that it may create");
     }
     let host = Host::start(&[]);
     let file = host.path("file");
@@ -159,7 +159,7 @@ fn containers_that_do_not_start_leave_no_control_groups() {
     for checkpoint in [false, true] {
         let mut framework = host.framework(checkpoint);
         let mut broken = task("t", "true", &little());
-        // The fetched file makes a folder with the name of an output file, so that the output
+        // The fetched file makes a directory with the name of an output file, so that the output
         // cannot be opened.
         broken["command"]["uris"] = json!([{ "value": file, "output_file": "stdout/x" }]);
         framework.launch(&[broken]);
@@ -173,13 +173,13 @@ fn containers_that_do_not_start_leave_no_control_groups() {
     }
 }
 
-/// An agent that was killed leaves the files of its containers to the next one. So a control group
-/// must not exist before the file that names it.
+/// An agent that was killed leaves the files of its containers to the next one. So a cgroup must
+/// not exist before the file that names it.
 #[test]
 fn every_control_group_is_named_by_a_file() {
     let groups = Groups::find("mesos");
     if !groups.is_usable() {
-        return skip("needs root, and control groups that it may create");
+        return skip("needs root, and cgroups that it may create");
     }
     let host = Host::start(&[]);
     let mut framework = host.framework(false);
@@ -209,7 +209,7 @@ fn the_control_group_of_an_executor_is_removed_with_what_is_left_in_it() {
     let sandbox = super::sandboxes(&host.path("agent")).remove(0);
     let id = sandbox.file_name().unwrap().to_str().unwrap();
     let Some(group) = Groups::find("mesos").all().remove(id) else {
-        return skip("needs control groups");
+        return skip("needs cgroups");
     };
     // It stands for a task whose start was cancelled, and that has not ended yet.
     let mut left = std::process::Command::new("sleep")

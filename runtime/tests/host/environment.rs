@@ -54,8 +54,8 @@ fn only_their_owners_read_sandboxes_and_journals() {
     let mut paths: Vec<_> = private.iter().map(|name| host.path(name)).collect();
     paths.extend(sandboxes(&host.path("agent")));
     assert_eq!(paths.len(), 4, "one sandbox");
-    for folder in ["agent/meta/journal", "master"] {
-        let files = fs::read_dir(host.path(folder)).unwrap();
+    for directory in ["agent/meta/journal", "master"] {
+        let files = fs::read_dir(host.path(directory)).unwrap();
         paths.extend(files.map(|entry| entry.unwrap().path()));
     }
     for path in paths {
@@ -78,7 +78,7 @@ fn a_task_has_all_groups_of_its_user() {
         return skip("needs a user with more than one group: `usermod -aG` adds one");
     };
     let host = Host::start(&[]);
-    fs::set_permissions(host.folder(), fs::Permissions::from_mode(0o711)).unwrap();
+    fs::set_permissions(host.directory(), fs::Permissions::from_mode(0o711)).unwrap();
     for checkpoint in [false, true] {
         let mut framework = host.framework(checkpoint);
         let mut task = task("t", "id -G > groups; touch mine; pwd", &little());
@@ -101,8 +101,8 @@ fn tasks_of_other_users_reach_their_sandbox_by_its_path() {
         return;
     }
     let host = Host::start(&[]);
-    // Only this test uses the folder, so other users may be let through.
-    fs::set_permissions(host.folder(), fs::Permissions::from_mode(0o755)).unwrap();
+    // Only this test uses the directory, so other users may be let through.
+    fs::set_permissions(host.directory(), fs::Permissions::from_mode(0o755)).unwrap();
     let mut framework = host.framework(false);
     let mut other = task("t", "test -r \"$MESOS_SANDBOX/stdout\"", &little());
     other["command"]["user"] = "nobody".into();

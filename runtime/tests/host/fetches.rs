@@ -21,10 +21,14 @@ fn fetching(name: &str, line: &str, uris: Value) -> Value {
 
 /// An archive with the file `inside`.
 fn archive() -> Vec<u8> {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("inside"), "yes").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("inside"), "yes").unwrap();
     let mut tar = Command::new("tar");
-    let packed = tar.args(["-czC"]).arg(folder.path()).arg("inside").output();
+    let packed = tar
+        .args(["-czC"])
+        .arg(directory.path())
+        .arg("inside")
+        .output();
     packed.unwrap().stdout
 }
 
@@ -57,10 +61,10 @@ fn files_and_processes_of_other_tasks_cannot_be_fetched() {
     let line = "echo private > file; echo $$ > pid; sleep 1000";
     framework.launch(&[task("victim", line, &little())]);
     framework.until("victim", "TASK_RUNNING");
-    let folder = sandbox(&host, "victim");
-    let file = folder.join("file");
+    let directory = sandbox(&host, "victim");
+    let file = directory.join("file");
     until("the victim has started", || {
-        folder.join("pid").exists().then_some(())
+        directory.join("pid").exists().then_some(())
     });
     let inside = host.processes();
     let sleeping = inside.iter().find(|(_, line)| line.contains("sleep 1000"));
@@ -199,7 +203,7 @@ fn a_task_without_its_file_fails_with_the_reason() {
 /// A host whose agent finds these programs before all others.
 fn with_programs(programs: &[(&str, &str)]) -> Host {
     let mut cluster = Cluster::start(1, 0);
-    fs::set_permissions(cluster.folder(), Permissions::from_mode(0o755)).unwrap();
+    fs::set_permissions(cluster.directory(), Permissions::from_mode(0o755)).unwrap();
     let own = cluster.path("programs");
     fs::create_dir(&own).unwrap();
     for (name, text) in programs {
@@ -285,7 +289,7 @@ fn the_contents_of_an_archive_decide_how_it_is_extracted() {
     if !available(&["python3", "unzip", "xz", "bzip2", "zstd"]) {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     // Tools of Windows write backslashes.
     let zip = "import zipfile; i = zipfile.ZipInfo('in\\\\7'); i.create_system = 0; \
                z = zipfile.ZipFile('7.tar', 'w'); z.writestr(i, ''); z.close()";
@@ -295,13 +299,13 @@ fn the_contents_of_an_archive_decide_how_it_is_extracted() {
     let mut shell = Command::new("sh");
     let made = shell
         .args(["-c", script, zip])
-        .current_dir(&folder)
+        .current_dir(&directory)
         .status();
     assert!(made.unwrap().success());
-    let path = folder.path().to_owned();
+    let path = directory.path().to_owned();
     let server =
         Server::start(move |request| Reply::ok(fs::read(path.join(&request.path[1..])).unwrap()));
-    let uris = fs::read_dir(&folder).unwrap().map(|entry| {
+    let uris = fs::read_dir(&directory).unwrap().map(|entry| {
         let name = entry.unwrap().file_name().into_string().unwrap();
         json!({ "value": format!("http://{}/{name}", server.address) })
     });

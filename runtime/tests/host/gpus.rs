@@ -14,7 +14,7 @@ use std::fs;
 /// Numbers that no real GPU has.
 const NUMBERS: [u32; 2] = [197, 198];
 
-/// Replaces `/dev` by a copy with the devices [`NUMBERS`]. `$0` is an empty folder.
+/// Replaces `/dev` by a copy with the devices [`NUMBERS`]. `$0` is an empty directory.
 const OWN_DEVICES: &str = "set -e; mount -t tmpfs -o mode=755 tmpfs \"$0\"; cd \"$0\"; \
      cp -ax /dev/. .; mount --bind /dev/pts pts; mount --bind /dev/shm shm; \
      for n in 197 198; do mknod -m 666 nvidia$n c 195 $n; done; \

@@ -45,7 +45,7 @@ fn a_fork_bomb_is_ended_and_harms_no_other_task() {
     framework.until("bomb", "TASK_RUNNING");
     let sandbox = super::sandboxes(&host.path("agent")).remove(0);
     let Some(group) = group_that_limits_processes(&sandbox) else {
-        return skip("needs control groups with the pids controller");
+        return skip("needs cgroups with the pids controller");
     };
     // All processes of the bomb are runnable. With the agent's limit, the host's load average would
     // rise to hundreds.
@@ -97,14 +97,14 @@ fn ids_never_become_paths_elsewhere() {
 
 /// The second member of `links.tar` is behind a link, which is the first one. `link.tar` and
 /// `file.tar` each have one of them.
-fn make_archives(folder: &Path, outside: &Path) {
-    let within = folder.join("within");
+fn make_archives(directory: &Path, outside: &Path) {
+    let within = directory.join("within");
     fs::create_dir(&within).unwrap();
     let tar = |own: &str, member: &str| {
         for archive in [own, "links.tar"] {
             let mut tar = Command::new("tar");
             let tar = tar.args(["-rf", archive, "-C", "within", member]);
-            assert!(tar.current_dir(folder).status().unwrap().success());
+            assert!(tar.current_dir(directory).status().unwrap().success());
         }
     };
     symlink(outside, within.join("link")).unwrap();
@@ -118,13 +118,13 @@ fn make_archives(folder: &Path, outside: &Path) {
 #[test]
 fn an_archive_writes_nothing_behind_its_links() {
     let host = Host::start(&[]);
-    let folder = tempfile::tempdir().unwrap();
-    let outside = folder.path().join("outside");
+    let directory = tempfile::tempdir().unwrap();
+    let outside = directory.path().join("outside");
     fs::create_dir(&outside).unwrap();
     let mut framework = host.framework(false);
-    make_archives(folder.path(), &outside);
+    make_archives(directory.path(), &outside);
     let mut is_contained = |id: &str, archives: &[&str]| {
-        let uri = |name: &&str| json!({ "value": folder.path().join(name) });
+        let uri = |name: &&str| json!({ "value": directory.path().join(name) });
         let mut hostile = task(id, "true", &little());
         hostile["command"]["uris"] = archives.iter().map(uri).collect();
         framework.launch(&[hostile]);
@@ -137,14 +137,14 @@ fn an_archive_writes_nothing_behind_its_links() {
     }
 }
 
-/// The volume's folder is replaced by a link to another one, and back, while containers start.
+/// The volume's directory is replaced by a link to another one, and back, while containers start.
 #[test]
 fn a_volume_is_never_one_that_the_operator_does_not_allow() {
     if !is_root() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name);
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
     for name in ["shared", "shared/data", "secret"] {
         fs::create_dir(path(name)).unwrap();
     }
@@ -175,12 +175,12 @@ fn a_volume_is_never_one_that_the_operator_does_not_allow() {
 }
 
 #[test]
-fn a_link_in_a_writable_folder_leads_around_no_rule() {
+fn a_link_in_a_writable_directory_leads_around_no_rule() {
     if !is_root() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name).display().to_string();
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name).display().to_string();
     for name in ["shared", "shared/read", "shared/plain", "secret"] {
         fs::create_dir(path(name)).unwrap();
     }
@@ -252,8 +252,8 @@ fn an_engine_that_hangs_delays_only_its_own_tasks() {
     if !is_root() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("docker.sock");
+    let directory = tempfile::tempdir().unwrap();
+    let socket = directory.path().join("docker.sock");
     let _engine = UnixListener::bind(&socket).unwrap();
     let host = Host::start(&[&format!("--docker_socket={}", socket.display())]);
     let mut framework = host.framework(true);
@@ -266,7 +266,7 @@ fn an_engine_that_hangs_delays_only_its_own_tasks() {
     kill(&mut framework, "t");
 }
 
-/// The control group in which the agent has limited the processes of this sandbox's container.
+/// The cgroup in which the agent has limited the processes of this sandbox's container.
 fn group_that_limits_processes(sandbox: &Path) -> Option<PathBuf> {
     let id = sandbox.file_name()?.to_str()?;
     let files = Groups::find("mesos").all().remove(id)?.procs_files();

@@ -12,11 +12,11 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use tepui_check::skip;
 use tepui_isolation::cgroup::Groups;
 
-/// A folder with a shell and other programs.
+/// A directory with a shell and other programs.
 pub fn programs() -> tempfile::TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path();
-    // The mode of the folder in the image.
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path();
+    // The mode of the directory in the image.
     fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
     fs::copy("/usr/bin/busybox", path.join("busybox")).unwrap();
     for name in [
@@ -24,7 +24,7 @@ pub fn programs() -> tempfile::TempDir {
     ] {
         symlink("busybox", path.join(name)).unwrap();
     }
-    folder
+    directory
 }
 
 /// An image with a shell, whose user is `web` with the id 7.
@@ -188,7 +188,7 @@ fn a_task_reads_its_limits_with_and_without_an_image() {
     let has_memory = controllers.contains("memory")
         || fs::metadata("/sys/fs/cgroup/memory/memory.limit_in_bytes").is_ok();
     if !has_memory || !Groups::find("mesos").is_usable() {
-        return skip("needs control groups with the memory controller");
+        return skip("needs cgroups with the memory controller");
     }
     let registry = Registry::start();
     let host = Host::start(&["--task_users=ordinary"]);

@@ -1,7 +1,7 @@
 //! Containers of all kinds survive random kills, or end as they should: what `tepui-reports kills`
 //! does with thousands of them.
 
-use crate::support::Folder;
+use crate::support::Directory;
 use crate::support::needs::is_root;
 use tepui_check::skip;
 use tepui_testkit::containers::{self, Options};
@@ -11,10 +11,10 @@ fn no_container_is_lost_when_anything_is_killed() {
     if !is_root() {
         return;
     }
-    let mut folder = Folder::new();
+    let mut directory = Directory::new();
     let options = Options {
         binary: env!("CARGO_BIN_EXE_tepui").into(),
-        folder: folder.path().to_owned(),
+        directory: directory.path().to_owned(),
         seed: 1,
         containers: 300,
         at_once: 32,
@@ -31,7 +31,7 @@ fn no_container_is_lost_when_anything_is_killed() {
         )
     );
     if !outcome.failures.is_empty() {
-        let logs = folder.keep();
+        let logs = directory.keep();
         panic!("{}\nlogs: {}", outcome.failures.join("\n"), logs.display());
     }
 }

@@ -6,7 +6,7 @@ use super::{Host, through};
 use crate::support::cluster::Cluster;
 use crate::support::framework::{Framework, little, task};
 use crate::support::needs::{apart, available, is_root};
-use crate::support::{Folder, binary, tepui};
+use crate::support::{Directory, binary, tepui};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -14,11 +14,14 @@ use std::path::Path;
 use std::process::Command;
 use tepui_testkit::docker::Engine;
 
-/// Runs `inner` with a mount namespace that `script` prepares. There, `$0` is `folder`.
-fn prepared(script: &str, folder: &Path, inner: &Command) -> Command {
+/// Runs `inner` with a mount namespace that `script` prepares. There, `$0` is `directory`.
+fn prepared(script: &str, directory: &Path, inner: &Command) -> Command {
     let script = format!("{script}\nexec \"$@\"");
-    let folder = folder.to_str().unwrap();
-    through(&["unshare", "--mount", "sh", "-ec", &script, folder], inner)
+    let directory = directory.to_str().unwrap();
+    through(
+        &["unshare", "--mount", "sh", "-ec", &script, directory],
+        inner,
+    )
 }
 
 /// Makes it seem that ids cannot be mapped, as before Linux 5.19.
@@ -38,10 +41,10 @@ fn without_mapped_ids_the_operator_decides_whether_images_run() {
     if !is_root() || !available(&["docker-registry", "umoci", "skopeo", "busybox"]) {
         return;
     }
-    let (registry, folder) = (Registry::start(), Folder::new());
+    let (registry, directory) = (Registry::start(), Directory::new());
     let image = image(&registry);
     let start = |flags: &[&str]| {
-        let adapt = |agent| prepared(NO_ID_MAPS, folder.path(), &agent);
+        let adapt = |agent| prepared(NO_ID_MAPS, directory.path(), &agent);
         Host::start_with(adapt, &[&["--containerizers=mesos"], flags].concat())
     };
     {
@@ -84,18 +87,23 @@ fn doctor_names_what_is_missing_and_the_cure() {
     if !is_root() {
         return;
     }
-    let folder = Folder::new();
+    let directory = Directory::new();
     let doctor = |script: &str, flags: &[&str]| {
         let mut command = tepui();
-        command.current_dir(folder.path()).arg("doctor").args(flags);
+        command
+            .current_dir(directory.path())
+            .arg("doctor")
+            .args(flags);
         let within =
-            |flag: &str, name: &str| format!("--{flag}={}/{name}", folder.path().display());
+            |flag: &str, name: &str| format!("--{flag}={}/{name}", directory.path().display());
         command.args([within("work_dir", "a/b"), within("docker_socket", "none")]);
         command.args([
             &within("docker_store_dir", "store"),
             "--cgroups_root=tepui-doctor",
         ]);
-        let output = prepared(script, folder.path(), &command).output().unwrap();
+        let output = prepared(script, directory.path(), &command)
+            .output()
+            .unwrap();
         let text = String::from_utf8(output.stdout).unwrap();
         assert_eq!(output.status.success(), !text.contains("MISSING"), "{text}");
         text
@@ -109,7 +117,7 @@ fn doctor_names_what_is_missing_and_the_cure() {
         "find",
         &["/sys/fs/cgroup", "-maxdepth", "2", "-name", "tepui-doctor"],
     );
-    assert!(created.is_empty() && !folder.path().join("a").exists());
+    assert!(created.is_empty() && !directory.path().join("a").exists());
 
     let text = doctor(NO_ID_MAPS, &[]);
     assert!(text.ends_with("lacks: user_namespace.\n"), "{text}");

@@ -83,8 +83,8 @@ fn the_operator_names_another_library_or_none() {
 #[test]
 fn a_library_beside_the_binary_is_found_without_a_restart() {
     // A hard link needs the binary's file system.
-    let folder = tempfile::tempdir_in(binary().parent().unwrap()).unwrap();
-    let program = folder.path().join("tepui");
+    let directory = tempfile::tempdir_in(binary().parent().unwrap()).unwrap();
+    let program = directory.path().join("tepui");
     fs::hard_link(binary(), &program).unwrap();
     let moved = |agent: Command| {
         let other = ["sh", "-c", "shift; exec \"$0\" \"$@\""];
@@ -95,7 +95,7 @@ fn a_library_beside_the_binary_is_found_without_a_restart() {
     // This machine may have the package.
     let before = format!("{IS_UNSET} || test ${VARIABLE} = {INSTALLED}");
     finishes(&mut framework, with("before", &before, &[]));
-    fs::write(folder.path().join("libmesos.so"), "ours").unwrap();
+    fs::write(directory.path().join("libmesos.so"), "ours").unwrap();
     finishes(&mut framework, with("after", IS_OURS, &[]));
 }
 

@@ -91,7 +91,7 @@ impl Host {
         Host(cluster)
     }
 
-    /// As [`Host::start`], but the agent finds no control groups: it must search for processes.
+    /// As [`Host::start`], but the agent finds no cgroups: it must search for processes.
     fn without_groups() -> Host {
         Host::start_with(without_groups, &[])
     }
@@ -128,7 +128,7 @@ impl Host {
     }
 }
 
-/// Hides the host's control groups from an agent. An agent that is not root cannot use them anyway.
+/// Hides the host's cgroups from an agent. An agent that is not root cannot use them anyway.
 fn without_groups(agent: Command) -> Command {
     if !nix::unistd::geteuid().is_root() {
         return agent;
@@ -154,22 +154,26 @@ fn through(outer: &[&str], inner: &Command) -> Command {
 
 /// The sandboxes below an agent's work directory, those of former agents included.
 fn sandboxes(work_dir: &Path) -> Vec<PathBuf> {
-    let mut folders = vec![work_dir.join("slaves")];
+    let mut directories = vec![work_dir.join("slaves")];
     for below in ["", "frameworks", "", "executors", "", "runs", ""] {
-        folders = match below {
-            "" => folders
+        directories = match below {
+            "" => directories
                 .iter()
-                .flat_map(|folder| folders_in(folder))
+                .flat_map(|directory| directories_in(directory))
                 .collect(),
-            name => folders.iter().map(|folder| folder.join(name)).collect(),
+            name => directories
+                .iter()
+                .map(|directory| directory.join(name))
+                .collect(),
         };
     }
-    folders
+    directories
 }
 
-fn folders_in(folder: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
-    // The folders of some executors are links, too.
-    let folders = entries.filter(|entry| entry.path().is_dir() && entry.file_name() != "latest");
-    folders.map(|entry| entry.path()).collect()
+fn directories_in(directory: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    // The directories of some executors are links, too.
+    let directories =
+        entries.filter(|entry| entry.path().is_dir() && entry.file_name() != "latest");
+    directories.map(|entry| entry.path()).collect()
 }

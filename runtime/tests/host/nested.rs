@@ -240,9 +240,9 @@ fn a_client_that_does_not_read_is_disconnected_and_does_not_stop_a_session() {
     });
 }
 
-/// All files and folders below a folder.
-fn all_in(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap());
+/// All files and directories below a directory.
+fn all_in(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap());
     let mut all: Vec<_> = entries
         .flat_map(|entry| {
             let path = entry.path();

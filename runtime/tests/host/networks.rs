@@ -1,5 +1,5 @@
-//! Containers with networks of their own, through the plug-ins of the distribution. The cases run
-//! in namespaces of their own, so they do not touch the host's network.
+//! Containers with networks of their own, through the plugins of the distribution. The cases run in
+//! namespaces of their own, so they do not touch the host's network.
 
 use super::Host;
 use crate::support::framework::{Framework, amount, little, task};
@@ -11,7 +11,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 
-/// What the plug-ins change is hidden behind a fresh file system.
+/// What the plugins change is hidden behind a fresh file system.
 const SCRIPT: &str = "mkdir -p /var/lib/cni && mount -t tmpfs tmpfs /var/lib/cni";
 
 const CONFIG: &str = r#"{
@@ -46,8 +46,8 @@ fn tasks_join_networks() {
 fn within_namespaces() {
     let configs = tempfile::tempdir().unwrap();
     fs::write(configs.path().join("blue.conflist"), CONFIG).unwrap();
-    let folder = format!("--network_cni_config_dir={}", configs.path().display());
-    let mut host = Host::start(&[&folder, "--default_container_dns=10.99.0.53"]);
+    let directory = format!("--network_cni_config_dir={}", configs.path().display());
+    let mut host = Host::start(&[&directory, "--default_container_dns=10.99.0.53"]);
     let mut framework = host.framework(true);
     let server = "while true; do printf 'HTTP/1.0 200 OK\\r\\n\\r\\nblue' | \
                   busybox nc -l -p 80 > /dev/null; done";

@@ -336,7 +336,7 @@ fn the_sandbox_of_a_job_has_a_path_that_works_in_shell_lines() {
             .contains(&format!("/executors/{id}/"))
     );
     restart(&mut host, "--gc_delay=0secs");
-    until("the folder and the link are gone", || {
+    until("the directory and the link are gone", || {
         let mut left = fs::read_dir(host.path("agent/slaves")).ok()?;
         left.next().is_none().then_some(())
     });

@@ -94,7 +94,7 @@ fn add_library(host: &SystemdHost, packages: &Path) {
     );
 }
 
-/// A typing error stops the unit, and `tepui join` starts it again after the cure.
+/// A typo stops the unit, and `tepui join` starts it again after the cure.
 fn mistype(host: &SystemdHost) {
     let file = "/var/lib/tepui/node/node.toml";
     host.run(&format!(

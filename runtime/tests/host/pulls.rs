@@ -82,7 +82,7 @@ fn a_self_signed_certificate_is_trusted_by_flag_or_variable() {
     }
     let registry = Registry::with_tls();
     let image = registry.push(&with_shell(), "signed:1", &[]);
-    let certificate = registry.folder.path().join("certificate.pem");
+    let certificate = registry.directory.path().join("certificate.pem");
     let flag = format!("--registry_certificates={}", certificate.display());
     let host = Host::start(&[WITHOUT_ENGINE, &flag]);
     let mut framework = host.framework(false);
@@ -168,17 +168,17 @@ fn logs_in(address: &str, image: &str, flag: &str) {
     let login = |password: &str| {
         json!({ "auths": { address: { "username": "tester", "password": password } } }).to_string()
     };
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("config.json");
+    let directory = tempfile::tempdir().unwrap();
+    let config = directory.path().join("config.json");
     fs::write(&config, login("expired")).unwrap();
-    let helper = folder.path().join("docker-credential-test");
+    let helper = directory.path().join("docker-credential-test");
     let script = "#!/bin/sh\necho '{\"Username\": \"tester\", \"Secret\": \"secret\"}'\n";
     fs::write(&helper, script).unwrap();
     fs::set_permissions(&helper, fs::Permissions::from_mode(0o755)).unwrap();
     let with_helper = json!({ "credHelpers": { address: "test" } }).to_string();
     let adapt = |mut agent: Command| {
         let others = std::env::var("PATH").unwrap();
-        agent.env("PATH", format!("{}:{others}", folder.path().display()));
+        agent.env("PATH", format!("{}:{others}", directory.path().display()));
         agent
     };
     let flags = [flag, &format!("--docker_config={}", config.display())];
@@ -223,9 +223,9 @@ fn podman_serves_as_the_engine() {
     }
     let registry = Registry::start();
     let image = registry.push(&with_shell(), "shell:1", &[]);
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let [registries, settings, socket] =
-        ["registries", "settings", "socket"].map(|name| folder.path().join(name));
+        ["registries", "settings", "socket"].map(|name| directory.path().join(name));
     let address = &registry.address;
     let text = format!("[[registry]]\nlocation = '{address}'\ninsecure = true\n");
     fs::write(&registries, text).unwrap();

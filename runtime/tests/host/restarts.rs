@@ -132,7 +132,7 @@ fn tasks_end_when_their_agent_and_its_work_directory_are_gone() {
     framework.launch(&[task("t", line, &little())]);
     framework.until("t", "TASK_RUNNING");
     let run_dir = fs::canonicalize(host.path("agent/meta/run")).unwrap();
-    let is_apart = !run_dir.starts_with(host.folder().canonicalize().unwrap());
+    let is_apart = !run_dir.starts_with(host.directory().canonicalize().unwrap());
     if !is_apart {
         return skip("needs root, to keep the files of containers in /run");
     }

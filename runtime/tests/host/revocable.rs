@@ -28,7 +28,7 @@ fn runs_until_preempted(borrower: &mut Framework, id: &str) -> bool {
 
 #[test]
 fn unused_resources_are_lent_and_taken_back() {
-    // The agent takes the use of memory from control groups.
+    // The agent takes the use of memory from cgroups.
     if !is_root() {
         return;
     }

@@ -22,10 +22,10 @@ fn values_of_secrets_are_only_in_containers() {
     if !is_root() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    fs::create_dir(folder.path().join("db")).unwrap();
-    fs::write(folder.path().join("db/password"), PLAIN).unwrap();
-    let flag = format!("--secrets_dir={}", folder.path().display());
+    let directory = tempfile::tempdir().unwrap();
+    fs::create_dir(directory.path().join("db")).unwrap();
+    fs::write(directory.path().join("db/password"), PLAIN).unwrap();
+    let flag = format!("--secrets_dir={}", directory.path().display());
     let mut host = Host::start(&[&flag, "--logging_level=DEBUG"]);
     let mut framework = host.framework(true);
     let given = json!({ "type": "VALUE", "value": { "data": ENCODED } });
@@ -94,15 +94,15 @@ fn nothing_is_told(host: &Host) {
             told.push((format!("{node} {call}"), answer.body));
         }
     }
-    read_all(host.folder(), &mut told);
+    read_all(host.directory(), &mut told);
     for (place, bytes) in told {
         let text = String::from_utf8_lossy(&bytes);
         assert!(!text.contains(PLAIN) && !text.contains(ENCODED), "{place}");
     }
 }
 
-fn read_all(folder: &Path, found: &mut Vec<(String, Vec<u8>)>) {
-    for entry in fs::read_dir(folder).unwrap().flatten() {
+fn read_all(directory: &Path, found: &mut Vec<(String, Vec<u8>)>) {
+    for entry in fs::read_dir(directory).unwrap().flatten() {
         let kind = entry.file_type().unwrap();
         if kind.is_dir() {
             read_all(&entry.path(), found);

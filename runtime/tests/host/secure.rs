@@ -12,11 +12,12 @@ use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use tepui_testkit::identity::{Identity, saved_token};
 
-/// Opens a file and the folders on the way to it to all users, so that permissions protect nothing.
+/// Opens a file and the directories on the way to it to all users, so that permissions protect
+/// nothing.
 fn expose(cluster: &SecureCluster, file: &Path) {
     for path in file
         .ancestors()
-        .take_while(|path| path.starts_with(cluster.folder()))
+        .take_while(|path| path.starts_with(cluster.directory()))
     {
         fs::set_permissions(path, PermissionsExt::from_mode(0o755)).unwrap();
     }
@@ -151,7 +152,7 @@ fn neither_the_fetcher_nor_a_volume_reaches_hidden_files() {
     for path in [
         &files[0],
         &cluster.hosts[0].path("agent/slaves"),
-        cluster.folder(),
+        cluster.directory(),
     ] {
         let message = end(json!([]), volumes(path));
         assert!(message.contains("may not reach"), "{message}");
@@ -276,7 +277,7 @@ fn executors_are_recognized_in_their_own_networks() {
     );
     cluster.launch(0, &cluster.arguments(0, &["init"], &[&flag]));
     cluster.hosts[0].until_ready();
-    cluster.token = saved_token(cluster.folder()).unwrap();
+    cluster.token = saved_token(cluster.directory()).unwrap();
     let container = json!({ "type": "MESOS", "network_infos": [{ "name": "blue" }] });
     executors_are_told_apart(&cluster, &container);
 }

@@ -44,7 +44,7 @@ impl Service {
         };
         let verify = "systemd-analyze verify tepui-agent.service 2>&1";
         assert_eq!(service.host.run(verify), "");
-        // A master on this host makes the folder around the agent's work directory.
+        // A master on this host makes the directory around the agent's work directory.
         let master = "systemd-run tepui master --ip=127.0.0.1 --work_dir=/srv/master";
         service.host.run(master);
         until("the master has a mark", || {

@@ -1,14 +1,14 @@
 //! Unmodified public clients against a cluster of real processes.
 //!
-//! The scripts and their expected results come from a folder beside this repository
+//! The scripts and their expected results come from a directory beside this repository
 //! (`TEPUI_SHARED`, or `../shared`), and their Python environment from `TEPUI_ACCEPT_VENV`, or
-//! `accept-venv` beside the build's target folder, as `.ci/run` creates it. If either is missing,
-//! these tests are skipped.
+//! `accept-venv` beside the build's target directory, as `.ci/run` creates it. If either is
+//! missing, these tests are skipped.
 
 use crate::support::cluster::{Cluster, leads, local};
 use crate::support::needs::python_with;
 use crate::support::secure::SecureCluster;
-use crate::support::{Folder, http_get, shared, until};
+use crate::support::{Directory, http_get, shared, until};
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -128,8 +128,8 @@ fn real_clients_work_with_one_master() {
     let Some(clients) = Clients::here() else {
         return;
     };
-    let folder = Folder::new();
-    let (_running, masters) = local(folder.path(), 1, &FLAGS);
+    let directory = Directory::new();
+    let (_running, masters) = local(directory.path(), 1, &FLAGS);
     for script in SCRIPTS {
         clients.pass(script, &masters[0]);
     }
@@ -140,10 +140,10 @@ fn real_clients_work_through_a_follower() {
     let Some(clients) = Clients::here() else {
         return;
     };
-    let folder = Folder::new();
-    let (_running, masters) = local(folder.path(), 3, &FLAGS);
+    let directory = Directory::new();
+    let (_running, masters) = local(directory.path(), 3, &FLAGS);
     for script in SCRIPTS {
-        let log = folder.path().join(script).with_extension("log");
+        let log = directory.path().join(script).with_extension("log");
         clients.pass_sent_on(script, follower(&masters), &log);
     }
 }

@@ -23,8 +23,8 @@ fn start(cluster: &mut Cluster, master: &str, more: &[&str]) {
     cluster.start_agent(0, &[&flags, more].concat());
 }
 
-fn only_the_agent_is_left(folder: &Path) {
-    let text = folder.to_str().unwrap();
+fn only_the_agent_is_left(directory: &Path) {
+    let text = directory.to_str().unwrap();
     until("only the agent is left", || {
         (processes_with(text).len() == 1).then_some(())
     });
@@ -103,9 +103,9 @@ async fn a_task_outlives_its_agent_and_runs_once() {
     fs::write(&go, "").unwrap();
     connection.until("long", TaskState::Finished).await;
     assert_eq!(fs::read_to_string(&runs).unwrap(), "run\n");
-    only_the_agent_is_left(cluster.folder());
+    only_the_agent_is_left(cluster.directory());
     cluster.agents[0].kill();
-    nothing_left(cluster.folder());
+    nothing_left(cluster.directory());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,7 +115,7 @@ async fn a_killed_task_leaves_no_process_however_it_hides() {
     start(&mut cluster, &address, &[]);
     let mut connection = master.registered().await;
     // The task ignores SIGTERM, and starts a daemon that has a session of its own and no parent.
-    let marker = format!("{}/marker", cluster.folder().display());
+    let marker = format!("{}/marker", cluster.directory().display());
     let line = format!(
         "trap '' TERM; (setsid sh -c 'exec sleep 1000' {marker} &) ; \
          while true; do sleep 0.1; done"
@@ -123,7 +123,7 @@ async fn a_killed_task_leaves_no_process_however_it_hides() {
     connection.run(vec![task("stubborn", &line)]).await;
     connection.until("stubborn", TaskState::Running).await;
     until("the daemon runs", || {
-        let all = processes_with(cluster.folder().to_str().unwrap());
+        let all = processes_with(cluster.directory().to_str().unwrap());
         all.iter()
             .any(|(_, line)| line.starts_with("sleep 1000"))
             .then_some(())
@@ -136,9 +136,9 @@ async fn a_killed_task_leaves_no_process_however_it_hides() {
         })
         .await;
     connection.until("stubborn", TaskState::Killed).await;
-    only_the_agent_is_left(cluster.folder());
+    only_the_agent_is_left(cluster.directory());
     cluster.agents[0].kill();
-    nothing_left(cluster.folder());
+    nothing_left(cluster.directory());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -152,7 +152,7 @@ async fn sigterm_leaves_tasks_to_the_next_run_unless_told_otherwise() {
     connection.until("long", TaskState::Running).await;
     cluster.agents[0].signal(Signal::SIGTERM);
     assert_eq!(cluster.agents[0].wait(), 0);
-    assert!(!processes_with(cluster.folder().to_str().unwrap()).is_empty());
+    assert!(!processes_with(cluster.directory().to_str().unwrap()).is_empty());
 
     start(&mut cluster, &address, &["--kill_on_exit"]);
     let connection = master.registered().await;
@@ -162,7 +162,7 @@ async fn sigterm_leaves_tasks_to_the_next_run_unless_told_otherwise() {
     assert_eq!(executor["tasks"][0]["id"], "long");
     cluster.agents[0].signal(Signal::SIGTERM);
     assert_eq!(cluster.agents[0].wait(), 0);
-    nothing_left(cluster.folder());
+    nothing_left(cluster.directory());
 }
 
 #[tokio::test(flavor = "multi_thread")]

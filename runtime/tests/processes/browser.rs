@@ -70,7 +70,7 @@ fn launch(cluster: &Cluster) -> Framework {
 /// Starts both schedulers, with an app and two jobs. These start no task, because the scripts count
 /// tasks.
 fn schedule(cluster: &Cluster) -> [Node; 2] {
-    let (folder, leader) = (cluster.folder(), cluster.leader());
+    let (directory, leader) = (cluster.directory(), cluster.leader());
     let running = [("service", "apps"), ("cron", "jobs")].map(|(scheduler, list)| {
         let running = cluster.instance(scheduler, &free_address(), None, &[]);
         until("the scheduler answers", || {
@@ -84,7 +84,7 @@ fn schedule(cluster: &Cluster) -> [Node; 2] {
         json!({ "name": "export", "command": hostile, "schedule": "R/2100-01-01T02:00:00Z/PT6H" }),
         json!({ "name": "report", "command": hostile, "parents": ["export"] }),
     ] {
-        let file = folder.join("definition.json");
+        let file = directory.join("definition.json");
         std::fs::write(&file, definition.to_string()).unwrap();
         cluster.says(leader, &["run", file.to_str().unwrap(), "--no-wait"]);
     }

@@ -19,9 +19,9 @@ fn get(connection: &mut Connection, path: &str) -> Response {
 }
 
 #[test]
-fn the_web_interface_is_served_from_its_folder() {
-    let folder = tempfile::tempdir().unwrap();
-    let webui = folder.path().join("webui");
+fn the_web_interface_is_served_from_its_directory() {
+    let directory = tempfile::tempdir().unwrap();
+    let webui = directory.path().join("webui");
     for (file, text) in [
         ("index.html", "<html>"),
         ("app/shared/pailer.html", "<pre>"),

@@ -3,7 +3,7 @@
 use crate::support::cluster::{leads, local};
 use crate::support::needs::is_root;
 use crate::support::{
-    Folder, Running, binary, free_stretch, nothing_left, processes_with, tepui, until,
+    Directory, Running, binary, free_stretch, nothing_left, processes_with, tepui, until,
 };
 use nix::sys::signal::Signal;
 use std::ffi::OsStr;
@@ -14,10 +14,10 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use tepui_check::skip;
 
-fn start(folder: &Path) -> (Running, Vec<String>) {
-    let work_dir = format!("--work_dir={}", folder.join("work").display());
+fn start(directory: &Path) -> (Running, Vec<String>) {
+    let work_dir = format!("--work_dir={}", directory.join("work").display());
     local(
-        folder,
+        directory,
         3,
         &[&work_dir, "--resources=cpus:2;mem:512;disk:512"],
     )
@@ -33,8 +33,8 @@ fn execute(masters: &[String], arguments: &[&str]) -> Output {
 
 #[test]
 fn commands_run_with_their_output_and_their_exit_status() {
-    let folder = Folder::new();
-    let (mut local, masters) = start(folder.path());
+    let directory = Directory::new();
+    let (mut local, masters) = start(directory.path());
 
     let output = execute(&masters, &["--command=echo out; echo err >&2; exit 7"]);
     assert_eq!(output.status.code(), Some(7), "{output:?}");
@@ -81,13 +81,13 @@ fn commands_run_with_their_output_and_their_exit_status() {
 
     local.signal(Signal::SIGTERM);
     assert_eq!(local.wait(), 0);
-    nothing_left(folder.path());
+    nothing_left(directory.path());
 }
 
 #[test]
 fn ctrl_c_ends_a_command_and_its_task() {
-    let folder = Folder::new();
-    let (mut local, masters) = start(folder.path());
+    let directory = Directory::new();
+    let (mut local, masters) = start(directory.path());
     let mut command = tepui();
     command
         .arg("execute")
@@ -97,7 +97,7 @@ fn ctrl_c_ends_a_command_and_its_task() {
             std::process::id()
         ))
         .stdout(Stdio::piped());
-    let mut executing = Running::start(&mut command, &folder.path().join("execute.log"));
+    let mut executing = Running::start(&mut command, &directory.path().join("execute.log"));
     let mut lines = BufReader::new(executing.child.stdout.take().unwrap()).lines();
     assert_eq!(lines.next().unwrap().unwrap(), "begun");
     executing.signal(Signal::SIGINT);
@@ -109,18 +109,18 @@ fn ctrl_c_ends_a_command_and_its_task() {
 
     local.signal(Signal::SIGINT);
     assert_eq!(local.wait(), 0);
-    nothing_left(folder.path());
+    nothing_left(directory.path());
 }
 
 /// Runs a command whose output goes to `stdout`, and returns its exit status and messages.
-fn execute_into(masters: &[String], folder: &Path, stdout: Stdio, line: &str) -> (i32, String) {
+fn execute_into(masters: &[String], directory: &Path, stdout: Stdio, line: &str) -> (i32, String) {
     let mut command = tepui();
     command
         .arg("execute")
         .arg(format!("--master={}", masters[0]))
         .arg(format!("--command={line}"))
         .stdout(stdout);
-    let mut executing = Running::start(&mut command, &folder.join("lost.log"));
+    let mut executing = Running::start(&mut command, &directory.join("lost.log"));
     // The pipe's other end must be closed in this process too.
     drop(command);
     (executing.wait(), executing.log_text())
@@ -128,13 +128,13 @@ fn execute_into(masters: &[String], folder: &Path, stdout: Stdio, line: &str) ->
 
 #[test]
 fn a_command_whose_output_is_lost_is_killed_and_does_not_succeed() {
-    let folder = Folder::new();
-    let (mut local, masters) = start(folder.path());
+    let directory = Directory::new();
+    let (mut local, masters) = start(directory.path());
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     let mark = format!("mark-{}", std::process::id());
     let line = format!("while :; do echo {mark}; sleep 0.05; done");
-    let (code, messages) = execute_into(&masters, folder.path(), writer.into(), &line);
+    let (code, messages) = execute_into(&masters, directory.path(), writer.into(), &line);
     assert_eq!(code, 141, "{messages}");
     until("the task is gone", || {
         processes_with(&mark).is_empty().then_some(())
@@ -144,20 +144,20 @@ fn a_command_whose_output_is_lost_is_killed_and_does_not_succeed() {
         .write(true)
         .open("/dev/full")
         .unwrap();
-    let (code, messages) = execute_into(&masters, folder.path(), full.into(), "seq 100000");
+    let (code, messages) = execute_into(&masters, directory.path(), full.into(), "seq 100000");
     assert_eq!(code, 1, "{messages}");
     assert!(messages.contains("No space left on device"), "{messages}");
 
     local.signal(Signal::SIGTERM);
     assert_eq!(local.wait(), 0);
-    nothing_left(folder.path());
+    nothing_left(directory.path());
 }
 
 #[test]
 fn a_command_outlives_the_leader() {
-    let folder = Folder::new();
-    let (mut local, masters) = start(folder.path());
-    let go = folder.path().join("go");
+    let directory = Directory::new();
+    let (mut local, masters) = start(directory.path());
+    let go = directory.path().join("go");
     let line = format!(
         "echo begun; while [ ! -e {} ]; do sleep 0.05; done; exit 5",
         go.display()
@@ -168,13 +168,13 @@ fn a_command_outlives_the_leader() {
         .arg(format!("--master={}", masters.join(",")))
         .arg(format!("--command={line}"))
         .stdout(Stdio::piped());
-    let mut executing = Running::start(&mut command, &folder.path().join("execute.log"));
+    let mut executing = Running::start(&mut command, &directory.path().join("execute.log"));
     let mut lines = BufReader::new(executing.child.stdout.take().unwrap()).lines();
     assert_eq!(lines.next().unwrap().unwrap(), "begun");
 
     let leading = || 1 + until("a master leads", || masters.iter().position(|at| leads(at)));
     let leader = leading();
-    let this = folder.path().to_str().unwrap();
+    let this = directory.path().to_str().unwrap();
     let wanted = format!("tepui master --id={leader} ");
     let kill = || {
         let all = processes_with(this);
@@ -194,40 +194,40 @@ fn a_command_outlives_the_leader() {
         None
     });
     until("the framework is back", || {
-        let log = fs::read_to_string(folder.path().join("execute.log")).ok()?;
+        let log = fs::read_to_string(directory.path().join("execute.log")).ok()?;
         (log.matches("subscribed as").count() >= 2).then_some(())
     });
     fs::write(&go, "").unwrap();
     assert_eq!(executing.wait(), 5);
     local.signal(Signal::SIGTERM);
     assert_eq!(local.wait(), 0);
-    nothing_left(folder.path());
+    nothing_left(directory.path());
 }
 
 #[test]
 fn nothing_outlives_a_local_cluster_that_is_killed() {
-    let folder = Folder::new();
-    let (mut local, masters) = start(folder.path());
+    let directory = Directory::new();
+    let (mut local, masters) = start(directory.path());
     let mut command = tepui();
     command
         .arg("execute")
         .arg(format!("--master={}", masters[0]))
         .arg("--command=echo begun; exec sleep 1000")
         .stdout(Stdio::piped());
-    let mut executing = Running::start(&mut command, &folder.path().join("execute.log"));
+    let mut executing = Running::start(&mut command, &directory.path().join("execute.log"));
     let mut lines = BufReader::new(executing.child.stdout.take().unwrap()).lines();
     assert_eq!(lines.next().unwrap().unwrap(), "begun");
     local.kill();
     drop(executing);
-    nothing_left(folder.path());
+    nothing_left(directory.path());
 }
 
 #[test]
 fn an_agent_that_dies_is_started_again_and_one_that_hangs_holds_up_nothing() {
-    let folder = Folder::new();
-    let (mut local, _) = start(folder.path());
+    let directory = Directory::new();
+    let (mut local, _) = start(directory.path());
     let agents = || {
-        let all = processes_with(folder.path().to_str().unwrap());
+        let all = processes_with(directory.path().to_str().unwrap());
         let agents = all
             .into_iter()
             .filter(|(_, line)| line.starts_with("tepui agent "));
@@ -243,7 +243,7 @@ fn an_agent_that_dies_is_started_again_and_one_that_hangs_holds_up_nothing() {
         let now = agents();
         (now.len() == 2 && !now.contains(&before[0])).then_some(())
     });
-    let log = folder.path().join("work/logs/cron.log");
+    let log = directory.path().join("work/logs/cron.log");
     let file = fs::File::options().write(true).open(&log).unwrap();
     file.set_len(16 << 20).unwrap();
     until("a long log is rotated", || {
@@ -257,12 +257,12 @@ fn an_agent_that_dies_is_started_again_and_one_that_hangs_holds_up_nothing() {
     });
     local.signal(Signal::SIGTERM);
     local.wait();
-    nothing_left(folder.path());
+    nothing_left(directory.path());
 }
 
 #[test]
 fn a_taken_port_is_named_and_nothing_is_left() {
-    let folder = Folder::new();
+    let directory = Directory::new();
     let port = free_stretch(5);
     let _taken = TcpListener::bind(("127.0.0.1", port + 1)).unwrap();
     let output = tepui()
@@ -270,7 +270,7 @@ fn a_taken_port_is_named_and_nothing_is_left() {
         .arg(format!("--port={port}"))
         .arg(format!(
             "--work_dir={}",
-            folder.path().join("work").display()
+            directory.path().join("work").display()
         ))
         .output()
         .unwrap();
@@ -278,20 +278,20 @@ fn a_taken_port_is_named_and_nothing_is_left() {
     let message = String::from_utf8_lossy(&output.stderr);
     let named = message.contains(&format!("port {}", port + 1)) && message.contains("--port");
     assert!(named, "{message}");
-    nothing_left(folder.path());
+    nothing_left(directory.path());
 }
 
 #[test]
 fn a_cluster_is_not_started_with_another_number_of_masters() {
-    let folder = Folder::new();
+    let directory = Directory::new();
     for number in 1..=3 {
-        fs::create_dir(folder.path().join(format!("master-{number}"))).unwrap();
+        fs::create_dir(directory.path().join(format!("master-{number}"))).unwrap();
     }
     let output = tepui()
         .arg("local")
         .arg("--masters=1")
         .arg(format!("--port={}", free_stretch(3)))
-        .arg(format!("--work_dir={}", folder.path().display()))
+        .arg(format!("--work_dir={}", directory.path().display()))
         .output()
         .unwrap();
     let message = String::from_utf8_lossy(&output.stderr);
@@ -301,7 +301,7 @@ fn a_cluster_is_not_started_with_another_number_of_masters() {
 
 #[test]
 fn a_full_disk_is_named() {
-    let (disk, state) = (Folder::new(), Folder::new());
+    let (disk, state) = (Directory::new(), Directory::new());
     // The disk is mounted for the started processes only, and is gone with them.
     let mount = "mount -t tmpfs -o size=1m tmpfs \"$0\" && exec \"$@\"";
     let on_small_disk = |program: &OsStr| {
@@ -323,23 +323,23 @@ fn a_full_disk_is_named() {
         .unwrap();
     let message = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{message}");
-    let folder = disk.path().to_str().unwrap();
-    let is_named = message.contains("No space left on device") && message.contains(folder);
+    let directory = disk.path().to_str().unwrap();
+    let is_named = message.contains("No space left on device") && message.contains(directory);
     assert!(is_named, "{message}");
 }
 
 #[test]
-fn the_temporary_folder_is_deleted_when_the_terminal_is_closed() {
+fn the_temporary_directory_is_deleted_when_the_terminal_is_closed() {
     for signal in [Signal::SIGHUP, Signal::SIGQUIT] {
-        let folder = Folder::new();
-        let (mut running, _) = local(folder.path(), 1, &["--agents=1"]);
+        let directory = Directory::new();
+        let (mut running, _) = local(directory.path(), 1, &["--agents=1"]);
         // One entry is the log.
-        let folders = || fs::read_dir(folder.path()).unwrap().count() - 1;
-        assert_eq!(folders(), 1);
+        let directories = || fs::read_dir(directory.path()).unwrap().count() - 1;
+        assert_eq!(directories(), 1);
         running.signal(signal);
         assert_eq!(running.wait(), 0);
-        assert_eq!(folders(), 0, "{signal}");
-        nothing_left(folder.path());
+        assert_eq!(directories(), 0, "{signal}");
+        nothing_left(directory.path());
     }
 }
 
@@ -435,8 +435,8 @@ fn tasks_of_other_users_reach_their_files_in_a_new_work_directory() {
     if !is_root() {
         return;
     }
-    let folder = Folder::new();
-    let work_dir = folder.path().join("new/work");
+    let directory = Directory::new();
+    let work_dir = directory.path().join("new/work");
     let port = free_stretch(2);
     // With this umask, the parent of the work directory would be closed too.
     let mut command = Command::new("sh");
@@ -444,10 +444,10 @@ fn tasks_of_other_users_reach_their_files_in_a_new_work_directory() {
     command.arg(binary()).arg("local").arg("--work_dir");
     command.arg(&work_dir).arg(format!("--port={port}"));
     command.args(["--masters=1", "--agents=1", "--no_schedulers"]);
-    command.env("TEPUI_STATE_DIR", folder.path().join("state"));
+    command.env("TEPUI_STATE_DIR", directory.path().join("state"));
     command.env("TEPUI_GC_DISK_HEADROOM", "0");
     command.stdout(Stdio::piped());
-    let mut local = Running::start(&mut command, &folder.path().join("local.log"));
+    let mut local = Running::start(&mut command, &directory.path().join("local.log"));
     let mut lines = BufReader::new(local.child.stdout.take().unwrap()).lines();
     assert!(lines.next().unwrap().unwrap().starts_with("ready"));
 

@@ -112,8 +112,8 @@ struct Registry {
     agents: BTreeSet<String>,
 }
 
-fn runs(folder: &Path) -> BTreeMap<String, String> {
-    let entries = fs::read_dir(folder).unwrap().map(Result::unwrap);
+fn runs(directory: &Path) -> BTreeMap<String, String> {
+    let entries = fs::read_dir(directory).unwrap().map(Result::unwrap);
     entries
         .map(|entry| {
             let name = entry.file_name().into_string().unwrap();
@@ -127,13 +127,13 @@ async fn kills_lose_nothing_and_offers_flow_again() {
     let mut cluster = Cluster::with_masters(3, &[]);
     let flags = ["--resources=cpus:4;mem:2048;disk:1024", "--kill_on_exit"];
     (0..2).for_each(|_| cluster.add_agent(&flags));
-    let (run_folder, go) = (cluster.path("runs"), cluster.path("go"));
-    fs::create_dir(&run_folder).unwrap();
+    let (run_directory, go) = (cluster.path("runs"), cluster.path("go"));
+    fs::create_dir(&run_directory).unwrap();
 
     // Every run of a task adds a line, so that a second run is noticed.
     let line = format!(
         "echo run >> {}/$MESOS_TASK_ID; while [ ! -e {} ]; do sleep 0.2; done",
-        run_folder.display(),
+        run_directory.display(),
         go.display()
     );
     let template = Template {
@@ -168,7 +168,7 @@ async fn kills_lose_nothing_and_offers_flow_again() {
         finished.count() as u64 == TASKS
     };
     test.probe.until(PATIENCE, all_end).await.unwrap();
-    let runs = runs(&run_folder);
+    let runs = runs(&run_directory);
     assert_eq!(runs.len() as u64, TASKS);
     let twice = runs.iter().find(|(_, text)| *text != "run\n");
     assert_eq!(twice, None, "each task runs once");
@@ -183,5 +183,5 @@ async fn kills_lose_nothing_and_offers_flow_again() {
         node.signal(nix::sys::signal::Signal::SIGTERM);
         node.wait();
     }
-    nothing_left(test.cluster.folder());
+    nothing_left(test.cluster.directory());
 }

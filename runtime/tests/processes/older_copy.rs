@@ -13,7 +13,7 @@ use tepui_node::net::dial::connect;
 use tepui_node::net::framing::encode_frame;
 use tokio::io::AsyncWriteExt;
 
-/// Three masters, whose marks are in the folder `state` of the cluster.
+/// Three masters, whose marks are in the directory `state` of the cluster.
 fn three() -> Cluster {
     let mut cluster = Cluster::new(3, None);
     cluster.start_masters(&[&format!("--state_dir={}", cluster.path("state").display())]);

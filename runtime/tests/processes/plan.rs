@@ -62,7 +62,7 @@ fn as_many_run_as_were_promised() {
         1
     );
     every_command_takes_a_live_cluster(master);
-    a_saved_state_is_as_good(master, cluster.folder());
+    a_saved_state_is_as_good(master, cluster.directory());
 }
 
 /// The output of a command for a live cluster on which four tasks run.
@@ -94,11 +94,11 @@ fn every_command_takes_a_live_cluster(master: &str) {
     assert_eq!(compact["machines"], json!([1, 1, 1]), "{compact}");
 }
 
-fn a_saved_state_is_as_good(master: &str, folder: &Path) {
+fn a_saved_state_is_as_good(master: &str, directory: &Path) {
     let mut plan = tepui();
     plan.args(["plan", "fit", "--json", "--shape", "cpus=0.1"]);
     for page in ["state", "slaves", "roles"] {
-        let path = folder.join(page);
+        let path = directory.join(page);
         let body = http_get(master, &format!("/{page}")).unwrap();
         std::fs::write(&path, body).unwrap();
         plan.arg("--state").arg(path);

@@ -54,19 +54,19 @@ expect:
   at_most: { agents_unreachable: 0 }
 "#;
 
-/// The command that runs a scenario, with its temporary files in `folder`.
-fn real(folder: &Path, scenario: &str) -> Command {
-    let text = scenario.replace("FOLDER", folder.to_str().unwrap());
-    fs::write(folder.join("a.yaml"), text).unwrap();
+/// The command that runs a scenario, with its temporary files in `directory`.
+fn real(directory: &Path, scenario: &str) -> Command {
+    let text = scenario.replace("FOLDER", directory.to_str().unwrap());
+    fs::write(directory.join("a.yaml"), text).unwrap();
     let mut command = tepui();
-    command.current_dir(folder).env("TMPDIR", folder);
+    command.current_dir(directory).env("TMPDIR", directory);
     command.args(["sim", "run", "a.yaml", "--real", "--json"]);
     command
 }
 
-fn assert_nothing_is_left(folder: &Path) {
-    assert_eq!(processes_with(folder.to_str().unwrap()), []);
-    let entries = fs::read_dir(folder).unwrap();
+fn assert_nothing_is_left(directory: &Path) {
+    assert_eq!(processes_with(directory.to_str().unwrap()), []);
+    let entries = fs::read_dir(directory).unwrap();
     let names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
     assert_eq!(names, ["a.yaml"]);
 }
@@ -76,8 +76,8 @@ fn a_scenario_passes_on_real_processes_and_both_runs_are_measured() {
     if !is_root() || !available(&["ip"]) {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let output = real(folder.path(), SCENARIO).output().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let output = real(directory.path(), SCENARIO).output().unwrap();
     let text = String::from_utf8_lossy(&[&output.stderr[..], &output.stdout].concat()).into_owned();
     assert_eq!(output.status.code(), Some(0), "{text}");
     let runs: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -88,7 +88,7 @@ fn a_scenario_passes_on_real_processes_and_both_runs_are_measured() {
             assert!(first > Some(0.0), "{side} {timing}: {text}");
         }
     }
-    assert_nothing_is_left(folder.path());
+    assert_nothing_is_left(directory.path());
 }
 
 #[test]
@@ -96,8 +96,8 @@ fn a_real_run_does_not_pass_before_its_faults_have_had_an_effect() {
     if !is_root() || !available(&["ip"]) {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let output = real(folder.path(), UNTESTED).output().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let output = real(directory.path(), UNTESTED).output().unwrap();
     let runs: Value = serde_json::from_slice(&output.stdout).unwrap();
     let judged = runs["real"]["judged"].as_array().unwrap().iter();
     let failed = judged.filter(|one| one["held"] == false);
@@ -111,12 +111,12 @@ fn an_interrupted_run_leaves_nothing() {
     if !is_root() || !available(&["ip"]) {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let mut command = real(folder.path(), SCENARIO);
+    let directory = tempfile::tempdir().unwrap();
+    let mut command = real(directory.path(), SCENARIO);
     let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
     let mut progress = BufReader::new(child.stderr.take().unwrap()).lines();
     assert!(progress.any(|line| line.unwrap().contains("kill -9")));
     kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGINT).unwrap();
     assert_eq!(child.wait().unwrap().code(), Some(130));
-    assert_nothing_is_left(folder.path());
+    assert_nothing_is_left(directory.path());
 }

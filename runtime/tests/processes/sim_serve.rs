@@ -3,7 +3,7 @@
 
 use crate::support::client::Exchange;
 use crate::support::needs::python_with;
-use crate::support::{Folder, tepui};
+use crate::support::{Directory, tepui};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -16,8 +16,8 @@ fn example(name: &str) -> PathBuf {
     package.join("../sim/serve/example").join(name)
 }
 
-fn written(folder: &Folder, text: &str) -> PathBuf {
-    let file = folder.path().join("scenario.yaml");
+fn written(directory: &Directory, text: &str) -> PathBuf {
+    let file = directory.path().join("scenario.yaml");
     std::fs::write(&file, text).unwrap();
     file
 }
@@ -62,23 +62,23 @@ fn a_pymesos_scheduler_that_does_not_reconcile_is_caught() {
 
 #[test]
 fn a_scheduler_that_forgets_its_id_when_it_is_killed_is_caught() {
-    let folder = Folder::new();
+    let directory = Directory::new();
     let text = "cluster: { masters: 1, agents: 3 }\n\
                 workload: [ outside: { name: keeper, running_at_most: 3 } ]\n\
                 faults: [ { when: { task-running: 3 }, crash: keeper, for: 1s } ]";
-    if let Some(output) = keeper(&written(&folder, text), &["--reconcile"]) {
+    if let Some(output) = keeper(&written(&directory, text), &["--reconcile"]) {
         ends(&output, 3, "of its tasks run, but `running_at_most` is 3");
     }
 }
 
 #[test]
 fn a_scheduler_that_ignores_missing_heartbeats_is_caught() {
-    let folder = Folder::new();
+    let directory = Directory::new();
     // The tasks fill the agent. So there is no offer whose answer would reveal the loss.
     let text = "cluster: { masters: 3, agents: 1, resources: 'cpus:1.5;mem:384' }\n\
                 faults: [ { when: { task-running: 3 }, after: 1s, power_cut: leader } ]\n\
                 liveness: { after: 20s, within: 5s }";
-    if let Some(output) = keeper(&written(&folder, text), &[]) {
+    if let Some(output) = keeper(&written(&directory, text), &[]) {
         ends(&output, 4, "when heartbeats are missing");
     }
 }
@@ -113,10 +113,10 @@ fn subscribe(address: &str, id: &Value) -> (Exchange, String, Value, Value) {
 
 #[test]
 fn a_stream_in_protobuf_breaks_with_its_leader() {
-    let folder = Folder::new();
+    let directory = Directory::new();
     let text = "cluster: { masters: 3, agents: 1 }\n\
                 faults: [ { when: offered, after: 1s, crash: leader } ]";
-    let mut command = serve(&written(&folder, text));
+    let mut command = serve(&written(&directory, text));
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut served = command.spawn().unwrap();
     let mut lines = BufReader::new(served.stderr.take().unwrap()).lines();
@@ -144,14 +144,14 @@ fn a_scheduler_whose_acknowledgements_have_no_effect_is_caught() {
     let Some(python) = python_with("pymesos") else {
         return;
     };
-    let folder = Folder::new();
+    let directory = Directory::new();
     let text = "cluster: { masters: 1, agents: 3 }\nliveness: { after: 2s, within: 1s }";
     let keeper = std::fs::read_to_string(example("keeper.py")).unwrap();
     let wrong = keeper.replace(
         "Update(status)",
         "Update(dict(status, task_id={'value': 'x'}))",
     );
-    let mut command = serve(&written(&folder, text));
+    let mut command = serve(&written(&directory, text));
     command.arg("--").arg(python.get_program());
     let output = command.args(["-c", &wrong]).output().unwrap();
     ends(&output, 4, "must acknowledge each update");

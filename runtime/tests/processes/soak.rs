@@ -1,7 +1,7 @@
 //! A few rounds of random faults on real processes, from a fixed seed: what `tepui-reports soak`
 //! does for hours.
 
-use crate::support::Folder;
+use crate::support::Directory;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -20,10 +20,10 @@ async fn nor_do_they_in_a_secure_cluster_whose_certificates_expire() {
 }
 
 async fn a_few_rounds(secure: Option<Duration>) {
-    let mut folder = Folder::new();
+    let mut directory = Directory::new();
     let options = Options {
         binary: env!("CARGO_BIN_EXE_tepui").into(),
-        folder: folder.path().to_owned(),
+        directory: directory.path().to_owned(),
         seed: 1,
         first_round: 0,
         only: Vec::new(),
@@ -39,7 +39,10 @@ async fn a_few_rounds(secure: Option<Duration>) {
     let outcome = outcome.unwrap();
     outcome.left_out.iter().for_each(skip);
     if let Some(failure) = &outcome.failure {
-        panic!("{failure:?}; the logs are in {}", folder.keep().display());
+        panic!(
+            "{failure:?}; the logs are in {}",
+            directory.keep().display()
+        );
     }
     assert!(outcome.replays.len() >= 3, "{outcome:?}");
     assert!(outcome.writes.acknowledged > 0, "{outcome:?}");

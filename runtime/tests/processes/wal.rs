@@ -13,8 +13,8 @@ use tokio::sync::Notify;
 
 const SMALL: u64 = 4 << 10;
 
-fn open(folder: &Path) -> (Wal, Found) {
-    Wal::open(folder, SMALL, Arc::new(Notify::new())).unwrap()
+fn open(directory: &Path) -> (Wal, Found) {
+    Wal::open(directory, SMALL, Arc::new(Notify::new())).unwrap()
 }
 
 fn texts(found: &Found) -> Vec<String> {
@@ -22,20 +22,20 @@ fn texts(found: &Found) -> Vec<String> {
     found.payloads.iter().map(decode).collect()
 }
 
-/// Opens the journal in the subfolder `log`. Its mark, a file outside of it that shows whether the
-/// end of the journal is missing, is in the subfolder `marks`.
-fn open_marked(folder: &Path) -> (Wal, Found) {
+/// Opens the journal in the subdirectory `log`. Its mark, a file outside of it that shows whether
+/// the end of the journal is missing, is in the subdirectory `marks`.
+fn open_marked(directory: &Path) -> (Wal, Found) {
     let marks = Marks {
-        folder: folder.join("marks"),
+        directory: directory.join("marks"),
         drawn: 0x7e91,
     };
     let progress = Arc::new(Notify::new());
-    Wal::open_marked(&folder.join("log"), SMALL, Some(&marks), progress).unwrap()
+    Wal::open_marked(&directory.join("log"), SMALL, Some(&marks), progress).unwrap()
 }
 
 /// Appends texts to a journal with a mark.
-fn write_marked(folder: &Path, list: &[&str]) {
-    let (mut wal, found) = open_marked(folder);
+fn write_marked(directory: &Path, list: &[&str]) {
+    let (mut wal, found) = open_marked(directory);
     assert_eq!(found.cut, None);
     for (n, text) in (1..).zip(list) {
         wal.append(WriteSequence(n), text, text.starts_with("all"));
@@ -43,8 +43,8 @@ fn write_marked(folder: &Path, list: &[&str]) {
     wal.close().unwrap();
 }
 
-fn journals(folder: &Path) -> Vec<PathBuf> {
-    let mut paths: Vec<_> = fs::read_dir(folder)
+fn journals(directory: &Path) -> Vec<PathBuf> {
+    let mut paths: Vec<_> = fs::read_dir(directory)
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .filter(|path| {
@@ -60,8 +60,8 @@ fn journals(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// Writes each text as a group of its own.
-fn write(folder: &Path, list: &[&str]) {
-    let (mut wal, _) = open(folder);
+fn write(directory: &Path, list: &[&str]) {
+    let (mut wal, _) = open(directory);
     for (n, text) in list.iter().enumerate() {
         wal.append(WriteSequence(n as u64 + 1), text, text.starts_with("all"));
         wal.flush();
@@ -74,20 +74,20 @@ fn write(folder: &Path, list: &[&str]) {
 
 #[test]
 fn what_was_acknowledged_is_there_after_a_restart() {
-    let folder = tempfile::tempdir().unwrap();
-    let (_, found) = open(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let (_, found) = open(directory.path());
     assert_eq!(found, Found::default());
-    write(folder.path(), &["a", "b"]);
-    write(folder.path(), &["c"]);
-    let (_, found) = open(folder.path());
+    write(directory.path(), &["a", "b"]);
+    write(directory.path(), &["c"]);
+    let (_, found) = open(directory.path());
     assert_eq!(texts(&found), ["a", "b", "c"]);
     assert_eq!((found.damage, found.torn_bytes), (None, 0));
 }
 
 #[test]
 fn a_group_is_acknowledged_as_a_whole_and_the_file_grows() {
-    let folder = tempfile::tempdir().unwrap();
-    let (mut wal, _) = open(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let (mut wal, _) = open(directory.path());
     let long = "x".repeat(100);
     for n in 1..=1_000 {
         wal.append(WriteSequence(n), &long, false);
@@ -96,38 +96,38 @@ fn a_group_is_acknowledged_as_a_whole_and_the_file_grows() {
         }
     }
     assert_eq!(wal.close().unwrap().0, 1_000);
-    let (_, found) = open(folder.path());
+    let (_, found) = open(directory.path());
     assert_eq!(found.payloads.len(), 1_000);
     assert_eq!(found.damage, None);
 }
 
 #[test]
 fn a_record_that_stands_for_all_before_it_starts_a_new_file() {
-    let folder = tempfile::tempdir().unwrap();
-    write(folder.path(), &["a", "b", "all 1", "c", "all 2", "d"]);
-    assert_eq!(journals(folder.path()).len(), 1, "old files go");
-    let (_, found) = open(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    write(directory.path(), &["a", "b", "all 1", "c", "all 2", "d"]);
+    assert_eq!(journals(directory.path()).len(), 1, "old files go");
+    let (_, found) = open(directory.path());
     assert_eq!(texts(&found), ["all 2", "d"]);
 }
 
 #[test]
 fn one_that_comes_within_a_group_takes_the_place_of_what_came_before_it() {
-    let folder = tempfile::tempdir().unwrap();
-    let (mut wal, _) = open(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let (mut wal, _) = open(directory.path());
     for (n, text) in ["a", "all 1", "b"].iter().enumerate() {
         wal.append(WriteSequence(n as u64 + 1), text, text.starts_with("all"));
     }
     assert_eq!(wal.close().unwrap(), WriteSequence(3));
-    assert_eq!(texts(&open(folder.path()).1), ["all 1", "b"]);
+    assert_eq!(texts(&open(directory.path()).1), ["all 1", "b"]);
 }
 
 #[test]
 fn a_crash_at_any_byte_of_the_last_group_loses_only_that_group() {
-    let folder = tempfile::tempdir().unwrap();
-    write(folder.path(), &["first", "second"]);
-    let path = journals(folder.path()).remove(0);
+    let directory = tempfile::tempdir().unwrap();
+    write(directory.path(), &["first", "second"]);
+    let path = journals(directory.path()).remove(0);
     let before = fs::read(&path).unwrap();
-    write(folder.path(), &["third"]);
+    write(directory.path(), &["third"]);
     let after = fs::read(&path).unwrap();
     let changed: Vec<_> = (0..after.len())
         .filter(|at| before[*at] != after[*at])
@@ -136,28 +136,28 @@ fn a_crash_at_any_byte_of_the_last_group_loses_only_that_group() {
         let mut torn = after.clone();
         torn[cut..].copy_from_slice(&before[cut..]);
         fs::write(&path, &torn).unwrap();
-        let (mut wal, found) = open(folder.path());
+        let (mut wal, found) = open(directory.path());
         assert_eq!(texts(&found), ["first", "second"], "cut at {cut}");
         assert_eq!(found.damage, None, "cut at {cut}");
         // What is written after a torn tail is read back, without any remains of the tail.
         wal.append(WriteSequence(1), &"fourth", false);
         wal.close().unwrap();
-        let (_, found) = open(folder.path());
+        let (_, found) = open(directory.path());
         assert_eq!(texts(&found), ["first", "second", "fourth"], "cut at {cut}");
     }
 }
 
 #[test]
 fn damage_in_the_middle_is_reported_at_every_start_until_a_new_file_replaces_it() {
-    let folder = tempfile::tempdir().unwrap();
-    write(folder.path(), &["first", "second", "third"]);
-    let path = journals(folder.path()).remove(0);
+    let directory = tempfile::tempdir().unwrap();
+    write(directory.path(), &["first", "second", "third"]);
+    let path = journals(directory.path()).remove(0);
     let scan = journal::scan(&fs::read(&path).unwrap(), 1);
     let at = scan.records[1].at + journal::HEADER_BYTES + 3;
     let file = OpenOptions::new().write(true).open(&path).unwrap();
     file.write_all_at(b"\0", at as u64).unwrap();
 
-    let (mut wal, found) = open(folder.path());
+    let (mut wal, found) = open(directory.path());
     assert_eq!(texts(&found), ["first"]);
     let (at_bytes, why) = found.damage.unwrap();
     assert!(
@@ -167,11 +167,11 @@ fn damage_in_the_middle_is_reported_at_every_start_until_a_new_file_replaces_it(
     wal.append(WriteSequence(1), &"more", false);
     wal.close().unwrap();
 
-    let (mut wal, found) = open(folder.path());
+    let (mut wal, found) = open(directory.path());
     assert!(found.damage.is_some(), "still there after a crash");
     wal.append(WriteSequence(1), &"all", true);
     wal.close().unwrap();
-    let (_, found) = open(folder.path());
+    let (_, found) = open(directory.path());
     assert_eq!(
         (texts(&found), found.damage),
         (vec![String::from("all")], None)
@@ -180,14 +180,14 @@ fn damage_in_the_middle_is_reported_at_every_start_until_a_new_file_replaces_it(
 
 #[test]
 fn what_can_be_read_behind_damage_is_found() {
-    let folder = tempfile::tempdir().unwrap();
-    write(folder.path(), &["first", "second", "third"]);
-    let path = journals(folder.path()).remove(0);
+    let directory = tempfile::tempdir().unwrap();
+    write(directory.path(), &["first", "second", "third"]);
+    let path = journals(directory.path()).remove(0);
     let mut bytes = fs::read(&path).unwrap();
     let at = journal::scan(&bytes, 1).records[1].at;
     bytes[at + journal::HEADER_BYTES] ^= 1;
     fs::write(&path, &bytes).unwrap();
-    let (_, found) = open(folder.path());
+    let (_, found) = open(directory.path());
     assert_eq!(texts(&found), ["first"]);
     assert_eq!(found.behind.len(), 1);
     let third: String = wire::decode(&found.behind[0][0]).unwrap();
@@ -196,12 +196,12 @@ fn what_can_be_read_behind_damage_is_found() {
 
 #[test]
 fn a_journal_that_lost_its_end_or_was_set_back_is_noticed_by_its_mark() {
-    let folder = tempfile::tempdir().unwrap();
-    let log = folder.path().join("log");
-    write_marked(folder.path(), &["a", "b"]);
+    let directory = tempfile::tempdir().unwrap();
+    let log = directory.path().join("log");
+    write_marked(directory.path(), &["a", "b"]);
     let path = journals(&log).remove(0);
     let older = fs::read(&path).unwrap();
-    write_marked(folder.path(), &["c"]);
+    write_marked(directory.path(), &["c"]);
     let whole = fs::read(&path).unwrap();
 
     let third = journal::scan(&whole, 1).records[2].at;
@@ -209,32 +209,32 @@ fn a_journal_that_lost_its_end_or_was_set_back_is_noticed_by_its_mark() {
     zeroed[third..].fill(0);
     for lost in [&older, &zeroed, &whole[..third].to_vec(), &Vec::new()] {
         fs::write(&path, lost).unwrap();
-        let (_, found) = open_marked(folder.path());
+        let (_, found) = open_marked(directory.path());
         let why = found.cut.unwrap();
         assert!(why.contains("record 1.3 was durable"), "{why}");
     }
     fs::remove_file(&path).unwrap();
     assert!(
-        open_marked(folder.path()).1.cut.is_some(),
+        open_marked(directory.path()).1.cut.is_some(),
         "all of it is gone"
     );
 
     // After a loss, new records are accepted. So is a journal without a mark, as on another host.
     fs::remove_file(journals(&log).remove(0)).unwrap();
-    let (mut wal, _) = open_marked(folder.path());
+    let (mut wal, _) = open_marked(directory.path());
     wal.append(WriteSequence(1), &"all", true);
     wal.close().unwrap();
-    assert_eq!(open_marked(folder.path()).1.cut, None);
-    fs::remove_dir_all(folder.path().join("marks")).unwrap();
-    assert_eq!(open_marked(folder.path()).1.cut, None);
+    assert_eq!(open_marked(directory.path()).1.cut, None);
+    fs::remove_dir_all(directory.path().join("marks")).unwrap();
+    assert_eq!(open_marked(directory.path()).1.cut, None);
 }
 
 /// After a power cut the mark may be a second older than the journal.
 #[test]
 fn an_older_mark_does_not_hide_that_the_last_record_cannot_be_read() {
-    let folder = tempfile::tempdir().unwrap();
-    write_marked(folder.path(), &["a", "b"]);
-    let marks = folder.path().join("marks");
+    let directory = tempfile::tempdir().unwrap();
+    write_marked(directory.path(), &["a", "b"]);
+    let marks = directory.path().join("marks");
     let mark = fs::read_dir(&marks)
         .unwrap()
         .next()
@@ -242,35 +242,35 @@ fn an_older_mark_does_not_hide_that_the_last_record_cannot_be_read() {
         .unwrap()
         .path();
     let older = fs::read(&mark).unwrap();
-    write_marked(folder.path(), &["c"]);
-    let path = journals(&folder.path().join("log")).remove(0);
+    write_marked(directory.path(), &["c"]);
+    let path = journals(&directory.path().join("log")).remove(0);
     let scan = journal::scan(&fs::read(&path).unwrap(), 1);
     let at = scan.records[2].at + journal::HEADER_BYTES;
     let file = OpenOptions::new().write(true).open(&path).unwrap();
     file.write_all_at(b"\xff", at as u64).unwrap();
     fs::write(&mark, older).unwrap();
-    let why = open_marked(folder.path()).1.cut.unwrap();
+    let why = open_marked(directory.path()).1.cut.unwrap();
     assert!(why.contains("the last, cannot be read"), "{why}");
 }
 
 #[test]
 fn without_a_mark_only_a_short_file_is_noticed() {
-    let folder = tempfile::tempdir().unwrap();
-    write(folder.path(), &["a", "b"]);
-    let path = journals(folder.path()).remove(0);
+    let directory = tempfile::tempdir().unwrap();
+    write(directory.path(), &["a", "b"]);
+    let path = journals(directory.path()).remove(0);
     let file = OpenOptions::new().write(true).open(&path).unwrap();
     file.set_len(SMALL / 2).unwrap();
-    let (_, found) = open(folder.path());
+    let (_, found) = open(directory.path());
     assert_eq!(texts(&found), ["a", "b"]);
     assert!(found.cut.unwrap().contains("was cut off"));
 }
 
 #[test]
 fn a_new_file_without_its_name_does_not_count() {
-    let folder = tempfile::tempdir().unwrap();
-    write(folder.path(), &["a"]);
-    fs::write(folder.path().join("spare"), b"half a record").unwrap();
-    assert_eq!(texts(&open(folder.path()).1), ["a"]);
+    let directory = tempfile::tempdir().unwrap();
+    write(directory.path(), &["a"]);
+    fs::write(directory.path().join("spare"), b"half a record").unwrap();
+    assert_eq!(texts(&open(directory.path()).1), ["a"]);
 }
 
 #[test]
@@ -278,10 +278,10 @@ fn a_disk_that_refuses_is_named_and_nothing_is_acknowledged() {
     let error = Wal::open(Path::new("/proc/no"), SMALL, Arc::new(Notify::new())).unwrap_err();
     assert!(error.to_string().contains("/proc/no"), "{error}");
 
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("snapshot");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("snapshot");
     let (file, _) = ReplacedFile::open(&path, Arc::new(Notify::new())).unwrap();
-    folder.close().unwrap();
+    directory.close().unwrap();
     file.replace(WriteSequence(1), "lost");
     let error = loop {
         match file.durable() {
@@ -298,8 +298,8 @@ fn a_disk_that_refuses_is_named_and_nothing_is_acknowledged() {
 
 #[test]
 fn a_replaced_file_is_one_version_or_the_next() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("snapshot");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("snapshot");
     let (file, content) = ReplacedFile::open(&path, Arc::new(Notify::new())).unwrap();
     assert_eq!(content, Content::Missing);
     for n in 1..=3 {

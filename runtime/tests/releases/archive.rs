@@ -17,18 +17,18 @@ pub fn write_text(file: &Path, text: &str) {
     out.finish().unwrap();
 }
 
-pub fn unpack(file: &Path, folder: &Path) {
+pub fn unpack(file: &Path, directory: &Path) {
     let mut archive = tar::Archive::new(GzDecoder::new(File::open(file).unwrap()));
-    archive.unpack(folder).unwrap();
+    archive.unpack(directory).unwrap();
 }
 
-/// Packs all of `folder` except the logs, without owners and times.
-pub fn pack(folder: &Path, file: &Path) {
+/// Packs all of `directory` except the logs, without owners and times.
+pub fn pack(directory: &Path, file: &Path) {
     let out = GzEncoder::new(File::create(file).unwrap(), Compression::best());
     let mut archive = tar::Builder::new(out);
     archive.mode(tar::HeaderMode::Deterministic);
     archive.follow_symlinks(false);
-    let mut waiting = vec![folder.to_owned()];
+    let mut waiting = vec![directory.to_owned()];
     while let Some(parent) = waiting.pop() {
         for entry in fs::read_dir(parent).unwrap().map(Result::unwrap) {
             let (path, kind) = (entry.path(), entry.file_type().unwrap());
@@ -42,7 +42,7 @@ pub fn pack(folder: &Path, file: &Path) {
                 // Sockets and pipes have no contents.
                 continue;
             }
-            let name = path.strip_prefix(folder).unwrap();
+            let name = path.strip_prefix(directory).unwrap();
             archive.append_path_with_name(&path, name).unwrap();
         }
     }

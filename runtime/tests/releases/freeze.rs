@@ -1,4 +1,4 @@
-//! Writes the folder of a release, by driving its binary from outside.
+//! Writes the directory of a release, by driving its binary from outside.
 
 use crate::nodes::{AGENTS, HOSTS, MASTERS, Nodes, SCHEDULERS};
 use crate::probe::{self, Probe};
@@ -13,7 +13,7 @@ use tepui_testkit::support::needs::apart;
 const ORDINARY_USER: u32 = 65534;
 
 #[test]
-#[ignore = "writes the folder of a release: see main.rs"]
+#[ignore = "writes the directory of a release: see main.rs"]
 fn freeze() {
     let variable = |name| std::env::var(name).unwrap_or_else(|_| panic!("set {name}"));
     let binary = fs::canonicalize(variable("TEPUI_FREEZE")).unwrap();
@@ -35,7 +35,7 @@ fn freeze() {
     for user in [None, Some(ORDINARY_USER), None] {
         let mut nodes = frozen::unpack(draft.path(), &binary);
         if let Some(id) = user {
-            shell(&format!("chown -R {id}:{id} \"$1\""), &[nodes.folder()]);
+            shell(&format!("chown -R {id}:{id} \"$1\""), &[nodes.directory()]);
             nodes.user = user;
         }
         nodes.start_all(&binary);
@@ -94,12 +94,12 @@ fn write_state(binary: &Path, commit: &str, release: &Path) -> Vec<Probe> {
     record(&mut nodes, "contents", &mut contents);
     nodes.stop(&[&SCHEDULERS[..], &AGENTS, &MASTERS].concat());
     let scenarios = "git archive \"$1\" scenarios sim/schedulers/scenarios | tar -x -C \"$2\"";
-    shell(scenarios, &[Path::new(commit), nodes.folder()]);
+    shell(scenarios, &[Path::new(commit), nodes.directory()]);
     shell(
         "cp runtime/tests/releases/probes/*.yaml \"$1\"",
-        &[nodes.folder()],
+        &[nodes.directory()],
     );
-    archive::pack(nodes.folder(), &release.join(frozen::STATE));
+    archive::pack(nodes.directory(), &release.join(frozen::STATE));
 
     // Only agents end the tasks that still run.
     nodes.start(&MASTERS, binary);
@@ -127,8 +127,8 @@ fn write_secure(binary: &Path, release: &Path) -> Vec<Probe> {
 
 /// A script that runs the binary with a made-up boot id. Agents store that id, and the tests must
 /// see a rebooted host everywhere, also on the host that froze the release.
-fn with_another_boot(binary: &Path, folder: &Path) -> PathBuf {
-    let script = folder.join("agent");
+fn with_another_boot(binary: &Path, directory: &Path) -> PathBuf {
+    let script = directory.join("agent");
     let id = "00000000-0000-4000-8000-000000000000\n";
     fs::write(script.with_extension("id"), id).unwrap();
     let text = format!(
@@ -151,7 +151,7 @@ fn grow_from_snapshot(nodes: &mut Nodes, binary: &Path) {
     let add = "status 0 tepui masters add 2=@master-2@ 3=@master-3@";
     probe::run(nodes, &probe::parse(add));
     for name in MASTERS {
-        assert!(nodes.folder().join(name).join("log/snapshot").exists());
+        assert!(nodes.directory().join(name).join("log/snapshot").exists());
     }
 }
 
@@ -193,7 +193,7 @@ mod failures;
 pub use library::*;
 "#;
 
-/// Runs a script in the top folder of the repository.
+/// Runs a script in the top directory of the repository.
 fn shell(script: &str, arguments: &[&Path]) {
     let mut command = Command::new("sh");
     command.args(["-c", script, "sh"]).args(arguments);

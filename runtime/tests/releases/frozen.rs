@@ -10,10 +10,10 @@ use std::process::Command;
 /// The files of a stopped cluster, a saved registry, a context file and scenarios.
 pub const STATE: &str = "state.tar.gz";
 
-/// The folders that `freeze` has written.
+/// The directories that `freeze` has written.
 fn all() -> Vec<PathBuf> {
     let mut found = files(&releases());
-    found.retain(|folder| folder.join("contents.txt.gz").exists());
+    found.retain(|directory| directory.join("contents.txt.gz").exists());
     assert!(found.contains(&releases().join("f8ef5294")), "{found:?}");
     found
 }
@@ -21,13 +21,13 @@ fn all() -> Vec<PathBuf> {
 /// The releases that also have a secure cluster, a recording and a saved volume.
 pub fn since_0_2_0() -> Vec<PathBuf> {
     let mut found = all();
-    found.retain(|folder| !folder.ends_with("f8ef5294"));
+    found.retain(|directory| !directory.ends_with("f8ef5294"));
     assert!(found.contains(&releases().join("34f4cf93")), "{found:?}");
     found
 }
 
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).unwrap();
+fn files(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).unwrap();
     entries.map(|entry| entry.unwrap().path()).collect()
 }
 
@@ -35,7 +35,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 pub fn unpack(release: &Path, client: &Path) -> Nodes {
     println!("release {}", release.display());
     let nodes = Nodes::new(client);
-    archive::unpack(&release.join(STATE), nodes.folder());
+    archive::unpack(&release.join(STATE), nodes.directory());
     nodes
 }
 
@@ -43,7 +43,7 @@ pub fn unpack(release: &Path, client: &Path) -> Nodes {
 pub fn rescue(nodes: &mut Nodes, file: &str) {
     nodes.stop(&MASTERS);
     nodes.masters = &MASTERS[..1];
-    fs::remove_dir_all(nodes.folder().join("master-1")).unwrap();
+    fs::remove_dir_all(nodes.directory().join("master-1")).unwrap();
     let flags = "--work_dir master-1 --master 1=@master-1@";
     let line = format!("change 0 tepui masters rescue --from {file} {flags}");
     probe::run(nodes, &probe::parse(&line));
@@ -96,8 +96,8 @@ fn scenarios_load() {
     let schedulers = tepui_definitions::schedulers();
     for release in all() {
         let nodes = unpack(&release, present());
-        let folders = ["scenarios", "sim/schedulers/scenarios"];
-        let mut waiting = Vec::from(folders.map(|name| nodes.folder().join(name)));
+        let directories = ["scenarios", "sim/schedulers/scenarios"];
+        let mut waiting = Vec::from(directories.map(|name| nodes.directory().join(name)));
         let mut count = 0;
         while let Some(path) = waiting.pop() {
             if path.is_dir() {
@@ -123,7 +123,7 @@ fn recordings_are_drawn() {
                       --folder master-1/recording";
         probe::run(&mut nodes, &probe::parse(gather));
         for file in ["saved.rec", "again.rec"] {
-            let page = nodes.folder().join(file).with_extension("html");
+            let page = nodes.directory().join(file).with_extension("html");
             let mut replay = nodes.command(present());
             replay.args(["sim", "replay", file, "--html"]).arg(&page);
             let output = replay.output().unwrap();
@@ -139,16 +139,16 @@ fn recordings_are_drawn() {
 fn an_agent_finds_containers_by_their_records() {
     for release in all() {
         let mut nodes = unpack(&release, present());
-        let agents = files(&nodes.folder().join("run"));
+        let agents = files(&nodes.directory().join("run"));
         let records = agents.iter().flat_map(|run| files(&run.join("containers")));
         let records = records.filter(|path| path.extension().is_none());
         let records = Vec::from_iter(records.map(|path| (fs::read(&path).unwrap(), path)));
         assert!(!records.is_empty());
 
-        // The name of the agent's folder for records depends on the path of its work directory.
+        // The name of the agent's directory for records depends on the path of its work directory.
         nodes.start(&["agent-1"], present());
         probe::run(&mut nodes, &probe::parse("status 200 GET agent-1 /state"));
-        let run = fs::read_link(nodes.folder().join("agent-1/meta/run")).unwrap();
+        let run = fs::read_link(nodes.directory().join("agent-1/meta/run")).unwrap();
         nodes.stop(&["agent-1"]);
         let containers = run.join("containers");
         assert!(comes_true(|| !run.exists()), "the keeper does not end");
@@ -158,7 +158,11 @@ fn an_agent_finds_containers_by_their_records() {
         for (bytes, path) in records {
             let process = Command::new("sleep").arg("300").spawn().unwrap();
             let mut record: Value = serde_json::from_slice(&bytes).unwrap();
-            point_at(&mut record, process.id(), &nodes.folder().join("sandbox"));
+            point_at(
+                &mut record,
+                process.id(),
+                &nodes.directory().join("sandbox"),
+            );
             let copy = containers.join(path.file_name().unwrap());
             fs::write(copy, record.to_string()).unwrap();
             processes.push(process);

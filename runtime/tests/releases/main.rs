@@ -1,6 +1,6 @@
 //! What earlier releases stored still opens, and what they answered is still answered.
 //!
-//! Each folder that is named after a commit is a frozen release. Its files are never changed. To
+//! Each directory that is named after a commit is a frozen release. Its files are never changed. To
 //! freeze a release, first add its new routes, hidden flags and stored data to the lists in
 //! `probes/`. Then run this as root, with the release's binary in a place that all users can read:
 //!
@@ -31,7 +31,7 @@ fn present() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_tepui"))
 }
 
-/// The folder with the frozen releases.
+/// The directory with the frozen releases.
 fn releases() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases")
 }

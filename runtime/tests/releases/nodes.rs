@@ -40,11 +40,11 @@ pub struct Nodes {
     /// Responses without an end, which stay open.
     pub streams: Vec<Connection>,
     running: BTreeMap<&'static str, Child>,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl Nodes {
-    /// Chooses a folder and ports, and starts nothing.
+    /// Chooses a directory and ports, and starts nothing.
     pub fn new(client: &Path) -> Nodes {
         let names = [&MASTERS[..], &AGENTS, &SCHEDULERS, &STANDBYS, &["closed"]].concat();
         let ports = tepui_testkit::ports::free_ports(names.len()).unwrap();
@@ -57,15 +57,15 @@ impl Nodes {
             streams: Vec::new(),
             running: BTreeMap::new(),
             // Not in TMPDIR: the path ends up in the files of a frozen release.
-            folder: tempfile::tempdir_in("/tmp").unwrap(),
+            directory: tempfile::tempdir_in("/tmp").unwrap(),
         }
     }
 
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
-    /// Runs in the folder, and uses nothing of the user's settings or of another cluster.
+    /// Runs in the directory, and uses nothing of the user's settings or of another cluster.
     pub fn command(&self, binary: &Path) -> Command {
         let mut command = Command::new(binary);
         for (name, _) in std::env::vars_os() {
@@ -77,8 +77,8 @@ impl Nodes {
         let masters = self.masters.iter().map(|name| &*self.variables[*name]);
         command
             .env("TEPUI_MASTER", Vec::from_iter(masters).join(","))
-            .env("XDG_CONFIG_HOME", self.folder().join("config"))
-            .current_dir(self.folder())
+            .env("XDG_CONFIG_HOME", self.directory().join("config"))
+            .current_dir(self.directory())
             .stdin(Stdio::null());
         if let Some(user) = self.user {
             command.uid(user).gid(user);
@@ -88,13 +88,13 @@ impl Nodes {
 
     pub fn start(&mut self, names: &[&'static str], binary: &Path) {
         for name in names {
-            let log = self.folder().join(format!("{name}.log"));
+            let log = self.directory().join(format!("{name}.log"));
             let log = File::options().create(true).append(true).open(log);
             let mut command = self.command(binary);
             if HOSTS.contains(name) {
                 command.args(["start", "--work_dir", name]);
-                command.env("TEPUI_STATE_DIR", self.folder().join("state"));
-                command.env("TEPUI_RUNTIME_DIR", self.folder().join("run"));
+                command.env("TEPUI_STATE_DIR", self.directory().join("state"));
+                command.env("TEPUI_RUNTIME_DIR", self.directory().join("run"));
                 command.env("TEPUI_GC_DISK_HEADROOM", "0");
             } else {
                 command.args(self.arguments(name).split(' '));
@@ -114,8 +114,8 @@ impl Nodes {
     fn arguments(&self, name: &str) -> String {
         let (role, number) = name.split_once('-').unwrap();
         let (_, port) = self.variables[name].split_once(':').unwrap();
-        let folder = self.folder().display();
-        let node = format!("--port={port} --work_dir={folder}/{name}");
+        let directory = self.directory().display();
+        let node = format!("--port={port} --work_dir={directory}/{name}");
         let flags = match role {
             "master" => {
                 let member = |name: &&str| {
@@ -125,12 +125,13 @@ impl Nodes {
                 let masters = Vec::from_iter(self.masters.iter().map(member)).join(",");
                 // The leader must not change only because the host is busy.
                 format!(
-                    "{node} --id={number} --masters={masters} --state_dir={folder}/state \
+                    "{node} --id={number} --masters={masters} --state_dir={directory}/state \
                      --log_lease_timeout=2secs --log_election_timeout=2400ms"
                 )
             }
             "agent" => format!(
-                "{node} --runtime_dir={folder}/run --task_users=root --attributes=rack:r{number} \
+                "{node} --runtime_dir={directory}/run --task_users=root \
+                 --attributes=rack:r{number} \
                  --resources=cpus:4;mem:2048;disk:1024;ports:[31000-31099] --gc_disk_headroom=0"
             ),
             "service" => format!(
@@ -179,9 +180,9 @@ impl Nodes {
     }
 
     fn log(&self, name: &str) -> String {
-        let mut files = vec![self.folder().join(format!("{name}.log"))];
+        let mut files = vec![self.directory().join(format!("{name}.log"))];
         // A host has a log for each of its parts.
-        let parts = fs::read_dir(self.folder().join(name).join("logs"));
+        let parts = fs::read_dir(self.directory().join(name).join("logs"));
         files.extend(parts.into_iter().flatten().flatten().map(|one| one.path()));
         files.iter().flat_map(fs::read_to_string).collect()
     }
@@ -208,8 +209,8 @@ impl Drop for Nodes {
             self.end(name, Signal::SIGTERM);
         }
         // A host that stops leaves its tasks running.
-        if self.folder().join(HOSTS[0]).exists() {
-            kill_processes_with(self.folder());
+        if self.directory().join(HOSTS[0]).exists() {
+            kill_processes_with(self.directory());
         }
     }
 }

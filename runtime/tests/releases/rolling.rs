@@ -76,7 +76,7 @@ fn run(nodes: &mut Nodes, probes: &str) {
 }
 
 fn lines(nodes: &Nodes, file: &str) -> Vec<String> {
-    let text = fs::read_to_string(nodes.folder().join(file)).unwrap();
+    let text = fs::read_to_string(nodes.directory().join(file)).unwrap();
     let mut lines = Vec::from_iter(text.lines().map(str::to_owned));
     lines.sort();
     lines
@@ -107,12 +107,12 @@ fn a_rolling_upgrade_and_back_loses_and_restarts_nothing() {
     let former = std::env::var_os("TEPUI_FORMER").map_or(present().into(), PathBuf::from);
     let former: &Path = &fs::canonicalize(former).unwrap();
     let mut nodes = Nodes::new(former);
-    let folder = nodes.folder().display().to_string();
-    nodes.variables.insert("folder".into(), folder);
+    let directory = nodes.directory().display().to_string();
+    nodes.variables.insert("folder".into(), directory);
     nodes.variables.insert("steps".into(), "0".into());
     nodes.start_all(former);
     nodes.start(&STANDBYS, former);
-    fs::write(nodes.folder().join("password"), "db").unwrap();
+    fs::write(nodes.directory().join("password"), "db").unwrap();
     run(&mut nodes, WORKLOAD);
     keep_volume(&mut nodes, "early");
     run(&mut nodes, SETTLED);
@@ -145,7 +145,7 @@ fn a_rolling_upgrade_and_back_loses_and_restarts_nothing() {
         );
         run(&mut nodes, &kept);
     }
-    fs::write(nodes.folder().join("go"), "").unwrap();
+    fs::write(nodes.directory().join("go"), "").unwrap();
     let jobs = "status 200 GET cron-1 /scheduler/job/long => /successCount=1 /errorCount=0\n\
                 status 200 GET cron-1 /scheduler/job/tick => /errorCount=0 /lastSuccess>tick";
     run(&mut nodes, jobs);

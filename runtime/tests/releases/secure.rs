@@ -52,7 +52,7 @@ fn empty(client: &Path) -> Nodes {
 pub fn unpack(release: &Path, client: &Path) -> Nodes {
     println!("release {}", release.display());
     let nodes = empty(client);
-    archive::unpack(&release.join(STATE), nodes.folder());
+    archive::unpack(&release.join(STATE), nodes.directory());
     nodes
 }
 
@@ -68,7 +68,7 @@ fn create_ca(directory: &Path) {
 /// Founds a cluster, fills it, and returns it while it runs. `host` is the program for the hosts.
 pub fn create(client: &Path, host: &Path) -> Nodes {
     let mut nodes = empty(client);
-    let directory = nodes.folder().to_owned();
+    let directory = nodes.directory().to_owned();
     create_ca(&directory);
     fs::write(directory.join("former-password"), "former-value").unwrap();
     fs::write(directory.join("password"), "current-value").unwrap();
@@ -87,11 +87,11 @@ pub fn create(client: &Path, host: &Path) -> Nodes {
 pub fn pack(mut nodes: Nodes, release: &Path) {
     nodes.stop(&HOSTS);
     // Renewed certificates get the usual lifetime, so that they do not expire during a test.
-    let file = nodes.folder().join("host-1/node.toml");
+    let file = nodes.directory().join("host-1/node.toml");
     let settings = fs::read_to_string(&file).unwrap();
     assert!(settings.contains(SHORT_LIFETIME), "{settings}");
     fs::write(file, settings.replace(SHORT_LIFETIME, "")).unwrap();
-    archive::pack(nodes.folder(), &release.join(STATE));
+    archive::pack(nodes.directory(), &release.join(STATE));
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn a_secure_cluster_opens_whole_also_from_its_backup() {
         for is_rescued in [false, true] {
             let mut nodes = unpack(&release, present());
             if is_rescued {
-                fs::remove_dir_all(nodes.folder().join("host-1/master")).unwrap();
+                fs::remove_dir_all(nodes.directory().join("host-1/master")).unwrap();
                 run(&mut nodes, RESCUE);
             }
             nodes.start(&HOSTS, present());

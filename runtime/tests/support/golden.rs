@@ -1,6 +1,6 @@
 //! Answers and streams that were captured from a real Mesos.
 //!
-//! They are not part of the repository. They are searched for in the folder `TEPUI_SHARED`, and
+//! They are not part of the repository. They are searched for in the directory `TEPUI_SHARED`, and
 //! beside the workspace. A test that does not find them is skipped.
 
 use serde_json::Value;
@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 /// The captures.
 pub struct Golden {
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 /// A captured request, and its response.
@@ -43,7 +43,7 @@ impl Exchange {
 impl Golden {
     /// The captures. If they are missing, the test is skipped.
     pub fn find() -> Option<Golden> {
-        tepui_check::shared("golden").map(|folder| Golden { folder })
+        tepui_check::shared("golden").map(|directory| Golden { directory })
     }
 
     /// The names of all exchanges that start with `prefix`, sorted.
@@ -59,7 +59,7 @@ impl Golden {
     }
 
     fn names(&self, prefix: &str, suffix: &str) -> Vec<String> {
-        let entries = fs::read_dir(&self.folder).unwrap();
+        let entries = fs::read_dir(&self.directory).unwrap();
         let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
         let mut names: Vec<String> = names
             .filter(|name| name.starts_with(prefix))
@@ -71,7 +71,7 @@ impl Golden {
 
     /// A file's bytes.
     pub fn bytes(&self, file: &str) -> Vec<u8> {
-        fs::read(self.folder.join(file)).unwrap_or_else(|error| panic!("{file}: {error}"))
+        fs::read(self.directory.join(file)).unwrap_or_else(|error| panic!("{file}: {error}"))
     }
 
     /// The JSON body of this name.

@@ -114,8 +114,8 @@ impl Puppet {
         self.call("MESSAGE", json!({ "data": "aGk=" }))
     }
 
-    /// Subscribes in the background, again and again until the agent accepts. The events go to the
-    /// file `events`, and `ended` appears when the stream has ended.
+    /// Subscribes in the background, repeatedly until the agent accepts. The events go to the file
+    /// `events`, and `ended` appears when the stream has ended.
     pub fn subscribe(&self, more: &str) {
         let call = posting("/api/v1/executor", &self.call("SUBSCRIBE", json!({})), more);
         self.run(&format!(

@@ -111,14 +111,14 @@ fn behaviours(
 pub(crate) fn logic(
     scenario: &Scenario,
     entry: &Apps,
-    folder: &Path,
+    directory: &Path,
 ) -> Result<ReplicatedLogic, BadSetting> {
-    let script = script(scenario, entry, folder).map_err(bad)?;
+    let script = script(scenario, entry, directory).map_err(bad)?;
     let settings = apply(&AppSettings::of(&script.config), &entry.settings)?;
     Ok(settings.logic(script))
 }
 
-fn script(scenario: &Scenario, entry: &Apps, folder: &Path) -> Result<AppScript, String> {
+fn script(scenario: &Scenario, entry: &Apps, directory: &Path) -> Result<AppScript, String> {
     let copy = Copy::of(scenario)?;
     let config = match copy.as_ref().and_then(Copy::config) {
         Some(config) => config,
@@ -135,7 +135,7 @@ fn script(scenario: &Scenario, entry: &Apps, folder: &Path) -> Result<AppScript,
         secrets: BTreeMap::new(),
         hints: Vec::new(),
     };
-    let sources = sources::collect(folder, &entry.files, &entry.definitions)?;
+    let sources = sources::collect(directory, &entry.files, &entry.definitions)?;
     if let Some(job) = sources.iter().find(|source| source.is_job()) {
         return Err(job.error("this is a job: list it in the workload `jobs`"));
     }
@@ -149,7 +149,7 @@ fn script(scenario: &Scenario, entry: &Apps, folder: &Path) -> Result<AppScript,
         ..AppScript::default()
     };
     place(scenario, entry, &reader, &mut script)?;
-    add_steps(scenario, entry, folder, &mut reader, &mut script)?;
+    add_steps(scenario, entry, directory, &mut reader, &mut script)?;
     script.secrets = SecretVersions::new(reader.secrets);
     script.hints = reader.hints;
     if let Some(Copy { export, services }) = copy {
@@ -168,7 +168,7 @@ fn script(scenario: &Scenario, entry: &Apps, folder: &Path) -> Result<AppScript,
 fn add_steps(
     scenario: &Scenario,
     entry: &Apps,
-    folder: &Path,
+    directory: &Path,
     reader: &mut Reader,
     script: &mut AppScript,
 ) -> Result<(), String> {
@@ -176,7 +176,7 @@ fn add_steps(
         let AppStep::Deploy(step) = step else {
             continue;
         };
-        let mut sources = sources::collect(folder, &step.files, &step.definitions)?;
+        let mut sources = sources::collect(directory, &step.files, &step.definitions)?;
         sources::check_step(scenario, &sources, &step.behave)?;
         sources.retain(|source| !source.is_job());
         if !sources.is_empty() {

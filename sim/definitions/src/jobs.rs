@@ -71,15 +71,15 @@ fn read(
 pub(crate) fn logic(
     scenario: &Scenario,
     entry: &Jobs,
-    folder: &Path,
+    directory: &Path,
 ) -> Result<ReplicatedLogic, BadSetting> {
     let settings = apply(&JobSettings::default(), &entry.settings)?;
-    Ok(settings.logic(script(scenario, entry, folder).map_err(bad)?))
+    Ok(settings.logic(script(scenario, entry, directory).map_err(bad)?))
 }
 
-fn script(scenario: &Scenario, entry: &Jobs, folder: &Path) -> Result<JobScript, String> {
+fn script(scenario: &Scenario, entry: &Jobs, directory: &Path) -> Result<JobScript, String> {
     let mut validator = validator(&Config::default());
-    let sources = sources::collect(folder, &entry.files, &entry.definitions)?;
+    let sources = sources::collect(directory, &entry.files, &entry.definitions)?;
     if let Some(other) = sources.iter().find(|source| !source.is_job()) {
         return Err(other.error("a job has a \"name\" and no \"id\": list apps in `apps`"));
     }
@@ -90,7 +90,7 @@ fn script(scenario: &Scenario, entry: &Jobs, folder: &Path) -> Result<JobScript,
         let AppStep::Deploy(step) = step else {
             continue;
         };
-        let mut sources = sources::collect(folder, &step.files, &step.definitions)?;
+        let mut sources = sources::collect(directory, &step.files, &step.definitions)?;
         sources::check_step(scenario, &sources, &step.behave)?;
         sources.retain(Source::is_job);
         if !sources.is_empty() {

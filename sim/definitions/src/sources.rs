@@ -61,13 +61,17 @@ fn read(path: &Path) -> Result<Vec<Value>, String> {
     }
 }
 
-/// The definitions of `files`, which are relative to `folder`, and then the inline ones.
+/// The definitions of `files`, which are relative to `directory`, and then the inline ones.
 ///
 /// # Errors
 /// If a file cannot be read, or is neither JSON nor YAML.
-pub fn collect(folder: &Path, files: &[String], inline: &[Value]) -> Result<Vec<Source>, String> {
+pub fn collect(
+    directory: &Path,
+    files: &[String],
+    inline: &[Value],
+) -> Result<Vec<Source>, String> {
     let mut documents = Vec::new();
-    for path in files.iter().map(|file| folder.join(file)) {
+    for path in files.iter().map(|file| directory.join(file)) {
         let origin = path.display().to_string();
         let all = read(&path).map_err(|why| format!("{origin}: {why}"))?;
         documents.extend(all.into_iter().map(|json| (origin.clone(), json)));

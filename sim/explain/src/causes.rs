@@ -2,7 +2,7 @@
 //!
 //! There are four kinds of links:
 //! - An input follows from the event that sent the message, set the timer or began the write.
-//! - A time-out follows from the fault that has kept the other node silent.
+//! - A timeout follows from the fault that has kept the other node silent.
 //! - Offers, timers and writes only permit a node to act. Then the cause is the last event on that
 //!   node about the same task.
 //! - A node that repeats the state of a task does so because of the event in which it stored it.

@@ -38,10 +38,10 @@ proptest::proptest! {
 
 #[test]
 fn the_bug_of_primary_shrinks_to_one_long_fault() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let drawn = scenarios("scheduler: { logic: primary }");
     let result = TestRunner::new(fixed(500)).run(&drawn, |scenario| {
-        scenario.check(&folder, &schedulers());
+        scenario.check(&directory, &schedulers());
         Ok(())
     });
     let Err(TestError::Fail(why, smallest)) = result else {

@@ -98,8 +98,8 @@ pub struct Behaviour {
     pub never_healthy: bool,
     /// Apps only: the time from its start until it stops answering. It does not exit.
     pub hangs_after: Option<SpanRange>,
-    /// The time from its start until it exits. If absent, a command of only `sleep` and `exit`
-    /// does what it says, and any other app runs for ever. Other jobs need this key.
+    /// The time from its start until it exits. If absent, a command of only `sleep` and `exit` does
+    /// what it says, and any other app runs forever. Other jobs need this key.
     pub runs_for: Option<SpanRange>,
     /// With `runs_for`: the share of the processes that exit with status 1 instead of 0.
     pub fails: Chance,

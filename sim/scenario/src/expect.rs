@@ -145,7 +145,7 @@ pub struct Expect {
     /// For each app, how many instances must serve at every moment, also while faults last. It
     /// applies from the first moment at which so many serve.
     pub serving: BTreeMap<String, u32>,
-    /// For each job, how long after every due time its run must have started.
+    /// For each job, how long after every scheduled time its run must have started.
     pub on_time: BTreeMap<String, Span>,
     /// Jobs of which two processes must never run at the same time.
     pub no_overlap: Vec<String>,

@@ -28,7 +28,7 @@ pub enum OperatorStep {
     Deactivate(Target),
     /// Reactivates agents that were drained or deactivated.
     Reactivate(Target),
-    /// Marks agents as gone for ever.
+    /// Marks agents as gone forever.
     MarkGone(Target),
     /// Schedules a maintenance for the machines of these agents. All earlier schedules are removed.
     Maintenance(Target, MaintenanceWindow),

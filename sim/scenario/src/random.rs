@@ -93,7 +93,7 @@ pub struct Random {
     pub drain: Option<Rate>,
     /// Operators deactivate agents, and reactivate them some time later.
     pub deactivate: Option<Rate>,
-    /// Operators mark agents as gone for ever.
+    /// Operators mark agents as gone forever.
     pub mark_gone: Option<Rate>,
     /// Operators take machines down for maintenance, and up again some time later.
     pub maintenance: Option<Rate>,

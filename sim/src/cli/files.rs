@@ -68,7 +68,7 @@ fn add_yaml_files(
 }
 
 /// Removes the files from which a scenario reads apps or jobs. Any other file that is not a
-/// scenario stays, so that a typing error cannot take a scenario out of the run.
+/// scenario stays, so that a typo cannot take a scenario out of the run.
 fn remove_definitions(files: &mut Vec<PathBuf>) {
     let mut definitions = BTreeSet::new();
     let mut scenarios = BTreeSet::new();

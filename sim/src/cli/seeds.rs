@@ -253,7 +253,7 @@ fn run_many(
             }
             reporter.show_life();
         }
-        // Drop the receiver now: a worker that waits to send its last outcome would wait for ever.
+        // Drop the receiver now: a worker that waits to send its last outcome would wait forever.
         drop(receiver);
     });
     let busy = Duration::from_nanos(busy.into_inner());

@@ -1,7 +1,7 @@
 //! Splits a range of seeds among processes, and adds up their results.
 //!
 //! A shard ends its output with one line for each scenario, which `merge` finds among the others.
-//! So the results need no shared folder: every batch system keeps the output of a job.
+//! So the results need no shared directory: every batch system keeps the output of a job.
 
 use super::args::{MergeArguments, exit_code};
 use super::seeds::run_quietly;

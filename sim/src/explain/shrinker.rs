@@ -26,14 +26,14 @@ pub fn shrink(
     runs: u64,
     go_on: &mut dyn FnMut(&Progress) -> bool,
 ) -> Result<Shrunk, String> {
-    let folder = Path::new(file).parent().unwrap_or(Path::new(""));
+    let directory = Path::new(file).parent().unwrap_or(Path::new(""));
     let mut candidates = Candidates {
         file,
         schedulers,
         plan: None,
         go_on,
     };
-    shrink::shrink(text, folder, seed, runs, &mut candidates)
+    shrink::shrink(text, directory, seed, runs, &mut candidates)
 }
 
 impl Runner for Candidates<'_> {
@@ -56,8 +56,8 @@ impl Runner for Candidates<'_> {
         let event = judged.and_then(|judged| judged.events.last()?.text.split_once(": "));
         let event = event.unwrap_or_default().1;
         let words = without_numbers(&format!("{name}: {found} {event}"));
-        // Simulated users have few messages for many causes. To fail "after 0 due times" is not the
-        // same as to fail after some.
+        // Simulated users have few messages for many causes. To fail "after 0 scheduled times" is
+        // not the same as to fail after some.
         let of_users = outcome.verdict == Verdict::Safety && !is_bug;
         let has_zero = of_users && found.contains(" 0 ") && !found.contains(" 0 more");
         let absences = ["at_least", "probe", "faults,", "operations,"];

@@ -14,7 +14,7 @@ use tepui_core::scheduler::RecoverError;
 type Build = Arc<dyn Fn(Start<'_>) -> Result<Box<dyn Framework>, RecoverError> + Send + Sync>;
 type Configure<T> = Arc<dyn Fn(&Settings) -> Result<T, BadSetting> + Send + Sync>;
 
-/// Reads the definitions of a workload and of its steps. Their files are relative to the folder.
+/// Reads the definitions of a workload and of its steps. Their files are relative to the directory.
 pub type Reader<T> = fn(&Scenario, &T, &Path) -> Result<ReplicatedLogic, BadSetting>;
 
 /// Reads the `cluster.copy` of a scenario that has one.

@@ -209,7 +209,7 @@ impl Run<'_> {
     }
 
     /// Checks that a scheduler still has all of its running tasks in its list. A forgotten task
-    /// would run for ever, and perhaps twice.
+    /// would run forever, and perhaps twice.
     pub(super) fn knows_its_tasks(
         &self,
         node: NodeIndex,

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A client that gets no answer appends a new value after this time. Otherwise a lost answer would
-/// stop the client for ever.
+/// stop the client forever.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// The state of all clients.

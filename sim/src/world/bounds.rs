@@ -1,5 +1,5 @@
 //! Limits the number of events in a run. A run would never end if a state machine requested a tick
-//! for the current time again and again, or if two nodes answered each other for ever.
+//! for the current time repeatedly, or if two nodes answered each other forever.
 
 use super::{Event, World};
 use crate::net::Side;

@@ -154,17 +154,17 @@ where
 }
 
 impl Scenario {
-    /// Writes the scenario to a file in `folder`, and runs it with [`author::check`]. The file
+    /// Writes the scenario to a file in `directory`, and runs it with [`author::check`]. The file
     /// stays only if the run fails.
     ///
     /// # Panics
     /// If the run fails, with the cause and the command that repeats it, or if the file cannot be
     /// written.
-    pub fn check(&self, folder: impl AsRef<Path>, schedulers: &Schedulers) {
+    pub fn check(&self, directory: impl AsRef<Path>, schedulers: &Schedulers) {
         let file = tempfile::Builder::new()
             .prefix("scenario-")
             .suffix(".yaml")
-            .tempfile_in(folder)
+            .tempfile_in(directory)
             .and_then(|file| Ok(file.keep()?.1))
             .and_then(|file| fs::write(&file, self.to_string()).map(|()| file))
             .unwrap_or_else(|why| panic!("cannot write the scenario: {why}"));

@@ -1,4 +1,4 @@
-//! Tests that a run without progress fails instead of continuing for ever.
+//! Tests that a run without progress fails instead of continuing forever.
 
 use tepui_sim::framework::Schedulers;
 use tepui_sim::run::{Options, Plan, Run, Verdict};

@@ -9,9 +9,9 @@ const SEEDS: u64 = 3;
 
 fn scenarios(under: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    let entries = std::fs::read_dir(under).expect("the folder of scenarios is there");
+    let entries = std::fs::read_dir(under).expect("the directory of scenarios is there");
     for entry in entries {
-        let path = entry.expect("a folder can be read").path();
+        let path = entry.expect("a directory can be read").path();
         if path.is_dir() {
             found.extend(scenarios(&path));
         } else if path

@@ -88,7 +88,7 @@ pub(super) fn listed(names: &[JobName], separator: &str) -> String {
 /// What starts a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Trigger {
-    /// Its due times.
+    /// Its scheduled times.
     Schedule(Schedule),
     /// It starts once each time that all these jobs have ended as [`Job::after`] requires.
     Parents(BTreeSet<JobName>),
@@ -132,7 +132,7 @@ pub enum After {
     Any,
 }
 
-/// What happens to due times that could not start within their windows.
+/// What happens to scheduled times that could not start within their windows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CatchUp {
     /// They are recorded as missed or skipped.
@@ -196,7 +196,7 @@ pub struct Job {
     pub executor_flags: String,
     /// The data that a custom executor receives. If it is empty, it receives `command`.
     pub task_data: String,
-    /// How late a due time may still start.
+    /// How late a scheduled time may still start.
     pub epsilon: Duration,
     /// How many more attempts a run gets after its first one has failed.
     pub retries: u32,
@@ -204,7 +204,7 @@ pub struct Job {
     pub retry_delay: Option<Duration>,
     /// An attempt is killed after it has run for this long. Above zero.
     pub time_limit: Option<Duration>,
-    /// What happens to due times whose windows have ended.
+    /// What happens to scheduled times whose windows have ended.
     pub catch_up: CatchUp,
     /// What happens to a run whose agent is unreachable.
     pub on_lost: OnLost,

@@ -19,7 +19,7 @@ use thiserror::Error;
 pub enum Request {
     /// Creates or replaces jobs: all of them, or none. They may be each other's parents, in any
     /// order. A replaced job keeps its counters, its history and its open runs. It also keeps its
-    /// next due time if the schedule is the same, or is a text that was shown for it.
+    /// next scheduled time if the schedule is the same, or is a text that was shown for it.
     Post(Vec<Post>),
     /// Deletes a job and kills its tasks. A child with further parents loses only this one.
     Delete { name: JobName, orphans: Orphans },
@@ -169,9 +169,9 @@ pub enum Output {
         attempt: Attempt,
         at: Wall,
     },
-    /// A run or a series of due times has its result.
+    /// A run or a series of scheduled times has its result.
     Ended { job: Arc<Job>, record: Arc<Record> },
-    /// The next due times of so many jobs were computed with newer zone rules than this build has.
-    /// They stand. Later ones follow this build's rules, so this instance should be upgraded.
+    /// The next scheduled times of so many jobs were computed with newer zone rules than this build
+    /// has. They stand. Later ones follow this build's rules, so this instance should be upgraded.
     OlderZoneRules { stored: String, jobs: usize },
 }

@@ -11,15 +11,15 @@ use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::time::Wall;
 use tepui_workload::Agent;
 
-/// For each ancestor without parents, the due time of its run that led to this one.
+/// For each ancestor without parents, the scheduled time of its run that led to this one.
 pub(crate) type Round = BTreeMap<JobName, Wall>;
 
 /// Why a run exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Cause {
-    /// A due time of the schedule.
+    /// A scheduled time of the schedule.
     Schedule,
-    /// A due time whose window had ended, by the job's [`crate::CatchUp`].
+    /// A scheduled time whose window had ended, by the job's [`crate::CatchUp`].
     CatchUp,
     /// All parents have ended as the job requires.
     Parents,
@@ -28,7 +28,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// Whether the run stands for a due time of the schedule.
+    /// Whether the run stands for a scheduled time of the schedule.
     #[must_use]
     pub fn is_scheduled(self) -> bool {
         matches!(self, Cause::Schedule | Cause::CatchUp)
@@ -40,7 +40,7 @@ impl Cause {
 pub struct Run {
     /// Unique within the job.
     pub id: u64,
-    /// The due time, or the time at which the parents or a user caused the run.
+    /// The scheduled time, or the time at which the parents or a user caused the run.
     pub due: Wall,
     /// Why the run exists.
     pub cause: Cause,
@@ -113,7 +113,7 @@ pub enum Phase {
 /// One task of a run. Its output is in that task's sandbox, on that agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempt {
-    /// `ct:DUE:NUMBER:NAME:ARGUMENTS`, with the run's due time in milliseconds.
+    /// `ct:DUE:NUMBER:NAME:ARGUMENTS`, with the run's scheduled time in milliseconds.
     pub task_id: TaskId,
     /// The task's agent.
     pub agent_id: AgentId,
@@ -166,16 +166,17 @@ pub enum Ending {
     Lost,
 }
 
-/// The stored result of a run, or of consecutive due times that did not run for the same reason.
+/// The stored result of a run, or of consecutive scheduled times that did not run for the same
+/// reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// The [`Run::id`]. Due times that had no run take one id each, from this one on.
+    /// The [`Run::id`]. Scheduled times that had no run take one id each, from this one on.
     pub id: u64,
-    /// The first due time.
+    /// The first scheduled time.
     pub due: Wall,
-    /// The last due time; equal to `due` if `count` is 1.
+    /// The last scheduled time; equal to `due` if `count` is 1.
     pub last_due: Wall,
-    /// How many due times have this result. More than 1 only if they were missed or skipped.
+    /// How many scheduled times have this result. More than 1 only if they were missed or skipped.
     pub count: u64,
     /// Why the run existed.
     pub cause: Cause,
@@ -187,7 +188,7 @@ pub struct Record {
     pub attempts: Vec<Attempt>,
 }
 
-/// The result of a run or a due time.
+/// The result of a run or a scheduled time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
     /// An attempt succeeded, or a user marked the job as successful.
@@ -200,7 +201,7 @@ pub enum Outcome {
     Skipped(Skipped),
 }
 
-/// Why a due time was missed.
+/// Why a scheduled time was missed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Missed {
     /// No offer had the resources and met the constraints. The text has the details.
@@ -211,7 +212,7 @@ pub enum Missed {
     LaunchLost,
 }
 
-/// Why a run or a due time was skipped.
+/// Why a run or a scheduled time was skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Skipped {
     /// An earlier run was open during the whole window.

@@ -29,9 +29,9 @@ pub struct JobStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct State {
     pub(crate) cursor: Option<Cursor>,
-    /// The latest due time that was spent, of this schedule or an earlier one.
+    /// The latest scheduled time that was spent, of this schedule or an earlier one.
     pub(crate) last_due: Option<Wall>,
-    /// How many due times were spent, of all schedules that the job has had.
+    /// How many scheduled times were spent, of all schedules that the job has had.
     pub(crate) spent: u64,
     /// How many of them have a result.
     pub(crate) resolved: u64,
@@ -59,7 +59,7 @@ pub(crate) struct Mark {
     pub(crate) last: Round,
 }
 
-/// Bounds for task ids: none has a later due time, and all have lower numbers.
+/// Bounds for task ids: none has a later scheduled time, and all have lower numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UsedIds {
     pub(crate) due: Wall,
@@ -161,7 +161,7 @@ impl JobStatus {
         self.state.totals
     }
 
-    /// What is left of the schedule: `R(runs left)/(next due time)/PERIOD`, or the cron line.
+    /// What is left of the schedule: `R(runs left)/(next scheduled time)/PERIOD`, or the cron line.
     /// Posting this text changes nothing. `None` if the job has no schedule.
     #[must_use]
     pub fn schedule_text(&self) -> Option<String> {
@@ -175,8 +175,8 @@ impl JobStatus {
         self.calendar.as_ref()
     }
 
-    /// The due times that are not spent, in order. The first one is in the past while it waits for
-    /// an earlier run. The iterator may have no end.
+    /// The scheduled times that are not spent, in order. The first one is in the past while it
+    /// waits for an earlier run. The iterator may have no end.
     pub fn next_runs(&self) -> impl Iterator<Item = Wall> + use<'_> {
         let position = self.position().into_iter();
         position.flat_map(|(calendar, cursor)| calendar.remaining(cursor.clone()))
@@ -188,21 +188,22 @@ impl JobStatus {
         self.state.cursor.as_ref()?.next
     }
 
-    /// How many due times are left; `None` if there is no limit, or no schedule.
+    /// How many scheduled times are left; `None` if there is no limit, or no schedule.
     #[must_use]
     pub fn runs_left(&self) -> Option<u64> {
         let (calendar, cursor) = self.position()?;
         calendar.runs_left(cursor)
     }
 
-    /// Whether the job has a schedule, and every due time of it has a result.
+    /// Whether the job has a schedule, and every scheduled time of it has a result.
     #[must_use]
     pub fn is_used_up(&self) -> bool {
         let is_open = self.state.runs.iter().any(|run| run.cause.is_scheduled());
         self.calendar.is_some() && self.next_run().is_none() && !is_open
     }
 
-    /// The version of the zone rules that computed the next due time; `None` without a named zone.
+    /// The version of the zone rules that computed the next scheduled time; `None` without a named
+    /// zone.
     #[must_use]
     pub fn zone_rules(&self) -> Option<&str> {
         let version = self.state.cursor.as_ref()?.zone_rules.as_str();
@@ -220,7 +221,7 @@ impl JobStatus {
         self.history.iter().rev()
     }
 
-    /// The result of the latest run that ended. Missed and skipped due times do not count.
+    /// The result of the latest run that ended. Missed and skipped scheduled times do not count.
     #[must_use]
     pub fn last_result(&self) -> LastResult {
         let counters = &self.state.counters;
@@ -282,11 +283,11 @@ impl JobStatus {
 pub enum Waiting {
     /// The job is disabled.
     Disabled,
-    /// Every due time has a result.
+    /// Every scheduled time has a result.
     UsedUp,
     /// The job runs only on request.
     Request,
-    /// The next due time has not come.
+    /// The next scheduled time has not come.
     DueTime(Wall),
     /// These parents have not ended as required in this round.
     Parents(Vec<JobName>),
@@ -296,7 +297,7 @@ pub enum Waiting {
     Offer(String),
     /// A run waits for its next attempt until `at`. `failure` describes the end of the last one.
     Retry { at: Wall, failure: Option<String> },
-    /// The run or due time of this time waits for an earlier run to end.
+    /// The run or scheduled time of this time waits for an earlier run to end.
     EarlierRun(Wall),
     /// The agent prepares the task, for example by pulling its image.
     Start { task_id: TaskId, hostname: String },
@@ -312,7 +313,7 @@ impl fmt::Display for Waiting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Waiting::Disabled => f.write_str("the job is disabled"),
-            Waiting::UsedUp => f.write_str("the schedule has no more due times"),
+            Waiting::UsedUp => f.write_str("the schedule has no more scheduled times"),
             Waiting::Request => f.write_str("the job runs only on request"),
             Waiting::DueTime(at) => write!(f, "the next run is due at {}", format_utc(*at)),
             Waiting::Parents(parents) => {

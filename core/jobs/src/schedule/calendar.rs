@@ -1,4 +1,4 @@
-//! The due times of a schedule.
+//! The scheduled times of a schedule.
 
 use super::iso::{Repeat, Start};
 use super::zone::{self, Zone, Zones, zone_rules_version};
@@ -8,7 +8,7 @@ use alloc::string::{String, ToString};
 use serde::{Deserialize, Serialize};
 use tepui_core::time::Wall;
 
-/// A schedule with everything that is needed to compute its due times.
+/// A schedule with everything that is needed to compute its scheduled times.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Calendar {
     rule: Rule,
@@ -19,14 +19,14 @@ pub struct Calendar {
     posted: Wall,
 }
 
-/// A position in a calendar: the first due time that is not spent. This is what is stored.
+/// A position in a calendar: the first scheduled time that is not spent. This is what is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Cursor {
     /// When the schedule was posted.
     pub(crate) posted: Wall,
-    /// How many due times are spent.
+    /// How many scheduled times are spent.
     pub(crate) index: u64,
-    /// `None` if all due times are spent.
+    /// `None` if all scheduled times are spent.
     pub(crate) next: Option<Wall>,
     /// The zone's offset at `next` in milliseconds, by the rules that computed it; else 0.
     pub(super) offset: i64,
@@ -34,7 +34,7 @@ pub(crate) struct Cursor {
     pub(crate) zone_rules: String,
 }
 
-/// Consecutive due times that were spent together.
+/// Consecutive scheduled times that were spent together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Spent {
     pub(crate) first: Wall,
@@ -84,7 +84,7 @@ impl Calendar {
         Calendar::load(schedule, cursor.posted, cursor.offset, zones)
     }
 
-    /// The due times at or after `from`, in order.
+    /// The scheduled times at or after `from`, in order.
     pub fn due_times(&self, from: Wall) -> impl Iterator<Item = Wall> + use<'_> {
         let mut cursor = self.begin();
         match self.rule {
@@ -108,7 +108,7 @@ impl Calendar {
         core::iter::from_fn(move || self.spend_one(&mut cursor))
     }
 
-    /// The cursor at the first due time.
+    /// The cursor at the first scheduled time.
     pub(crate) fn begin(&self) -> Cursor {
         let mut cursor = Cursor {
             posted: self.posted,
@@ -125,7 +125,7 @@ impl Calendar {
         cursor
     }
 
-    /// Spends the next due time, and returns it.
+    /// Spends the next scheduled time, and returns it.
     pub(crate) fn spend_one(&self, cursor: &mut Cursor) -> Option<Wall> {
         let due = cursor.next?;
         let index = cursor.index + 1;
@@ -137,7 +137,7 @@ impl Calendar {
         Some(due)
     }
 
-    /// Spends all due times before `until`. The time that this takes does not grow with their
+    /// Spends all scheduled times before `until`. The time that this takes does not grow with their
     /// number.
     pub(crate) fn spend_before(&self, cursor: &mut Cursor, until: Wall) -> Option<Spent> {
         let first = cursor.next.filter(|next| *next < until)?;
@@ -160,7 +160,8 @@ impl Calendar {
     }
 
     /// Applies this build's zone rules to a stored cursor if they are newer than the cursor's.
-    /// Returns whether the next due time moved. It stays the same run, so none is doubled or lost.
+    /// Returns whether the next scheduled time moved. It stays the same run, so none is doubled or
+    /// lost.
     pub(crate) fn adopt_newer_rules(&self, cursor: &mut Cursor) -> bool {
         let is_newer = self.has_named_zone && cursor.zone_rules.as_str() < zone_rules_version();
         let Some(stored) = cursor.next.filter(|_| is_newer) else {
@@ -174,7 +175,8 @@ impl Calendar {
         cursor.next != Some(stored)
     }
 
-    /// What is left of `schedule`, as Chronos shows it: `R(runs left)/(next due time)/PERIOD`.
+    /// What is left of `schedule`, as Chronos shows it: `R(runs left)/(next scheduled
+    /// time)/PERIOD`.
     pub(crate) fn show(&self, schedule: &Schedule, cursor: &Cursor) -> String {
         let Rule::Repeat(repeat) = &self.rule else {
             return schedule.text.clone();

@@ -1,12 +1,13 @@
 //! When a job is due: ISO 8601 repeats and cron lines, in a time zone.
 //!
 //! A [`Schedule`] is what the user wrote. A [`Calendar`] adds the zone's rules and the time of the
-//! post, and computes due times. A [`Cursor`] is the first due time that is not spent yet.
+//! post, and computes scheduled times. A [`Cursor`] is the first scheduled time that is not spent
+//! yet.
 //!
-//! Due time `k` of `Rn/START/PERIOD` is `START + k x PERIOD`, always counted from the first start.
-//! Years, months, weeks and days are added to the local date; hours, minutes and seconds are real
-//! time. A local time that does not exist moves forward by the gap. Of a local time that exists
-//! twice, the first counts.
+//! Scheduled time `k` of `Rn/START/PERIOD` is `START + k x PERIOD`, always counted from the first
+//! start. Years, months, weeks and days are added to the local date; hours, minutes and seconds are
+//! real time. A local time that does not exist moves forward by the gap. Of a local time that
+//! exists twice, the first counts.
 
 mod calendar;
 mod cron;
@@ -85,7 +86,7 @@ impl Schedule {
     /// START is the time at which the job is posted.
     ///
     /// `zone` is a name such as `Europe/Berlin`, or empty. With a zone, START is a local time
-    /// there, whatever offset it has. Without one, START's offset holds for ever; UTC is the
+    /// there, whatever offset it has. Without one, START's offset holds forever; UTC is the
     /// default.
     ///
     /// # Errors
@@ -118,7 +119,7 @@ impl Schedule {
         Ok(schedule)
     }
 
-    /// Whether the text has no START, so that the first due time is that of the post.
+    /// Whether the text has no START, so that the first scheduled time is that of the post.
     pub(crate) fn starts_at_post(&self) -> bool {
         matches!(self.rule, Rule::Repeat(_)) && self.text.contains("//")
     }

@@ -24,7 +24,7 @@ fn calendar(text: &str, zone: &str) -> Calendar {
     Calendar::new(&schedule, at("2026-01-01T00:00Z"))
 }
 
-/// Asserts the due times from the first of `expected` on, which are in UTC.
+/// Asserts the scheduled times from the first of `expected` on, which are in UTC.
 #[track_caller]
 fn assert_due(text: &str, zone: &str, expected: &str) {
     let expected: Vec<Wall> = expected.split(' ').map(at).collect();

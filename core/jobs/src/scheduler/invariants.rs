@@ -10,7 +10,7 @@ use tepui_core::invariant::{Cost, Invariant};
 pub(super) const INVARIANTS: &[Invariant<Jobs>] = &[
     Invariant {
         id: "jobs.never-early",
-        why: "No task is launched before its due time.",
+        why: "No task is launched before its scheduled time.",
         cost: Cost::Linear,
         holds: |jobs| each_run(jobs, "was launched early", |_, run| !is_early(run)),
     },
@@ -31,10 +31,10 @@ pub(super) const INVARIANTS: &[Invariant<Jobs>] = &[
     },
     Invariant {
         id: "jobs.never-silent",
-        why: "Each due time that is spent has exactly one result or one open run.",
+        why: "Each scheduled time that is spent has exactly one result or one open run.",
         cost: Cost::Linear,
         holds: |jobs| {
-            each_job(jobs, "has lost or doubled a due time", |status| {
+            each_job(jobs, "has lost or doubled a scheduled time", |status| {
                 let open = status.runs().iter().filter(|run| run.cause.is_scheduled());
                 status.state.resolved.saturating_add(open.count() as u64) == status.state.spent
             })
@@ -42,7 +42,7 @@ pub(super) const INVARIANTS: &[Invariant<Jobs>] = &[
     },
     Invariant {
         id: "jobs.never-asleep",
-        why: "A job with a due time ahead has a timer, or waits for a task to end.",
+        why: "A job with a scheduled time ahead has a timer, or waits for a task to end.",
         cost: Cost::Linear,
         holds: |jobs| each_job(jobs, "would never wake", |status| is_awake(jobs, status)),
     },

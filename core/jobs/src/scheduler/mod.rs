@@ -221,7 +221,7 @@ impl Jobs {
     }
 
     /// Changes one job; `None` if it does not exist. Time is applied to the job before the change,
-    /// so that due times which have passed get their results by the state that held then.
+    /// so that scheduled times which have passed get their results by the state that held then.
     fn edit<T>(
         &mut self,
         name: &JobName,

@@ -17,7 +17,8 @@ use tepui_workload::{Census, Constraint, Demand, Needs, Pool, SecretVersions, Wa
 /// How many agents an explanation examines.
 const EXPLAINED_AGENTS_MAX: usize = 200;
 
-/// A waiting run. The order is that of launches: high priority first, then the oldest due time.
+/// A waiting run. The order is that of launches: high priority first, then the oldest scheduled
+/// time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Ticket {
     is_ordinary: bool,

@@ -29,7 +29,7 @@ pub struct Metrics {
     pub retries: u64,
     /// How many first attempts have started.
     pub starts: u64,
-    /// How long after their due times they were reported as running, in sum.
+    /// How long after their scheduled times they were reported as running, in sum.
     pub lateness_sum: Duration,
     /// The longest of these times.
     pub lateness_max: Duration,

@@ -119,7 +119,7 @@ impl Jobs {
             return;
         }
         let name = spec::job_of(task_id);
-        // Due times that have waited for this task get their results while it still counts.
+        // Scheduled times that have waited for this task get their results while it still counts.
         name.as_ref().map(|name| self.edit(name, step, |_| ()));
         match state.is_over() {
             true => self.leftovers.remove_task(task_id, step),

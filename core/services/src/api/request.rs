@@ -34,7 +34,7 @@ pub enum Request {
     },
     /// Ends a deployment where it is, and undoes nothing.
     Cancel(DeploymentId),
-    /// Ends the back-off of an app.
+    /// Ends the backoff of an app.
     ResetDelay(PathId),
     /// Stores a URL that receives all events.
     Subscribe(String),

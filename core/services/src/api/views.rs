@@ -83,9 +83,9 @@ pub struct QueueEntry {
     pub definition: Arc<Definition>,
     /// How many tasks are missing.
     pub count: usize,
-    /// What is left of the back-off; zero if there is none.
+    /// What is left of the backoff; zero if there is none.
     pub delay_left: Duration,
-    /// What happened to the offers. Its sentence also covers back-off and dependencies.
+    /// What happened to the offers. Its sentence also covers backoff and dependencies.
     pub explanation: Explanation,
 }
 
@@ -100,7 +100,7 @@ pub struct Statistics {
     pub deployments: usize,
     /// The tasks of all apps.
     pub tasks: Counts,
-    /// The tasks that wait for an offer or for the end of a back-off.
+    /// The tasks that wait for an offer or for the end of a backoff.
     pub waiting: usize,
     /// The tasks that this leader has launched.
     pub launched: u64,

@@ -9,8 +9,8 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::resources::Scalar;
 use tepui_workload::{
-    Container, ContainerKind, Fetch, LinuxInfo, ResourceLimits, SharedFolder, TaskAmounts, Volume,
-    VolumeSource,
+    Container, ContainerKind, Fetch, LinuxInfo, ResourceLimits, SharedDirectory, TaskAmounts,
+    Volume, VolumeSource,
 };
 
 /// What a pod has beyond its [`App`].
@@ -76,7 +76,7 @@ pub struct PodVolume {
 /// What a volume of a pod contains.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PodVolumeSource {
-    /// A folder that is empty when an instance starts.
+    /// A directory that is empty when an instance starts.
     Ephemeral,
     /// An absolute path of the host.
     Host(String),
@@ -177,21 +177,21 @@ impl Pod {
     }
 
     /// What a container mounts of the executor's sandbox.
-    pub(crate) fn folders_of(&self, index: usize) -> Vec<SharedFolder> {
-        let folder = |(mount, source): (&PodMount, &PodVolumeSource)| {
+    pub(crate) fn directories_of(&self, index: usize) -> Vec<SharedDirectory> {
+        let directory = |(mount, source): (&PodMount, &PodVolumeSource)| {
             let name = match source {
                 // No name of a volume has a dot, so this is never the path of a persistent one.
                 PodVolumeSource::Ephemeral => format!("volume.{}", mount.volume),
                 PodVolumeSource::Persistent => mount.volume.clone(),
                 PodVolumeSource::Host(_) | PodVolumeSource::Secret(_) => return None,
             };
-            Some(SharedFolder {
+            Some(SharedDirectory {
                 name,
                 container_path: mount.path.clone(),
                 read_only: mount.read_only,
             })
         };
-        self.mounts_of(index).filter_map(folder).collect()
+        self.mounts_of(index).filter_map(directory).collect()
     }
 }
 
@@ -229,7 +229,7 @@ impl App {
     }
 
     /// One container of this app's `pod` as an app of its own, so that the same rules and the same
-    /// translation apply to both. It lacks [`Pod::folders_of`].
+    /// translation apply to both. It lacks [`Pod::directories_of`].
     pub(crate) fn member(&self, pod: &Pod, index: usize) -> App {
         let (own, ports) = (&pod.containers[index], pod.ports_of(index));
         let own_check = |check: &HealthCheck| HealthCheck {

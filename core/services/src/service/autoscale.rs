@@ -19,7 +19,7 @@ use tepui_core::time::{Now, Time};
 
 const FRESH: Duration = Duration::from_secs(20);
 /// For how long a load balancer that had traffic counts as missing. HAProxy goes on without the
-/// process that reports for it, but a retired one must not keep the instances for ever.
+/// process that reports for it, but a retired one must not keep the instances forever.
 const SILENT_MAX: Duration = Duration::from_secs(3600);
 /// With more load balancers than this, silent ones are forgotten at once.
 const REPORTERS_MAX: usize = 200;

@@ -48,7 +48,7 @@ pub(super) fn elapsed(then: Wall, now: Now) -> Duration {
 }
 
 impl Service {
-    /// What is left of the back-off for the tasks that are launched next.
+    /// What is left of the backoff for the tasks that are launched next.
     pub(super) fn delay_left(&self, now: Now) -> Duration {
         if self.is_held() && !self.is_refilling && self.is_previous_delayed(now) {
             return Duration::ZERO;
@@ -56,7 +56,7 @@ impl Service {
         self.whole_delay_left(now)
     }
 
-    /// Whether a back-off is running that a task of an earlier version has caused.
+    /// Whether a backoff is running that a task of an earlier version has caused.
     pub(super) fn is_previous_delayed(&self, now: Now) -> bool {
         let Some((failure, config)) = self.last_failure.as_ref().zip(self.config()) else {
             return false;

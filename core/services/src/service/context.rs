@@ -27,7 +27,7 @@ pub enum Timer {
     Task(TaskId),
     /// The next probe.
     Check(TaskId, CheckId),
-    /// The end of an app's back-off.
+    /// The end of an app's backoff.
     Delay(PathId),
     /// The next look at an app on every agent that is being deployed.
     Vacancies(PathId),

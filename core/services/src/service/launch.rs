@@ -67,7 +67,7 @@ impl Service {
         });
         let place = (queued.since, self.id.clone());
         let has_grown = core::mem::replace(&mut queued.requested, self.missing) < self.missing;
-        // During a back-off the offers are left to others, unless vacant agents need them.
+        // During a backoff the offers are left to others, unless vacant agents need them.
         if !can_start || (is_delayed && self.vacancies.is_empty()) {
             cx.shared.queue.remove(&place);
         } else if cx.shared.queue.insert(place) || is_new || is_woken || has_grown {

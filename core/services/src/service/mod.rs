@@ -72,7 +72,7 @@ pub struct Service {
     /// The action that a deployment waits for, and when it began.
     action: Option<(ActionKind, Time)>,
     tasks: TaskSet,
-    /// How many tasks may be launched now, apart from the back-off.
+    /// How many tasks may be launched now, apart from the backoff.
     missing: usize,
     /// Set while tasks are missing, and always for an app on every agent.
     queued: Option<Box<Queued>>,

@@ -80,7 +80,7 @@ pub(super) fn group(task: &Task, config: &Config) -> Option<GroupSpec> {
             task_id,
             spec,
             amounts: own.amounts,
-            folders: pod.folders_of(index),
+            directories: pod.directories_of(index),
         }
     };
     Some(GroupSpec {

@@ -13,7 +13,7 @@ use core::time::Duration;
 use tepui_core::time::Now;
 use tepui_workload::Demand;
 
-/// A launch counts as a retry until the longest back-off plus this time after a failure.
+/// A launch counts as a retry until the longest backoff plus this time after a failure.
 const RETRY_WITHIN: Duration = Duration::from_secs(60);
 
 fn tasks(count: usize) -> String {

@@ -244,7 +244,7 @@ impl Bench {
             self.node
                 .handle(self.now, Input::Persisted { up_to }, &mut self.fx);
         }
-        panic!("the agent writes for ever");
+        panic!("the agent writes forever");
     }
 
     pub fn persist_all(&mut self) -> Vec<Effect> {

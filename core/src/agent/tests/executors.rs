@@ -51,7 +51,7 @@ fn an_executor_that_does_not_register_in_time_is_destroyed() {
     bench.master(peer, ToAgent::Ping { registered: true });
     let said = bench.advance(Duration::from_secs(61));
     assert_eq!(destroyed(&said), core::slice::from_ref(&container));
-    // The agent destroys the container again and again until it has exited.
+    // The agent destroys the container repeatedly until it has exited.
     let said = bench.advance(Duration::from_secs(10));
     assert_eq!(destroyed(&said), core::slice::from_ref(&container));
     let said = bench.exited(&container, Some(137));

@@ -71,8 +71,8 @@ impl MasterNode {
     /// A follower requests the leadership. `attempt` contains its count of stranded agents.
     pub(super) fn on_request(&mut self, from: MasterId, attempt: u64, out: &mut Out<'_>) {
         let (stranded, warned) = (attempt as u32, &mut self.handover.warned);
-        // Agents that this leader refuses, or is too busy to answer, are redirected again and again
-        // too. Another leader would not help them, and without an answer no follower takes over.
+        // Agents that this leader refuses, or is too busy to answer, are redirected repeatedly too.
+        // Another leader would not help them, and without an answer no follower takes over.
         if 2 * warned.registrations.repeated() >= stranded as usize {
             return;
         }

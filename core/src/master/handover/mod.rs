@@ -152,7 +152,7 @@ impl MasterNode {
         let handover = &mut self.handover;
         handover.redirected.forget(now, 2 * round);
         let census = handover.redirected.count(&self.registry);
-        // The pause varies, so that the requests of two followers do not coincide again and again.
+        // The pause varies, so that the requests of two followers do not coincide repeatedly.
         let next = now + self.rng.between(COUNT_EVERY / 2, COUNT_EVERY);
         handover.count_at = (handover.redirected.agents() > 0).then_some(next);
         if census.stranded == 0 {

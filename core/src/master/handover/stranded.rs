@@ -1,7 +1,7 @@
 //! Counts the agents that reach a follower but not the leader.
 //!
 //! An agent without a leader sends its registration to each master in turn, and followers redirect
-//! it. So an agent that a follower redirects again and again does not reach the leader.
+//! it. So an agent that a follower redirects repeatedly does not reach the leader.
 
 use crate::ids::AgentId;
 use crate::message::agent::{AgentRun, ToMaster};

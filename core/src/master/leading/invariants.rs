@@ -17,8 +17,7 @@ use alloc::vec::Vec;
 pub const INVARIANTS: &[Invariant<Leading>] = &[
     Invariant {
         id: "master.missing-agents-are-timed",
-        why: "While agents are missing after an election, the time-out for their return is \
-              running.",
+        why: "While agents are missing after an election, the timeout for their return is running.",
         cost: Cost::Constant,
         holds: missing_agents_are_timed,
     },
@@ -44,15 +43,15 @@ pub const INVARIANTS: &[Invariant<Leading>] = &[
     },
     Invariant {
         id: "master.absent-frameworks-are-timed",
-        why: "A framework whose scheduler is away has a running failover time-out or a pending \
-              change in the registry; a subscribed one has neither, and gets heartbeats.",
+        why: "A framework whose scheduler is away has a running failover timeout or a pending \
+                 change in the registry; a subscribed one has neither, and gets heartbeats.",
         cost: Cost::Linear,
         holds: absent_frameworks_are_timed,
     },
     Invariant {
         id: "master.ended-frameworks-stay-so",
-        why: "No later leader accepts a framework that was torn down or whose failover time-out \
-              expired.",
+        why: "No later leader accepts a framework that was torn down or whose failover \
+                 timeout expired.",
         cost: Cost::Linear,
         holds: |leading| leading.frameworks.ends_are_final(),
     },

@@ -451,7 +451,7 @@ impl Notice {
                     counted(tasks, "task")
                 )
             }
-            Notice::AgentGone { agent_id } => write!(f, "agent {agent_id} is gone for ever"),
+            Notice::AgentGone { agent_id } => write!(f, "agent {agent_id} is gone forever"),
             Notice::AgentRemoved { agent_id } => write!(f, "agent {agent_id} is removed"),
             Notice::AgentMarked { agent_id, mark } => {
                 let now = match mark.map(|mark| mark.drain.map(|drain| drain.state)) {

@@ -1,4 +1,4 @@
-//! Every limit and time-out of the log and its election.
+//! Every limit and timeout of the log and its election.
 
 use super::membership::{Membership, MembershipError};
 use crate::ids::MasterId;

@@ -1,5 +1,5 @@
-//! The replicated log: Multi-Paxos over positions (Lamport, "Paxos Made Simple", 2001, section
-//! 3), on which the registry stands.
+//! The replicated log: Multi-Paxos over positions (Lamport, "Paxos Made Simple", 2001, section 3),
+//! on which the registry stands.
 //!
 //! # Story
 //!
@@ -75,8 +75,8 @@
 //!
 //! A lost end is hard to see, because the rest looks intact. Three things show it:
 //!
-//! - *The driver's mark.* After each write the driver notes, outside of the journal's folder, how
-//!   far the journal was durable. A journal that ends before its mark lost its end
+//! - *The driver's mark.* After each write the driver notes, outside of the journal's directory,
+//!   how far the journal was durable. A journal that ends before its mark lost its end
 //!   ([`Recovered::damage`]).
 //! - *What peers have seen.* Every message that confirms a write carries the number of records that
 //!   the sender's incarnation has made durable, and the receiver stores it. After a restart, a
@@ -112,9 +112,9 @@
 //!    that chose M3.
 //!
 //!    A leader that proposed M2 and M3 itself, at its ballot `b`, continues. At lower ballots,
-//!    nothing was chosen after M2: to propose there, a coordinator must have learned M2, which was
-//!    first chosen at `b`, and only then asked a majority of M2. That majority shares a master with
-//!    the one that chose M2 at `b`, and this master rejects all ballots below `b`.
+//! nothing was chosen after M2: to propose there, a coordinator must have learned M2, which was
+//! first chosen at `b`, and only then asked a majority of M2. That majority shares a master with
+//! the one that chose M2 at `b`, and this master rejects all ballots below `b`.
 //! 4. *A new master is fenced in and catches up before it is added.* Its number may have had an
 //!    earlier incarnation, whose votes are void from then on. And a new master that never answers
 //!    cannot block the cluster, because it is not counted yet.

@@ -189,7 +189,7 @@ impl Pipeline {
         self.in_flight.iter().map(|batch| batch.resend_at).min()
     }
 
-    /// When the oldest write in flight was issued. The store time-out counts from then.
+    /// When the oldest write in flight was issued. The store timeout counts from then.
     pub fn oldest_issued(&self) -> Option<Time> {
         self.in_flight.front().map(|batch| batch.issued)
     }

@@ -37,8 +37,8 @@ pub const INVARIANTS: &[Invariant<Registry>] = &[
     },
     Invariant {
         id: "registry.framework-ends-are-final",
-        why: "A framework that was torn down, or whose failover time-out expired, is not expected \
-              back.",
+        why: "A framework that was torn down, or whose failover timeout expired, is not \
+                 expected back.",
         cost: Cost::Linear,
         holds: |registry| frameworks::ends_are_final(&registry.frameworks),
     },

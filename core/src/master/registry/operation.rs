@@ -217,7 +217,7 @@ pub enum Reject {
     #[error("framework {0} was removed and stays so")]
     FrameworkRemoved(FrameworkId),
     /// The registry already records the maximum number of absent frameworks.
-    #[error("too many frameworks are absent: the time-out of this one is not stored")]
+    #[error("too many frameworks are absent: the timeout of this one is not stored")]
     TooManyAbsent,
     /// The change of a replicated scheduler is not allowed.
     #[error(transparent)]

@@ -295,8 +295,8 @@ pub const REGISTRAR_INVARIANTS: &[Invariant<Registrar>] = &[
     },
     Invariant {
         id: "registrar.ends-for-good",
-        why: "After a failure, a time-out or an unexpected version, a registrar stores nothing \
-              more.",
+        why: "After a failure, a timeout or an unexpected version, a registrar stores nothing \
+                 more.",
         cost: Cost::Constant,
         holds: |registrar| {
             if registrar.ended && registrar.pending() > 0 {

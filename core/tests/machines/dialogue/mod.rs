@@ -11,12 +11,12 @@ mod registry;
 use std::fs;
 use std::path::Path;
 
-/// Runs every dialogue of a folder, each in a new `World`.
-fn run<World>(folder: &str, start: fn() -> World, say: fn(&mut World, &[&str]) -> String) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
+/// Runs every dialogue of a directory, each in a new `World`.
+fn run<World>(directory: &str, start: fn() -> World, say: fn(&mut World, &[&str]) -> String) {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/machines/dialogue")
-        .join(folder);
-    let mut paths: Vec<_> = fs::read_dir(folder)
+        .join(directory);
+    let mut paths: Vec<_> = fs::read_dir(directory)
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.extension().is_some_and(|extension| extension == "txt"))

@@ -207,8 +207,8 @@ fn a_majority_that_lost_its_disks_waits() {
     }
 }
 
-/// MESOS-7973: again and again, the entries that a follower fetches are truncated before it has
-/// them. The checks detect any gap, and any value that was not chosen.
+/// MESOS-7973: repeatedly, the entries that a follower fetches are truncated before it has them.
+/// The checks detect any gap, and any value that was not chosen.
 #[test]
 fn truncation_during_catch_up_leaves_no_gap() {
     for seed in 0..10 {

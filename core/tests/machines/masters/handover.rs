@@ -16,7 +16,7 @@ fn start() -> (Cluster, MasterId, MasterId) {
     (cluster, leader, follower.unwrap())
 }
 
-/// For half a minute, one agent sends its registration to these masters again and again.
+/// For half a minute, one agent sends its registration to these masters repeatedly.
 fn search(cluster: &mut Cluster, masters: &[MasterId]) {
     for _ in 0..15 {
         for master in masters {

@@ -47,7 +47,7 @@ pub struct LinuxInfo {
     pub shm_mib: Option<u32>,
 }
 
-/// A folder or file that is mounted into a container.
+/// A directory or file that is mounted into a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Volume {
     /// Where the task finds it. For a persistent volume, this is one name in the sandbox.
@@ -109,7 +109,7 @@ pub enum Network {
 pub struct NamedNetwork {
     /// The name under which the agent's host has configured it.
     pub name: String,
-    /// Passed to the network's plug-in.
+    /// Passed to the network's plugin.
     pub labels: BTreeMap<String, String>,
 }
 

@@ -1,4 +1,5 @@
-//! Tasks that run together under the agent's own executor, and share its network and its folders.
+//! Tasks that run together under the agent's own executor, and share its network and its
+//! directories.
 
 use super::{Network, Port, TaskSpec};
 use crate::{Placement, messages};
@@ -25,10 +26,10 @@ pub struct TaskAmounts {
     pub gpus: u32,
 }
 
-/// A folder in the executor's sandbox, or one of its persistent volumes, that a task mounts.
+/// A directory in the executor's sandbox, or one of its persistent volumes, that a task mounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SharedFolder {
-    /// Its name in the executor's sandbox. A missing folder is created.
+pub struct SharedDirectory {
+    /// Its name in the executor's sandbox. A missing directory is created.
     pub name: String,
     /// Where the task finds it.
     pub container_path: String,
@@ -45,8 +46,8 @@ pub struct GroupMember {
     pub spec: TaskSpec,
     /// Its part of the placement.
     pub amounts: TaskAmounts,
-    /// What it mounts of the executor's folders.
-    pub folders: Vec<SharedFolder>,
+    /// What it mounts of the executor's directories.
+    pub directories: Vec<SharedDirectory>,
 }
 
 /// Everything about a group of tasks except its placement.
@@ -101,7 +102,7 @@ impl GroupSpec {
             let count = Port::needed(&member.spec.ports).len();
             own.host_ports = host_ports.by_ref().take(count).collect();
             tasks.push(member.spec.into_adjusted(member.task_id, &own, |message| {
-                messages::nest(message, &member.folders, self.shares_limits);
+                messages::nest(message, &member.directories, self.shares_limits);
             }));
         }
         let message = messages::group_executor(&self.executor_id, &around, &resources, placement);

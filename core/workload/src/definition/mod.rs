@@ -16,7 +16,7 @@ pub use container::{
     VolumeSource,
 };
 pub use fetch::Fetch;
-pub use group::{GroupMember, GroupSpec, SharedFolder, TaskAmounts};
+pub use group::{GroupMember, GroupSpec, SharedDirectory, TaskAmounts};
 pub use limits::{Limit, ResourceLimits};
 pub use ports::{Port, Protocol, SERVICE_PORT_LABEL, port_variables, variable_name};
 pub use secrets::{SecretVersions, Secrets};

@@ -3,7 +3,7 @@
 use super::container::container;
 use super::resources::resource;
 use super::{text, volume};
-use crate::{Placement, SharedFolder, TaskSpec};
+use crate::{Placement, SharedDirectory, TaskSpec};
 use alloc::string::String;
 use tepui_core::ids::ExecutorId;
 use tepui_core::resources::Resources;
@@ -31,16 +31,16 @@ pub(crate) fn group_executor(
 }
 
 /// Turns the message of a task of its own into that of a member.
-pub(crate) fn nest(task: &mut v1::TaskInfo, folders: &[SharedFolder], shares_limits: bool) {
+pub(crate) fn nest(task: &mut v1::TaskInfo, directories: &[SharedDirectory], shares_limits: bool) {
     let container = task.container.get_or_insert_default();
     container.r#type = Some(v1::container_info::Type::Mesos);
     // A member without networks of its own is in those of the executor.
     container.network_infos.clear();
     container.linux_info.get_or_insert_default().share_cgroups = Some(shares_limits);
-    let mounted = folders.iter().map(|folder| {
+    let mounted = directories.iter().map(|directory| {
         let path = source::SandboxPath {
             r#type: Some(source::sandbox_path::Type::Parent),
-            path: text(&folder.name),
+            path: text(&directory.name),
         };
         let source = v1::volume::Source {
             r#type: Some(source::Type::SandboxPath),
@@ -49,7 +49,7 @@ pub(crate) fn nest(task: &mut v1::TaskInfo, folders: &[SharedFolder], shares_lim
         };
         v1::Volume {
             source: Some(source.into()),
-            ..volume(&folder.container_path, folder.read_only)
+            ..volume(&directory.container_path, directory.read_only)
         }
     });
     container.volumes.extend(mounted);

@@ -29,7 +29,7 @@ pub struct Needs {
     /// Only resources that are reserved for these roles are used, and `*` stands for unreserved
     /// ones. An empty list allows all.
     pub accepted_roles: Vec<Role>,
-    /// Constraints on the folder of a volume's disk, each with the path of its volume.
+    /// Constraints on the directory of a volume's disk, each with the path of its volume.
     #[serde(default)]
     pub disk_constraints: Vec<(String, Constraint)>,
 }

@@ -198,7 +198,7 @@ pub(super) fn split_disks(usable: &Resources, needs: &Needs) -> Option<(Vec<Reso
     Some((disks, rest))
 }
 
-/// The space for a volume on the smallest disk that is large enough, and whose folder satisfies
+/// The space for a volume on the smallest disk that is large enough, and whose directory satisfies
 /// the conditions.
 pub(super) fn disk_for(
     resources: &Resources,
@@ -220,8 +220,8 @@ pub(super) fn disk_for(
             (DiskKind::Mount, Some(DiskSourceKind::Mount)) => free <= size_max,
             _ => false,
         };
-        let folder = source.and_then(|source| source.root.as_deref());
-        let is_allowed = conditions.iter().all(|one| one.accepts(folder));
+        let directory = source.and_then(|source| source.root.as_deref());
+        let is_allowed = conditions.iter().all(|one| one.accepts(directory));
         item.name() == "disk"
             && item.kind.volume().is_none()
             && is_kind

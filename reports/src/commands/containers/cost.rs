@@ -103,15 +103,15 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         report.table(table(name, &pairs));
     }
     report.text(
-        "The kernel's threads finish some work later, such as writing files and freeing control \
-         groups. Their time is that of the whole host, so it is too high if the host is busy.",
+        "The kernel's threads finish some work later, such as writing files and freeing cgroups. \
+         Their time is that of the whole host, so it is too high if the host is busy.",
     );
     report.write(setup, "launch-cost")
 }
 
 fn isolation_of(binary: &Path) -> Result<String, Error> {
-    let folder = tempfile::tempdir()?;
-    describe_isolation(&Driver::start(binary, folder.path())?)
+    let directory = tempfile::tempdir()?;
+    describe_isolation(&Driver::start(binary, directory.path())?)
 }
 
 fn table(name: &str, pairs: &[[Cost; 2]]) -> Table {
@@ -148,8 +148,8 @@ fn table(name: &str, pairs: &[[Cost; 2]]) -> Table {
 
 /// Runs tasks on a new cluster of `binary`.
 fn measure(binary: &Path, tasks: u32, together: bool) -> Result<Cost, Error> {
-    let folder = tempfile::tempdir()?;
-    let mut driver = Driver::start(binary, folder.path())?;
+    let directory = tempfile::tempdir()?;
+    let mut driver = Driver::start(binary, directory.path())?;
     let mut work = Work::program(&[PROGRAM]);
     work.command["user"] = json!("nobody");
     launches::one_by_one(&mut driver, 5, &work)?;

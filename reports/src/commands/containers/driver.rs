@@ -60,11 +60,11 @@ impl Work {
 }
 
 impl Driver {
-    /// Starts a cluster whose files are in `folder`.
-    pub(super) fn start(binary: &Path, folder: &Path) -> Result<Driver, Error> {
+    /// Starts a cluster whose files are in `directory`.
+    pub(super) fn start(binary: &Path, directory: &Path) -> Result<Driver, Error> {
         let cluster = Cluster::start(Plan {
             binary: binary.to_owned(),
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             masters: 1,
             agents: 1,
             resources: String::from("cpus:1000;mem:1000000;disk:1000000"),

@@ -24,7 +24,7 @@ pub(super) struct Idle {
 }
 
 /// Starts containers, measures them, and ends them.
-pub(super) fn measure(driver: &mut Driver, count: usize, folder: &str) -> Result<Idle, Error> {
+pub(super) fn measure(driver: &mut Driver, count: usize, directory: &str) -> Result<Idle, Error> {
     let before = memory_kib(driver.agent());
     let work = Work::program(&["/bin/sleep", "1000000"]);
     let mut ids = Vec::new();
@@ -37,7 +37,7 @@ pub(super) fn measure(driver: &mut Driver, count: usize, folder: &str) -> Result
         ids.extend(launched);
     }
     let after = memory_kib(driver.agent());
-    let all = processes_with(folder)?;
+    let all = processes_with(directory)?;
     let helpers: Vec<u32> = all
         .into_iter()
         .map(|(pid, _)| pid)

@@ -77,10 +77,10 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         return Err(Error(String::from("only root can isolate containers")));
     }
     let binary = setup.tepui()?;
-    let folder = tempfile::Builder::new()
+    let directory = tempfile::Builder::new()
         .prefix("tepui-containers-")
         .tempdir()?;
-    let mut driver = Driver::start(binary, folder.path())?;
+    let mut driver = Driver::start(binary, directory.path())?;
     let isolation = describe_isolation(&driver)?;
     let mut report = Report::new("Containers", &isolation);
     report.text(
@@ -92,7 +92,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     idle(
         options,
         &mut driver,
-        &folder.path().display().to_string(),
+        &directory.path().display().to_string(),
         &mut report,
     )?;
     separation(options, &mut driver, &mut report)?;
@@ -103,8 +103,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
 /// How the measured binary isolates tasks on this host. It starts an agent to ask it, because that
 /// depends on the user and on the kernel.
 pub(super) fn real_isolation(setup: &Setup) -> Result<String, Error> {
-    let folder = tempfile::tempdir()?;
-    let driver = Driver::start(setup.tepui()?, folder.path())?;
+    let directory = tempfile::tempdir()?;
+    let driver = Driver::start(setup.tepui()?, directory.path())?;
     describe_isolation(&driver)
 }
 
@@ -155,10 +155,10 @@ fn launches(options: &Options, driver: &mut Driver, report: &mut Report) -> Resu
 fn idle(
     options: &Options,
     driver: &mut Driver,
-    folder: &str,
+    directory: &str,
     report: &mut Report,
 ) -> Result<(), Error> {
-    let idle = idle::measure(driver, options.idle, folder)?;
+    let idle = idle::measure(driver, options.idle, directory)?;
     let mut table = Table::new(&["containers that do nothing", "measured", "goal"]);
     let rows = [
         (

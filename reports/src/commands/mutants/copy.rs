@@ -31,12 +31,12 @@ fn reset(copy: &Path) -> Result<(), Error> {
         }
         kept.insert(target);
     }
-    let mut folders = vec![copy.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in at(folder.display(), fs::read_dir(&folder))? {
+    let mut directories = vec![copy.to_owned()];
+    while let Some(directory) = directories.pop() {
+        for entry in at(directory.display(), fs::read_dir(&directory))? {
             let entry = entry?;
             if entry.file_type()?.is_dir() {
-                folders.push(entry.path());
+                directories.push(entry.path());
             } else if !kept.contains(&entry.path()) {
                 fs::remove_file(entry.path())?;
             }

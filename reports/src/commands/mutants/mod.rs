@@ -30,7 +30,7 @@ use tepui_render::Table;
 /// What to plant and how long to look.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// The folder of patches.
+    /// The directory of patches.
     #[arg(long, default_value = "sim/mutants")]
     patches: PathBuf,
     /// Only patches whose name contains one of these, such as `services-,jobs-`. The others keep
@@ -52,7 +52,7 @@ pub struct Options {
     /// Searches for each bug, each from another seed; the table shows their median.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     repeats: u64,
-    /// Also shrink the first run that finds a bug. The scenario and its page stay in the folder
+    /// Also shrink the first run that finds a bug. The scenario and its page stay in the directory
     /// `shrunk` of --scratch.
     #[arg(long)]
     shrink: bool,
@@ -202,9 +202,9 @@ fn select<'a>(
     let only = &options.only;
     let is_unused = |part: &&String| all.iter().all(|mutant| !mutant.name.contains(*part));
     if let Some(part) = only.iter().find(is_unused) {
-        let folder = options.patches.display();
+        let directory = options.patches.display();
         return Err(Error(format!(
-            "--only {part}: no name in {folder} contains this"
+            "--only {part}: no name in {directory} contains this"
         )));
     }
     let is_done = |row: &Row| options.resume && row.missed == 0 && is_current(&row.commit);
@@ -281,13 +281,16 @@ fn write(
     at(results.display(), fs::rename(new, results))
 }
 
-fn read_mutants(folder: &Path) -> Result<Vec<Mutant>, Error> {
-    let mut patches: Vec<PathBuf> = at(folder.display(), fs::read_dir(folder))?
+fn read_mutants(directory: &Path) -> Result<Vec<Mutant>, Error> {
+    let mut patches: Vec<PathBuf> = at(directory.display(), fs::read_dir(directory))?
         .filter_map(|entry| Some(entry.ok()?.path()))
         .filter(|path| path.extension().is_some_and(|ending| ending == "patch"))
         .collect();
     if patches.is_empty() {
-        return Err(Error(format!("no patch to plant in {}", folder.display())));
+        return Err(Error(format!(
+            "no patch to plant in {}",
+            directory.display()
+        )));
     }
     patches.sort();
     patches.iter().map(|patch| read_mutant(patch)).collect()

@@ -16,7 +16,7 @@
 //! let container = Container::new(task, &Rules::default())?;
 //! engine.pull(&container, &Logins::default()).done().await?;
 //! let sandbox = Sandbox {
-//!     folder: task.sandbox.to_owned(),
+//!     directory: task.sandbox.to_owned(),
 //!     record: "/var/lib/tepui/meta/docker/container-1".into(),
 //!     rotated: None,
 //! };
@@ -35,11 +35,11 @@
 //! target `bollard`.
 
 mod container;
+mod directories;
 mod end;
 mod engine;
 mod error;
 mod exec;
-mod folders;
 mod health;
 mod info;
 mod init;

@@ -1,17 +1,17 @@
 //! Gives the engine paths that no task can change.
 //!
 //! The engine mounts a volume by its path, as root, and follows links. A task that can write to a
-//! folder on that path could put a link there at the right moment. So the agent opens the volume
-//! without following links, and mounts what it has opened in a folder of its own: it *pins* the
+//! directory on that path could put a link there at the right moment. So the agent opens the volume
+//! without following links, and mounts what it has opened in a directory of its own: it *pins* the
 //! volume. The engine gets that path.
 //!
-//! The folder is a file system in memory, and also has the files of secrets. If the engine cannot
-//! see it, the paths do not exist and the start fails. A container that has started has mounts of
-//! its own, so the folder is removed then.
+//! The directory is a file system in memory, and also has the files of secrets. If the engine
+//! cannot see it, the paths do not exist and the start fails. A container that has started has
+//! mounts of its own, so the directory is removed then.
 
 use crate::container::Source;
+use crate::directories;
 use crate::error::Error;
-use crate::folders;
 use rustix::fs::{CWD, FileType, fstat};
 use rustix::io::Errno;
 use rustix::mount::{
@@ -27,18 +27,18 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::thread;
 
-/// The ending of a folder with pins, which is beside the container's record.
+/// The ending of a directory with pins, which is beside the container's record.
 const ENDING: &str = "pins";
 
 /// The pins of a container that is being started.
 #[derive(Clone, Debug)]
 pub(crate) struct Pins {
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 /// What a pin shows.
 enum Pin<'a> {
-    /// An open file or folder, as a mount that has no place yet.
+    /// An open file or directory, as a mount that has no place yet.
     Mount(OwnedFd),
     Secret(&'a [u8]),
 }
@@ -46,10 +46,10 @@ enum Pin<'a> {
 impl Pins {
     /// The pins of the container with this record. Creates nothing yet.
     pub(crate) fn beside(record: &Path) -> Pins {
-        let mut folder = record.as_os_str().to_owned();
-        folder.push(format!(".{ENDING}"));
+        let mut directory = record.as_os_str().to_owned();
+        directory.push(format!(".{ENDING}"));
         Pins {
-            folder: folder.into(),
+            directory: directory.into(),
         }
     }
 
@@ -67,19 +67,19 @@ impl Pins {
         for source in sources {
             let pin = match source {
                 Source::Secret(value) => Pin::Secret(value),
-                Source::Folder(folder) => {
-                    let opened = folders::open(folder)?;
+                Source::Directory(directory) => {
+                    let opened = directories::open(directory)?;
                     // An agent that is not root cannot mount. It has nothing to protect either:
                     // its tasks have its user, and so can use the engine themselves.
-                    if folder.is_root() || !geteuid().is_root() {
+                    if directory.is_root() || !geteuid().is_root() {
                         // Without a slash at the end: it may be a file.
-                        paths.push(folder.root.join(&folder.below).components().collect());
+                        paths.push(directory.root.join(&directory.below).components().collect());
                         continue;
                     }
                     Pin::Mount(detached(&opened).map_err(|error| self.failed(&error.into()))?)
                 }
             };
-            let path = self.folder.join(pins.len().to_string());
+            let path = self.directory.join(pins.len().to_string());
             paths.push(path.clone());
             pins.push((path, pin));
         }
@@ -96,15 +96,16 @@ impl Pins {
     }
 
     fn attach(&self, pins: &[(PathBuf, Pin<'_>)], engine: Option<i32>) -> io::Result<()> {
-        fs::create_dir(&self.folder)?;
+        fs::create_dir(&self.directory)?;
         engine.map_or(Ok(()), use_mounts_of)?;
         let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
-        mount("tmpfs", &self.folder, "tmpfs", flags, c"mode=700")?;
+        mount("tmpfs", &self.directory, "tmpfs", flags, c"mode=700")?;
         for (path, pin) in pins {
             match pin {
                 Pin::Secret(value) => {
                     fs::write(path, value)?;
-                    // For whichever user the image has. Users of the host cannot enter the folder.
+                    // For whichever user the image has. Users of the host cannot enter the
+                    // directory.
                     fs::set_permissions(path, Permissions::from_mode(0o444))?;
                 }
                 Pin::Mount(tree) => {
@@ -123,7 +124,7 @@ impl Pins {
     pub(crate) fn remove(&self) {
         match self.try_remove() {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!("cannot remove {}: {error}", self.folder.display());
+                tracing::warn!("cannot remove {}: {error}", self.directory.display());
             }
             _ => {}
         }
@@ -134,14 +135,14 @@ impl Pins {
             Err(Errno::INVAL | Errno::PERM) => Ok(()),
             result => result,
         };
-        for pin in fs::read_dir(&self.folder)? {
+        for pin in fs::read_dir(&self.directory)? {
             // Otherwise the disks that are mounted within a volume would be unmounted on the host.
             let private = MountPropagationFlags::PRIVATE | MountPropagationFlags::REC;
             unless_no_mount(mount_change(pin?.path(), private))?;
         }
-        unless_no_mount(unmount(&self.folder, UnmountFlags::DETACH))?;
+        unless_no_mount(unmount(&self.directory, UnmountFlags::DETACH))?;
         // This also removes the mounts that other namespaces have there.
-        fs::remove_dir(&self.folder)
+        fs::remove_dir(&self.directory)
     }
 
     fn failed(&self, error: &io::Error) -> Error {
@@ -151,24 +152,24 @@ impl Pins {
                 io::ErrorKind::PermissionDenied => String::from(
                     "this volume needs an agent that is root and may mount file systems",
                 ),
-                _ => format!("{}: {error}", self.folder.display()),
+                _ => format!("{}: {error}", self.directory.display()),
             },
         }
     }
 }
 
-/// Removes the mounts that an agent has left in the folder of its records if it died while it
+/// Removes the mounts that an agent has left in the directory of its records if it died while it
 /// started a container. Call this before any container is started. Blocks.
 pub fn remove_pins(records: &Path) {
     let entries = fs::read_dir(records).into_iter().flatten().flatten();
-    for folder in entries.map(|entry| entry.path()) {
-        if folder.extension().is_some_and(|ending| ending == ENDING) && folder.is_dir() {
-            Pins { folder }.remove();
+    for directory in entries.map(|entry| entry.path()) {
+        if directory.extension().is_some_and(|ending| ending == ENDING) && directory.is_dir() {
+            Pins { directory }.remove();
         }
     }
 }
 
-/// A mount of an open file or folder, with the mounts in it.
+/// A mount of an open file or directory, with the mounts in it.
 fn detached(opened: &OwnedFd) -> Result<OwnedFd, Errno> {
     let flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
@@ -196,11 +197,11 @@ fn use_mounts_of(pid: i32) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::container::Folder;
+    use crate::container::Directory;
     use std::os::unix::fs::symlink;
 
     #[test]
-    fn a_pin_keeps_its_folder_until_the_next_agent_removes_it() {
+    fn a_pin_keeps_its_directory_until_the_next_agent_removes_it() {
         if !geteuid().is_root() {
             return tepui_check::skip("only root can mount");
         }
@@ -208,7 +209,7 @@ mod tests {
         let at = |name: &str| around.path().join(name);
         fs::create_dir_all(at("shared/x")).unwrap();
         fs::write(at("shared/x/file"), "own").unwrap();
-        let source = Source::Folder(Folder {
+        let source = Source::Directory(Directory {
             root: at("shared"),
             below: "x".into(),
             is_created: false,

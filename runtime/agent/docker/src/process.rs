@@ -22,8 +22,8 @@ impl Process {
     pub(crate) fn of_container(pid: i64, container: &str) -> Option<Process> {
         let pid = Pid::from_raw(i32::try_from(pid).ok()?)?;
         let descriptor = pidfd_open(pid, PidfdFlags::NONBLOCK).ok()?;
-        // The number may belong to another process here. The engine names a container's control
-        // groups after it.
+        // The number may belong to another process here. The engine names a container's cgroups
+        // after it.
         let groups = fs::read_to_string(format!("/proc/{}/cgroup", pid.as_raw_nonzero())).ok()?;
         let is_same = !container.is_empty() && groups.contains(container);
         is_same.then_some(Process { pid, descriptor })

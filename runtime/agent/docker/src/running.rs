@@ -115,8 +115,7 @@ impl Running {
         Running { engine, state, end }
     }
 
-    /// The engine's own id of the container. The names of the container's control groups contain
-    /// it.
+    /// The engine's own id of the container. The names of the container's cgroups contain it.
     #[must_use]
     pub fn id(&self) -> &str {
         &self.state.id
@@ -153,8 +152,8 @@ impl Running {
         &self.state.ports
     }
 
-    /// The folders of the host with what the container has written outside of its sandbox and of
-    /// the volumes that it has requested. The changes to its image are among them only if the
+    /// The directories of the host with what the container has written outside of its sandbox and
+    /// of the volumes that it has requested. The changes to its image are among them only if the
     /// engine uses overlayfs.
     #[must_use]
     pub fn written(&self) -> &[PathBuf] {
@@ -262,7 +261,7 @@ impl State {
         let process = pid.and_then(|pid| Process::of_container(pid, &id));
         // For an agent in a container, the number may be that of another process.
         let pid = pid.filter(|_| process.is_some());
-        let written = written::folders(&inspected, pid);
+        let written = written::directories(&inspected, pid);
         let config = inspected.config.unwrap_or_default();
         let host = inspected.host_config.unwrap_or_default();
         let memory = host.memory.filter(|most| *most > 0);

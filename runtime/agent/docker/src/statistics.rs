@@ -83,7 +83,7 @@ fn convert(measured: &ContainerStatsResponse) -> ResourceStatistics {
 }
 
 fn add_memory(memory: &ContainerMemoryStats, statistics: &mut ResourceStatistics) {
-    // The names of control groups of version 1 and of version 2.
+    // The names of cgroups of version 1 and of version 2.
     let part = |names: [&str; 2]| {
         let parts = memory.stats.as_ref()?;
         names.iter().find_map(|name| parts.get(*name)).copied()

@@ -202,8 +202,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_is_open_until_the_engine_ends() {
-        let folder = tempfile::tempdir().unwrap();
-        let socket = folder.path().join("socket");
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("socket");
         let listener = UnixListener::bind(&socket).unwrap();
         let answer = async {
             let (mut stream, _) = listener.accept().await.unwrap();

@@ -4,10 +4,10 @@ use bollard::models::ContainerInspectResponse;
 use std::fs;
 use std::path::PathBuf;
 
-/// The folders of the host with the changes to a container's image, and with the unnamed volumes
-/// that the image declares. The files that the engine mounts in `/etc` are among them. `pid` is the
-/// container's first process, if this agent can see it.
-pub(crate) fn folders(inspected: &ContainerInspectResponse, pid: Option<i64>) -> Vec<PathBuf> {
+/// The directories of the host with the changes to a container's image, and with the unnamed
+/// volumes that the image declares. The files that the engine mounts in `/etc` are among them.
+/// `pid` is the container's first process, if this agent can see it.
+pub(crate) fn directories(inspected: &ContainerInspectResponse, pid: Option<i64>) -> Vec<PathBuf> {
     let host = inspected.host_config.iter();
     let requested = host.flat_map(|host| host.mounts.iter().flatten());
     let named: Vec<&String> = requested.flat_map(|mount| &mount.source).collect();
@@ -17,7 +17,7 @@ pub(crate) fn folders(inspected: &ContainerInspectResponse, pid: Option<i64>) ->
         name.is_some_and(|name| !name.is_empty() && !named.contains(&name))
     });
     let unnamed = unnamed.filter_map(|mount| mount.source.as_ref().map(PathBuf::from));
-    // Not every version of the engine reports this folder, but the kernel does.
+    // Not every version of the engine reports this directory, but the kernel does.
     let table = pid.and_then(|pid| fs::read(format!("/proc/{pid}/mountinfo")).ok());
     let changes = table.and_then(|table| changes(&String::from_utf8_lossy(&table)));
     let reported = || {
@@ -30,16 +30,16 @@ pub(crate) fn folders(inspected: &ContainerInspectResponse, pid: Option<i64>) ->
         &inspected.resolv_conf_path,
     ];
     let etc = etc.into_iter().flatten().filter(|path| !path.is_empty());
-    let folders = unnamed.chain(reported().or(changes));
-    folders.chain(etc.map(PathBuf::from)).collect()
+    let directories = unnamed.chain(reported().or(changes));
+    directories.chain(etc.map(PathBuf::from)).collect()
 }
 
 /// The writable layer of the root file system in a table of mounts.
 fn changes(table: &str) -> Option<PathBuf> {
     let is_root = |line: &&str| line.split(' ').nth(4) == Some("/");
     let mut options = table.lines().find(is_root)?.rsplit(' ').next()?.split(',');
-    let folder = options.find_map(|option| option.strip_prefix("upperdir="))?;
-    Some(PathBuf::from(folder)).filter(|folder| folder.is_absolute())
+    let directory = options.find_map(|option| option.strip_prefix("upperdir="))?;
+    Some(PathBuf::from(directory)).filter(|directory| directory.is_absolute())
 }
 
 #[cfg(test)]
@@ -53,7 +53,7 @@ mod tests {
             "HostConfig": {"Mounts": [{"Source": "db"}, {"Source": "/sandbox"}]},
             "Mounts": [{"Name": "db", "Source": "/v/db"}, {"Name": "0f", "Source": "/v/0f"},
                 {"Source": "/sandbox"}]}"#;
-        let found = folders(&serde_json::from_str(text).unwrap(), None);
+        let found = directories(&serde_json::from_str(text).unwrap(), None);
         assert_eq!(found, ["/v/0f", "/diff", "/hosts"].map(PathBuf::from));
         let table = "9 8 0:5 / / rw - overlay overlay rw,lowerdir=/l,upperdir=/u,workdir=/w\n";
         assert_eq!(changes(table), Some(PathBuf::from("/u")));

@@ -12,7 +12,7 @@ pub struct Config {
     pub cmd: Vec<String>,
     /// `NAME=value`, without duplicate names.
     pub env: Vec<String>,
-    /// The folder to start in.
+    /// The directory to start in.
     pub working_dir: Option<String>,
     /// `name`, `uid`, `name:group` or `uid:gid`. Names refer to the image's `/etc/passwd` and
     /// `/etc/group`.

@@ -18,8 +18,9 @@ pub struct Image {
     /// The digest of the manifest, or of the index for several platforms, that the name was
     /// resolved to. `name@digest` pulls the same image again.
     pub digest: Digest,
-    /// Folders for overlayfs (`lowerdir`), lowest first. Files are owned by the image's own ids.
-    /// The mode and owner of `/` come from the upper folder: copy them from the last of these.
+    /// Directories for overlayfs (`lowerdir`), lowest first. Files are owned by the image's own
+    /// ids. The mode and owner of `/` come from the upper directory: copy them from the last of
+    /// these.
     pub layers: Vec<PathBuf>,
     /// What to run in the image.
     pub config: Config,

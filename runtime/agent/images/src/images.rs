@@ -40,7 +40,7 @@ pub struct Images {
 impl fmt::Debug for Images {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Images")
-            .field(&self.agent.options.folder)
+            .field(&self.agent.options.directory)
             .finish()
     }
 }
@@ -49,9 +49,10 @@ impl Images {
     /// Opens the store and deletes incomplete layers, which may take seconds after a crash.
     ///
     /// # Errors
-    /// If the process is not root, if another agent uses the folder, or if a file cannot be read.
+    /// If the process is not root, if another agent uses the directory, or if a file cannot be
+    /// read.
     pub fn open(options: Options) -> Result<Images, Error> {
-        let store = Store::open(&options.folder, options.size_max, options.free_min)?;
+        let store = Store::open(&options.directory, options.size_max, options.free_min)?;
         let agent = Agent {
             store,
             trust: Trust::new(&options)?,
@@ -87,9 +88,9 @@ impl Images {
         })
     }
 
-    /// The folder of the store.
-    pub fn folder(&self) -> &Path {
-        &self.agent.options.folder
+    /// The directory of the store.
+    pub fn directory(&self) -> &Path {
+        &self.agent.options.directory
     }
 
     /// Whether an image of this name is on the disk. A pull of it may still ask the registry

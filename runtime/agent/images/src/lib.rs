@@ -19,7 +19,8 @@
 //! ```
 //!
 //! Registries and images are not trusted. All responses have limits of size and time, the digests
-//! of all blobs and unpacked layers are verified, and archives cannot write outside their folder.
+//! of all blobs and unpacked layers are verified, and archives cannot write outside their
+//! directory.
 
 mod config;
 mod credentials;

@@ -7,9 +7,9 @@ use tepui_http::Timeouts;
 /// The settings of an agent's image store.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The store's folder, used by one agent only. Needs a file system that overlayfs accepts for
-    /// lower layers. Do not use `/tmp`, where old files are deleted.
-    pub folder: PathBuf,
+    /// The store's directory, used by one agent only. Needs a file system that overlayfs accepts
+    /// for lower layers. Do not use `/tmp`, where old files are deleted.
+    pub directory: PathBuf,
     /// Docker's `config.json` with credentials for all pulls. Read again for each pull.
     pub docker_config: Option<PathBuf>,
     /// The credentials for all pulls, if there is no `docker_config`.
@@ -19,8 +19,8 @@ pub struct Options {
     /// used without TLS.
     pub plain_http: Vec<String>,
     /// Certificates that are trusted in addition to the host's: a PEM file for all registries, or a
-    /// folder like Docker's `certs.d`, with a folder for each `host` or `host:port`. Read again for
-    /// each pull.
+    /// directory like Docker's `certs.d`, with a directory for each `host` or `host:port`. Read
+    /// again for each pull.
     pub certificates: Option<PathBuf>,
     /// Evict unused images when the layers have more bytes than this in total.
     pub size_max: Option<u64>,
@@ -34,10 +34,10 @@ pub struct Options {
 }
 
 impl Options {
-    /// The defaults, with the store in `folder`.
-    pub fn new(folder: impl Into<PathBuf>) -> Options {
+    /// The defaults, with the store in `directory`.
+    pub fn new(directory: impl Into<PathBuf>) -> Options {
         Options {
-            folder: folder.into(),
+            directory: directory.into(),
             docker_config: None,
             credentials: None,
             plain_http: Vec::new(),
@@ -57,7 +57,7 @@ pub struct Limits {
     pub download_bytes: u64,
     /// Unpacked bytes of one layer.
     pub layer_bytes: u64,
-    /// Files, folders and links of one layer.
+    /// Files, directories and links of one layer.
     pub layer_entries: u64,
 }
 

@@ -18,7 +18,7 @@ const NONE: c_long = 0;
 #[repr(C, packed)]
 struct Beneath {
     allowed: u64,
-    folder: RawFd,
+    directory: RawFd,
 }
 
 /// Whether [`write_only_in`] has an effect on this kernel.
@@ -33,20 +33,20 @@ fn rights() -> Option<u64> {
     // SAFETY: with this flag, the call only returns a number.
     #[allow(unsafe_code)]
     match unsafe { libc::syscall(call, NONE, NONE, CREATE_RULESET_VERSION) } {
-        // Version 1, before Linux 5.19, would refuse every hard link between two folders.
+        // Version 1, before Linux 5.19, would refuse every hard link between two directories.
         ..=1 => None,
         2 => Some(WRITE),
         _ => Some(WRITE | TRUNCATE),
     }
 }
 
-/// From now on, this thread and its children can create, write and remove files only in `folder`.
-/// Files that are open stay writable, and Landlock does not cover owners, modes, times and extended
-/// attributes. Does nothing unless [`is_available`].
+/// From now on, this thread and its children can create, write and remove files only in
+/// `directory`. Files that are open stay writable, and Landlock does not cover owners, modes, times
+/// and extended attributes. Does nothing unless [`is_available`].
 ///
 /// # Errors
 /// When the kernel has Landlock, but refuses the rule.
-pub fn write_only_in(folder: BorrowedFd<'_>) -> io::Result<()> {
+pub fn write_only_in(directory: BorrowedFd<'_>) -> io::Result<()> {
     let Some(allowed) = rights() else {
         return Ok(());
     };
@@ -55,8 +55,8 @@ pub fn write_only_in(folder: BorrowedFd<'_>) -> io::Result<()> {
         ..0 => Err(io::Error::last_os_error()),
         _ => Ok(result),
     };
-    let folder = folder.as_raw_fd();
-    let rule = Beneath { allowed, folder };
+    let directory = directory.as_raw_fd();
+    let rule = Beneath { allowed, directory };
     // SAFETY: the kernel only reads the two values, which have its layout. The first call returns
     // a new descriptor, which nothing else owns.
     #[allow(unsafe_code)]

@@ -1,4 +1,4 @@
-//! Flags about what containers may ask for: images, networks, folders of the host.
+//! Flags about what containers may ask for: images, networks, directories of the host.
 
 use super::disk_flags::DiskFlags;
 use crate::container::claims::Missing;
@@ -64,14 +64,15 @@ impl fmt::Debug for DockerConfig {
 #[derive(Clone, Debug, Args)]
 #[command(rename_all = "snake_case")]
 pub(crate) struct ContainerFlags {
-    /// Folders and files of this host that tasks may mount, with everything in them, for example
-    /// /data,/etc/ssl:ro [default: none].
+    /// Directories and files of this host that tasks may mount, with everything in them, for
+    /// example /data,/etc/ssl:ro [default: none].
     #[arg(long, env = "TEPUI_HOST_PATH_VOLUMES", value_delimiter = ',')]
     pub(super) host_path_volumes: Vec<HostPath>,
-    /// The folder with secrets that tasks can name: the file NAME or NAME/KEY contains the value.
+    /// The directory with secrets that tasks can name: the file NAME or NAME/KEY contains the
+    /// value.
     #[arg(long, env = "TEPUI_SECRETS_DIR")]
     pub(super) secrets_dir: Option<PathBuf>,
-    /// The folder with filters for system calls, in Docker's format, that tasks can name.
+    /// The directory with filters for system calls, in Docker's format, that tasks can name.
     #[arg(long, env = "TEPUI_SECCOMP_CONFIG_DIR")]
     pub(super) seccomp_config_dir: Option<PathBuf>,
     /// The path of the sandbox in containers with an image.
@@ -81,7 +82,7 @@ pub(crate) struct ContainerFlags {
         default_value = "/mnt/mesos/sandbox"
     )]
     pub(super) sandbox_directory: PathBuf,
-    /// The folder for images [default: images in --work_dir].
+    /// The directory for images [default: images in --work_dir].
     #[arg(long, env = "TEPUI_DOCKER_STORE_DIR")]
     pub(super) docker_store_dir: Option<PathBuf>,
     /// What runs containers: docker for tasks with type DOCKER, and mesos for all others. Without
@@ -122,20 +123,20 @@ pub(crate) struct ContainerFlags {
     /// as 10.0.0.0/8. Those on this host never need TLS. Docker Engine has its own setting.
     #[arg(long, env = "TEPUI_INSECURE_REGISTRIES", value_delimiter = ',')]
     pub(super) insecure_registries: Vec<String>,
-    /// More certificates to trust for image registries: a PEM file, or a folder with the files
+    /// More certificates to trust for image registries: a PEM file, or a directory with the files
     /// HOST[:PORT]/*.crt, and *.cert and *.key if a registry asks for the agent's certificate
     /// [default: /etc/docker/certs.d].
     #[arg(long, env = "TEPUI_REGISTRY_CERTIFICATES")]
     pub(super) registry_certificates: Option<PathBuf>,
-    /// The folder with the configuration files of CNI networks.
+    /// The directory with the configuration files of CNI networks.
     #[arg(
         long,
         env = "TEPUI_NETWORK_CNI_CONFIG_DIR",
         default_value = "/etc/cni/net.d"
     )]
     pub(super) network_cni_config_dir: PathBuf,
-    /// The folders with CNI plug-ins, separated by colons.
-    /// With the default, /usr/libexec/cni is searched too.
+    /// The directories with CNI plugins, separated by colons. With the default, /usr/libexec/cni is
+    /// searched too.
     #[arg(
         long,
         env = "TEPUI_NETWORK_CNI_PLUGINS_DIR",
@@ -193,14 +194,14 @@ impl ContainerFlags {
         plain_http.extend(registry.plain_host());
         let options = isolation.allows_images().map(|()| {
             let own = || work_dir.root().join("images");
-            let folder = self.docker_store_dir.clone().unwrap_or_else(own);
+            let directory = self.docker_store_dir.clone().unwrap_or_else(own);
             Options {
                 docker_config,
                 credentials,
                 plain_http,
                 certificates: Some(certificates),
                 free_min: disk.policy().margin_on(work_dir.root()),
-                ..Options::new(folder)
+                ..Options::new(directory)
             }
         });
         let roots = Roots::open(options, work_dir, kept, registry);
@@ -240,13 +241,13 @@ impl ContainerFlags {
         parsed.map_err(|error| format!("invalid --default_container_dns: {error}"))
     }
 
-    /// Where plug-ins are looked for. The flag's default stays as scripts have read it.
+    /// Where plugins are looked for. The flag's default stays as scripts have read it.
     pub(super) fn plugins_dirs(&self) -> Vec<PathBuf> {
-        let mut folders = self.network_cni_plugins_dir.clone();
-        if std::env::split_paths(USUAL_PLUGINS).eq(folders.iter().cloned()) {
-            folders.push(PathBuf::from("/usr/libexec/cni"));
+        let mut directories = self.network_cni_plugins_dir.clone();
+        if std::env::split_paths(USUAL_PLUGINS).eq(directories.iter().cloned()) {
+            directories.push(PathBuf::from("/usr/libexec/cni"));
         }
-        folders
+        directories
     }
 
     /// The networks that containers can join.

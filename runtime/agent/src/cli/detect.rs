@@ -149,7 +149,7 @@ pub fn memory_offered_mb(bounds: &Bounds) -> u64 {
 /// How much space tasks may use on the disk that contains `work_dir`.
 #[must_use]
 pub fn disk_offered_mb(work_dir: &Path) -> u64 {
-    // `work_dir` may not exist yet. Then the nearest folder above it is used.
+    // `work_dir` may not exist yet. Then the nearest directory above it is used.
     let work_dir = std::path::absolute(work_dir).unwrap_or_else(|_| work_dir.to_owned());
     let existing = work_dir.ancestors().find(|path| path.exists());
     let sizes = existing.and_then(|path| rustix::fs::statvfs(path).ok());

@@ -20,8 +20,8 @@ pub(crate) struct FetcherFlags {
         value_parser = bytes::parse
     )]
     pub(super) fetcher_cache_size: u64,
-    /// The folder for that cache. Each agent has its own folder in it, and empties that folder when
-    /// it starts [default: fetch in --work_dir].
+    /// The directory for that cache. Each agent has its own directory in it, and empties that
+    /// directory when it starts [default: fetch in --work_dir].
     #[arg(long = "fetcher_cache_dir", env = "TEPUI_FETCHER_CACHE_DIR")]
     pub(super) fetcher_cache_dir: Option<PathBuf>,
     /// A download that receives less than one byte per second for this long has failed.
@@ -32,11 +32,11 @@ pub(crate) struct FetcherFlags {
         value_parser = duration::parse
     )]
     pub(super) fetcher_stall_timeout: Duration,
-    /// The folder in which relative paths of files start [default: they are rejected].
+    /// The directory in which relative paths of files start [default: they are rejected].
     #[arg(long = "frameworks_home", env = "TEPUI_FRAMEWORKS_HOME")]
     pub(super) frameworks_home: Option<PathBuf>,
-    /// The folder of Hadoop, whose client fetches hdfs:// and other addresses that the agent does
-    /// not support itself [default: HADOOP_HOME, or the folders in PATH].
+    /// The directory of Hadoop, whose client fetches hdfs:// and other addresses that the agent
+    /// does not support itself [default: HADOOP_HOME, or the directories in PATH].
     #[arg(long = "hadoop_home", env = "TEPUI_HADOOP_HOME")]
     pub(super) hadoop_home: Option<PathBuf>,
 }
@@ -59,7 +59,7 @@ impl FetcherFlags {
 
     pub(super) fn options(&self, work_dir: &WorkDir) -> Options {
         let cache_dir = match &self.fetcher_cache_dir {
-            Some(folder) => folder.join(name_of(work_dir.root())),
+            Some(directory) => directory.join(name_of(work_dir.root())),
             None => work_dir.root().join("fetch"),
         };
         Options {

@@ -49,8 +49,8 @@ pub(crate) struct IsolationFlags {
     /// --task_users=root.
     #[arg(long, env = "TEPUI_NO_ISOLATION", value_delimiter = ',')]
     pub(super) no_isolation: Vec<Isolator>,
-    /// Further folders and files that tasks of a secure cluster cannot reach, for example a
-    /// master's --work_dir. The agent's own folders and --security_dir are always hidden.
+    /// Further directories and files that tasks of a secure cluster cannot reach, for example a
+    /// master's --work_dir. The agent's own directories and --security_dir are always hidden.
     #[arg(long, env = "TEPUI_HIDDEN_PATHS", value_delimiter = ',')]
     pub(super) hidden_paths: Vec<PathBuf>,
     /// Devices that all containers may use, for example /dev/fuse,/dev/kvm. Mesos' JSON format is
@@ -75,7 +75,7 @@ pub(crate) struct IsolationFlags {
         value_parser = watch_interval
     )]
     pub(super) container_disk_watch_interval: Duration,
-    /// The folder for containers in the host's control groups.
+    /// The directory for containers in the host's cgroups.
     #[arg(long, env = "TEPUI_CGROUPS_ROOT", default_value = "mesos")]
     pub(super) cgroups_root: String,
     /// Let containers use no more CPU time than they requested, even if the host is idle.
@@ -90,12 +90,12 @@ pub(crate) struct IsolationFlags {
     )]
     pub(super) no_cgroups_enable_cfs: bool,
     /// Start containers some milliseconds earlier: an agent that is root sets the option
-    /// favordynmods of control groups, for the whole host and until the next boot. It makes every
-    /// fork on the host slightly slower.
+    /// favordynmods of cgroups, for the whole host and until the next boot. It makes every fork on
+    /// the host slightly slower.
     #[arg(long, env = "TEPUI_CGROUPS_FAVORDYNMODS", num_args = 0..=1, action = ArgAction::Set,
           default_value_t = true, default_missing_value = "true", require_equals = true)]
     pub(super) cgroups_favordynmods: bool,
-    /// The folder for the files of running containers. It should not survive a reboot [default:
+    /// The directory for the files of running containers. It should not survive a reboot [default:
     /// /run/tepui for root, otherwise in --work_dir].
     #[arg(long, env = "TEPUI_RUNTIME_DIR")]
     pub(super) runtime_dir: Option<PathBuf>,
@@ -123,7 +123,7 @@ impl IsolationFlags {
             gpus: Gpus::open(&self.gpus(), run_dir.gpus_file()),
             root_tasks: self.task_users == TaskUsers::Root,
             denied_users: self.denied_users.clone(),
-            seccomp_folder: containers.seccomp_config_dir.clone(),
+            seccomp_directory: containers.seccomp_config_dir.clone(),
             images: containers.image_places(work_dir.root()),
             favordynmods: self.cgroups_favordynmods,
             hidden,
@@ -142,8 +142,8 @@ impl IsolationFlags {
         }
         if let Some(service) = enclosing_service(&self.cgroups_root) {
             tracing::warn!(
-                "by default, systemd ends the tasks when {service} stops or restarts, because the \
-                 agent may create no control group outside of it: run the agent as root"
+                "by default, systemd ends the tasks when {service} stops or restarts, because \
+                 the agent may create no cgroup outside of it: run the agent as root"
             );
         }
         isolation.warn_of_exposure();

@@ -21,16 +21,16 @@ pub(super) fn open_journal(
     resources: Option<&Resources>,
     progress: &Arc<Notify>,
 ) -> Result<(Wal, Vec<Write>), Failure> {
-    let folder = work_dir.checkpoints();
+    let directory = work_dir.checkpoints();
     let failed = |error: DiskError| Failure::run(error.to_string());
-    let open = || Wal::open(&folder, JOURNAL_BYTES, Arc::clone(progress)).map_err(failed);
+    let open = || Wal::open(&directory, JOURNAL_BYTES, Arc::clone(progress)).map_err(failed);
     let (mut journal, found) = open()?;
     let mut writes = records(work_dir, &found)?;
     if !found.payloads.iter().any(|record| version_1::wrote(record)) {
         return Ok((journal, writes));
     }
     let checkpoint = checkpoint(&writes, resources).map_err(Failure::run)?;
-    version_1::keep_copy(&folder, &found).map_err(failed)?;
+    version_1::keep_copy(&directory, &found).map_err(failed)?;
     // The snapshot comes last: until it is durable, the next start repeats these steps.
     end_tasks(work_dir, &checkpoint).map_err(|error| {
         Failure::run(format!(
@@ -48,11 +48,11 @@ pub(super) fn open_journal(
 }
 
 fn records(work_dir: &WorkDir, found: &Found) -> Result<Vec<Write>, Failure> {
-    let folder = work_dir.checkpoints();
+    let directory = work_dir.checkpoints();
     let remedy = format!(
         "to start as a new agent, end its tasks and move {} elsewhere. The new agent has no \
          reservations and no persistent volumes. Their files stay in {}",
-        folder.display(),
+        directory.display(),
         work_dir.root().join("volumes").display()
     );
     let cut = found.cut.clone().map(|why| (0, why));
@@ -64,7 +64,7 @@ fn records(work_dir: &WorkDir, found: &Found) -> Result<Vec<Write>, Failure> {
     let mut writes = Vec::with_capacity(found.payloads.len());
     for (index, payload) in found.payloads.iter().enumerate() {
         let write = version_1::agent_write(payload).map_err(|error| {
-            let record = format!("record {index} in {}", folder.display());
+            let record = format!("record {index} in {}", directory.display());
             Failure::run(match error {
                 // A newer build can still read the records and continue the tasks, so do not
                 // suggest to remove them. The error says which build wrote them.

@@ -138,7 +138,7 @@ const RULES: &[(Rule, &str, &str)] = &[
     (
         Refused,
         "host_path_volume_force_creation",
-        "create the folders, and allow them by --host_path_volumes",
+        "create the directories, and allow them by --host_path_volumes",
     ),
     (
         Refused,

@@ -90,7 +90,7 @@ pub struct Flags {
     /// The host's region and zone, as Mesos' DomainInfo in JSON.
     #[arg(long, env = "TEPUI_DOMAIN", value_parser = domain)]
     pub(crate) domain: Option<Domain>,
-    /// The folder for checkpoints and the tasks' sandboxes.
+    /// The directory for checkpoints and the tasks' sandboxes.
     #[arg(long = "work_dir", env = "TEPUI_WORK_DIR")]
     pub(crate) work_dir: PathBuf,
     /// How long an executor may take to register after its container has started, before it is

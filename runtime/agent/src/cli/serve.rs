@@ -81,7 +81,7 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let policy = flags.disk.policy();
     let disk = disk::start(policy, containers.clone(), node.clone(), ended).map_err(failed)?;
     let pages = flags.pages(&containers, &executors, began, disk);
-    let recorded = tepui_recorder::http::router(flags.recording.folder(&flags.work_dir));
+    let recorded = tepui_recorder::http::router(flags.recording.directory(&flags.work_dir));
     let others = security.router().merge(recorded);
     let router = http::router(&pages, &executors, security.gate(), others);
     let served = flags.limits.serve(router, flags.guard());
@@ -179,7 +179,11 @@ impl Flags {
             self.fetcher.options(work_dir).cache_dir,
             self.containers.image_places(root).layers,
         ];
-        hidden.extend(security.folder().map(|folder| folder.path().to_owned()));
+        hidden.extend(
+            security
+                .directory()
+                .map(|directory| directory.path().to_owned()),
+        );
         hidden.extend(volumes::on_other_disks(&info.resources));
         hidden.extend(self.containers.secrets_dir.clone());
         hidden.extend(self.isolation.hidden_paths.clone());

@@ -162,7 +162,7 @@ const ISOLATORS: [Isolator; 13] = [
 const IGNORED: [&str; 3] = [
     // Only used with `type: DOCKER`.
     "container.docker",
-    // Plug-ins choose the addresses, and no plug-in knows groups.
+    // Plugins choose the addresses, and no plugin knows groups.
     "container.network_infos.ip_addresses",
     "container.network_infos.groups",
 ];
@@ -187,7 +187,7 @@ const MISSING: [(&str, &str); 7] = [
     ),
     (
         "container.volumes.source.csi_volume",
-        "this agent has no CSI plug-ins",
+        "this agent has no CSI plugins",
     ),
     ("container.volumes.source.secret.reference", NO_SECRET),
     ("command.environment.variables.secret.reference", NO_SECRET),

@@ -25,7 +25,7 @@ pub struct Common {
     /// The variables that those of a program's own command replace. There may be secrets in them.
     #[serde(with = "super::secrets::encrypted")]
     pub environment: Vec<(String, String)>,
-    /// The folder in which programs start.
+    /// The directory in which programs start.
     pub working_dir: Option<PathBuf>,
     /// The part of the container's `ContainerInfo` about the rights and limits of programs, in
     /// JSON.

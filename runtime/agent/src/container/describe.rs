@@ -22,8 +22,8 @@ use tepui_isolation::spec::{
 };
 use tepui_mesos::v1::tty_info::WindowSize;
 
-/// The container's sandbox, for the helper, which starts there. Tasks can replace the folders on
-/// the way to the sandbox of a nested container, so it has no other name that is safe.
+/// The container's sandbox, for the helper, which starts there. Tasks can replace the directories
+/// on the way to the sandbox of a nested container, so it has no other name that is safe.
 pub(super) const OWN_SANDBOX: &str = ".";
 
 /// The files of the host that tell a container how to use the host's network.
@@ -188,12 +188,12 @@ impl Containers {
             true => as_docker_runs(config, value, &info.arguments)?,
             false => command(config, info.shell, value, &info.arguments)?,
         };
-        let folder = config
+        let directory = config
             .working_dir
             .as_deref()
             .filter(|path| !path.is_empty());
-        let folder = match folder {
-            // A relative one is relative to the image's root, not to a folder of the host.
+        let directory = match directory {
+            // A relative one is relative to the image's root, not to a directory of the host.
             Some(path) => Path::new("/").join(path),
             None => self.settings().sandbox_directory.clone(),
         };
@@ -201,7 +201,7 @@ impl Containers {
             path: run.program,
             arguments: run.arguments,
             environment,
-            working_dir: Some(folder),
+            working_dir: Some(directory),
         };
         let user = info.user.as_deref().or(config.user.as_deref());
         spec.user = user_of_image(user.unwrap_or_default());
@@ -255,14 +255,14 @@ impl Containers {
                 (true, true) => PathBuf::from(volume.path),
                 (true, false) => settings.sandbox_directory.join(volume.path),
                 // Keep the container from writing through the link.
-                (false, _) if volume.read_only => volume.folder.clone(),
+                (false, _) if volume.read_only => volume.directory.clone(),
                 (false, _) => continue,
             };
             if let Some(reason) = settings.missing.get(&Ability::Volumes) {
                 return Err(format!("disk.volume.mode: {reason}"));
             }
             spec.mounts.push(Mount::Bind(Bind {
-                source: volume.folder,
+                source: volume.directory,
                 target,
                 read_only: volume.read_only,
                 owned: has_root && !volume.read_only,

@@ -62,7 +62,7 @@ pub struct Docker {
     logins: Logins,
     /// The named volumes that tasks may mount.
     volumes: Vec<String>,
-    /// The folder with the records of containers' output.
+    /// The directory with the records of containers' output.
     records: PathBuf,
     /// The containers that are still in the engine.
     running: Mutex<BTreeMap<String, Running>>,
@@ -122,9 +122,9 @@ impl Docker {
         self.records.join(id).exists()
     }
 
-    fn sandbox(&self, id: &str, folder: &Path) -> Sandbox {
+    fn sandbox(&self, id: &str, directory: &Path) -> Sandbox {
         Sandbox {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             record: self.records.join(id),
             rotated: Some(output::end_of),
         }
@@ -173,7 +173,7 @@ impl Containers {
         let (containers, own, own_task) = (self.clone(), Arc::clone(launch), Arc::clone(task));
         let starting = stop.clone();
         let describe = move || containers.describe_docker(&own, &own_task, &kind, &starting);
-        let ((container, fetched), folder, limits) = self.in_turn(true, stop, describe).await?;
+        let ((container, fetched), directory, limits) = self.in_turn(true, stop, describe).await?;
         docker.requested.lock().insert(id.to_owned());
         let start = async {
             if is_resumed {
@@ -192,7 +192,7 @@ impl Containers {
                     format!("{error} ({} MB were received)", received >> 20)
                 })?;
             }
-            let sandbox = docker.sandbox(id, &folder);
+            let sandbox = docker.sandbox(id, &directory);
             let started = docker.engine.start(container, sandbox).await;
             started.map_err(|error| error.to_string())
         };
@@ -202,10 +202,10 @@ impl Containers {
                 return Err(String::from("the container was destroyed meanwhile"));
             }
         };
-        let started = self.enter_docker(&docker, launch, task, (running, folder));
+        let started = self.enter_docker(&docker, launch, task, (running, directory));
         let container = started.inspect_err(|_| self.remove_docker(id))?;
-        let folder = container.sandbox.as_path();
-        self.rotate_output((id, &[]), (folder, folder), limits);
+        let directory = container.sandbox.as_path();
+        self.rotate_output((id, &[]), (directory, directory), limits);
         let pid = self.store_pid(&launch.container_id, &container.tree);
         let container_id = launch.container_id.clone();
         self.report(Report::Started { container_id, pid }).await;
@@ -224,15 +224,15 @@ impl Containers {
         let mut info = kind.container.clone().unwrap_or_default();
         check(&info)?;
         settings.name_servers.add_to(&mut info);
-        let mut host_paths = allowed_folders(&info, settings)?;
+        let mut host_paths = allowed_directories(&info, settings)?;
         let prepared = self.make(launch, kind, stop)?;
         seclude(&prepared.sandbox)
             .map_err(|error| format!("cannot close the sandbox to other users: {error}"))?;
         for found in volumes::find(&settings.volumes, &task.resources, &prepared.user)? {
             lead_into(&found, &mut info);
-            let volume = host_volume(&found.folder, found.path, found.read_only);
+            let volume = host_volume(&found.directory, found.path, found.read_only);
             info.volumes.push(volume);
-            host_paths.push(found.folder);
+            host_paths.push(found.directory);
         }
         let run = kind.run.as_ref();
         if let Some(file) = run.and_then(|run| settings.libmesos.for_image(run, Some(&info))) {
@@ -356,7 +356,7 @@ impl Containers {
     }
 }
 
-/// Lets the volumes that name a persistent one by its path in the sandbox mount its folder. The
+/// Lets the volumes that name a persistent one by its path in the sandbox mount its directory. The
 /// engine would find only an empty mount point in the sandbox.
 fn lead_into(found: &volumes::Found<'_>, info: &mut v1::ContainerInfo) {
     // With a driver, a relative path is the name of one of its volumes.
@@ -374,7 +374,7 @@ fn lead_into(found: &volumes::Found<'_>, info: &mut v1::ContainerInfo) {
             && target.starts_with('/')
         {
             let read_only = found.read_only || volume.mode == Some(volume::Mode::Ro);
-            *volume = host_volume(&found.folder.join(rest), target, read_only);
+            *volume = host_volume(&found.directory.join(rest), target, read_only);
         }
     }
 }
@@ -414,9 +414,12 @@ fn check(info: &v1::ContainerInfo) -> Result<(), String> {
     Ok(())
 }
 
-/// The allowed folders around the host paths of a container's volumes.
-fn allowed_folders(info: &v1::ContainerInfo, settings: &Settings) -> Result<Vec<PathBuf>, String> {
-    let folders = info.volumes.iter().filter_map(|volume| {
+/// The allowed directories around the host paths of a container's volumes.
+fn allowed_directories(
+    info: &v1::ContainerInfo,
+    settings: &Settings,
+) -> Result<Vec<PathBuf>, String> {
+    let directories = info.volumes.iter().filter_map(|volume| {
         let source = volume.source.as_ref();
         let of_source = source.and_then(|source| source.host_path.as_ref()?.path.as_deref());
         let path = volume.host_path.as_deref().or(of_source);
@@ -429,7 +432,7 @@ fn allowed_folders(info: &v1::ContainerInfo, settings: &Settings) -> Result<Vec<
             }),
         )
     });
-    folders.collect()
+    directories.collect()
 }
 
 fn resources(containers: &Containers, share: &Share) -> tepui_docker::Resources {

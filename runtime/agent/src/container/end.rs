@@ -45,9 +45,9 @@ pub struct Ended {
 }
 
 impl Containers {
-    /// Waits for the end of a container, and ends what it left behind. `outer` is the control group
-    /// around it, whose limits hold for it too. `within` is called as soon as the first process has
-    /// ended, and returns the containers within this one.
+    /// Waits for the end of a container, and ends what it left behind. `outer` is the cgroup around
+    /// it, whose limits hold for it too. `within` is called as soon as the first process has ended,
+    /// and returns the containers within this one.
     pub(super) async fn ended(
         &self,
         id: &str,
@@ -96,8 +96,8 @@ impl Containers {
     }
 }
 
-/// Kills all processes in a control group. Other threads do it, because the kernel may take a while
-/// to stop the processes.
+/// Kills all processes in a cgroup. Other threads do it, because the kernel may take a while to
+/// stop the processes.
 async fn kill_group(group: Group) {
     let killed = tokio::task::spawn_blocking(move || group.kill()).await;
     if let Err(error) = killed.unwrap_or_else(|panic| Err(panic.to_string())) {
@@ -105,7 +105,7 @@ async fn kill_group(group: Group) {
     }
 }
 
-/// Removes the control group of a container that has ended.
+/// Removes the cgroup of a container that has ended.
 pub(super) fn remove(group: &Group) {
     if let Err(error) = group.remove() {
         tracing::warn!("{error}");

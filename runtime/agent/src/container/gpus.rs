@@ -171,8 +171,8 @@ mod tests {
 
     #[test]
     fn a_gpu_belongs_to_one_container() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("gpus");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("gpus");
         let gpus = Gpus::open(&[0, 1, 2], file.clone());
         gpus.allocate("a", 2).unwrap();
         gpus.allocate("b", 1).unwrap();

@@ -1,4 +1,5 @@
-//! Which folders of the host tasks may mount, in the agent's own containers and in Docker Engine.
+//! Which directories of the host tasks may mount, in the agent's own containers and in Docker
+//! Engine.
 //!
 //! Rules are compared with the text of a path. That is only safe if the path has no link that a
 //! task could have made. So a path is split where the operator's part ends, and both launchers
@@ -7,7 +8,7 @@
 use std::path::{Component, Path, PathBuf};
 use std::str::FromStr;
 
-/// A folder or file of the host that tasks may mount, with everything in it.
+/// A directory or file of the host that tasks may mount, with everything in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostPath {
     path: PathBuf,
@@ -37,7 +38,7 @@ impl FromStr for HostPath {
 /// A path that a task may mount.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Allowed {
-    /// An allowed folder around it that no task can replace. Links in its own path are followed.
+    /// An allowed directory around it that no task can replace. Links in its own path are followed.
     pub(super) within: PathBuf,
     /// The rest of the path, in which links must be refused.
     pub(super) path: PathBuf,
@@ -52,10 +53,10 @@ impl Allowed {
     }
 }
 
-/// Finds the rule that allows `path`: the one for the innermost folder.
+/// Finds the rule that allows `path`: the one for the innermost directory.
 ///
 /// # Errors When no rule allows the path, or when a writable volume is requested for a read-only
-/// folder.
+/// directory.
 pub(super) fn allow(rules: &[HostPath], path: &str, is_written: bool) -> Result<Allowed, String> {
     let wanted = Path::new(path);
     if !is_plain(wanted) {
@@ -63,7 +64,7 @@ pub(super) fn allow(rules: &[HostPath], path: &str, is_written: bool) -> Result<
     }
     let around = rules.iter().filter(|rule| wanted.starts_with(&rule.path));
     let depth = |rule: &&HostPath| rule.path.components().count();
-    // Tasks can replace all folders within a writable one, also those that other rules name.
+    // Tasks can replace all directories within a writable one, also those that other rules name.
     let writable = around
         .clone()
         .filter(|rule| !rule.read_only)
@@ -76,7 +77,7 @@ pub(super) fn allow(rules: &[HostPath], path: &str, is_written: bool) -> Result<
     })?;
     let start = writable.unwrap_or(rule);
     let rest = wanted.strip_prefix(&start.path).unwrap_or(wanted);
-    // The folder may contain one that tasks may only read.
+    // The directory may contain one that tasks may only read.
     let mut within = rules.iter().filter(|rule| rule.path.starts_with(wanted));
     if is_written && (rule.read_only || within.any(|rule| rule.read_only)) {
         return Err(format!(

@@ -90,7 +90,7 @@ impl FromStr for Isolator {
 pub struct Options {
     /// The isolators that are switched off.
     pub off: BTreeSet<Isolator>,
-    /// The folder for containers in the host's control groups.
+    /// The directory for containers in the host's cgroups.
     pub cgroups_root: String,
     /// Whether containers may use no more CPU time than requested, even if the host is idle.
     pub cpu_quota: bool,
@@ -102,8 +102,8 @@ pub struct Options {
     pub root_tasks: bool,
     /// The accounts of the host that tasks may not use.
     pub denied_users: Vec<String>,
-    /// The folder with filters for system calls that tasks can name.
-    pub seccomp_folder: Option<PathBuf>,
+    /// The directory with filters for system calls that tasks can name.
+    pub seccomp_directory: Option<PathBuf>,
     /// Where the files of images are.
     pub images: ImagePlaces,
     /// Whether the agent may set an option of the whole host, to start containers faster.
@@ -214,7 +214,7 @@ impl Isolation {
     pub(super) fn unmeasured(&self) -> Option<&str> {
         match &self.groups {
             Some(groups) => groups.missing(Controller::Memory),
-            None => Some("the agent cannot create control groups"),
+            None => Some("the agent cannot create cgroups"),
         }
     }
 
@@ -223,8 +223,8 @@ impl Isolation {
         self.options.root_tasks
     }
 
-    pub(super) fn seccomp_folder(&self) -> Option<&Path> {
-        self.options.seccomp_folder.as_deref()
+    pub(super) fn seccomp_directory(&self) -> Option<&Path> {
+        self.options.seccomp_directory.as_deref()
     }
 
     pub(super) fn image_filter(&self) -> Option<Seccomp> {
@@ -245,7 +245,7 @@ impl Isolation {
         &self.options.devices.files
     }
 
-    /// The folder for containers in the host's control groups.
+    /// The directory for containers in the host's cgroups.
     pub(super) fn cgroups_root(&self) -> &str {
         &self.options.cgroups_root
     }
@@ -359,9 +359,9 @@ impl Isolation {
         limits.oom_score_adj(host.totalram * u64::from(host.mem_unit))
     }
 
-    /// Creates the control group of a container, within that of the container around it, if there
-    /// is one. Without `share` it shares the limits of that container, or has none. Returns `None`
-    /// if the host has no control groups.
+    /// Creates the cgroup of a container, within that of the container around it, if there is one.
+    /// Without `share` it shares the limits of that container, or has none. Returns `None` if the
+    /// host has no cgroups.
     ///
     /// # Errors
     /// When the kernel refuses.
@@ -405,15 +405,15 @@ pub(crate) fn probe(images: ImagePlaces) -> Support {
 pub(super) fn leave_service(pid: u32) {
     // The agent warns at its start if it is in a service that nothing can leave.
     if let Err(error) = tepui_isolation::cgroup::leave_service(pid) {
-        tracing::debug!("the keeper stays in the agent's control groups: {error}");
+        tracing::debug!("the keeper stays in the agent's cgroups: {error}");
     }
 }
 
 fn speed_up(groups: &Groups) {
     match groups.speed_up_entry() {
         Ok(true) => tracing::info!(
-            "set the option favordynmods of this host's control groups until the next boot, to \
-             start containers faster. --cgroups_favordynmods=false leaves it alone"
+            "set the option favordynmods of this host's cgroups until the next boot, to start \
+             containers faster. --cgroups_favordynmods=false leaves it alone"
         ),
         Ok(false) => {}
         Err(error) => tracing::debug!("containers start more slowly: {error}"),

@@ -1,8 +1,8 @@
 //! Ends an agent's containers when the agent is gone, and rotates their [`output`] all the time.
 //!
 //! Each agent starts a keeper, a small process that outlives it. An agent holds the lock on the
-//! folder with the files of its containers for as long as it lives, and its keeper waits for that
-//! lock. The kernel releases the lock however the agent ended. Then containers that must not
+//! directory with the files of its containers for as long as it lives, and its keeper waits for
+//! that lock. The kernel releases the lock however the agent ended. Then containers that must not
 //! outlive their agent are ended at once, and the others if no agent has come back in time, or if
 //! the agent's work directory was deleted.
 //!
@@ -32,11 +32,11 @@ use tepui_isolation::network::{Networks, OwnChildren};
 use tepui_node::driver::Handle;
 
 /// The subcommand of a keeper. Its argument is how many milliseconds it waits for an agent. It runs
-/// in the folder with the files of containers.
+/// in the directory with the files of containers.
 pub const KEEPER: &str = "keeper";
 
-/// The folder for the agent's own files, in its work directory. Without it, the work directory was
-/// deleted, at least as far as possible.
+/// The directory for the agent's own files, in its work directory. Without it, the work directory
+/// was deleted, at least as far as possible.
 const META: &str = "meta";
 
 /// The keeper's log, in the agent's work directory.
@@ -120,7 +120,7 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
 /// Starts the thread that rotates output. The keeper's other work goes on if that fails.
 fn rotate_output(run_dir: RunDir, work_dir: WorkDir) {
     let report = |error: io::Error| {
-        // The folder is missing if the agent has ended without containers.
+        // The directory is missing if the agent has ended without containers.
         if error.kind() != io::ErrorKind::NotFound {
             eprintln!("the output of containers is not rotated: {error}");
         }
@@ -180,7 +180,7 @@ fn identity(pid: u32) -> String {
     format!("{pid} {start}")
 }
 
-/// The living keeper in charge of the folder in which this process runs.
+/// The living keeper in charge of the directory in which this process runs.
 fn in_charge() -> Option<Process> {
     named_in(Path::new(IN_CHARGE))
 }

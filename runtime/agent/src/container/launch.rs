@@ -16,7 +16,7 @@ use super::stop::{DESTROYED, Stop};
 use super::table::{Run, Table};
 use super::terminals::Terminals;
 use super::tree::Tree;
-use super::volumes::folder_of;
+use super::volumes::directory_of;
 use parking_lot::{Mutex, MutexGuard};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
@@ -215,8 +215,8 @@ impl Containers {
     pub fn wipe(&self, volumes: &Resources) {
         self.settings().volumes.apply(volumes);
         let root = self.settings().work_dir.root();
-        let folders = volumes.iter().filter_map(|item| folder_of(root, item));
-        folders.for_each(|folder| self.disk_usage().forget(&folder));
+        let directories = volumes.iter().filter_map(|item| directory_of(root, item));
+        directories.for_each(|directory| self.disk_usage().forget(&directory));
     }
 
     /// Kills a container with all its processes; its end is reported.
@@ -302,13 +302,13 @@ impl Containers {
         &self.shared.pressures
     }
 
-    /// Measures the folders of containers.
+    /// Measures the directories of containers.
     pub(super) fn disk_usage(&self) -> &DiskUsage {
         &self.shared.disk_usage
     }
 
-    /// Lock this while the control group and the networks of an executor are created, which its
-    /// tasks share. Some executors have the same lock, most have not.
+    /// Lock this while the cgroup and the networks of an executor are created, which its tasks
+    /// share. Some executors have the same lock, most have not.
     pub(super) fn group_turn(&self, id: &ContainerId) -> MutexGuard<'_, ()> {
         let sum: usize = id.as_str().bytes().map(usize::from).sum();
         self.shared.group_turns[sum % GROUP_TURNS].lock()
@@ -377,7 +377,7 @@ impl Containers {
         }
         self.dismantle(id.as_str()).await;
         // Delete the container's files last: if the agent ends before that, it needs them after its
-        // restart to find the control group. A container that never started has none.
+        // restart to find the cgroup. A container that never started has none.
         run_dir.forget(id.as_str());
         if let Some(sandbox) = sandbox {
             self.release(sandbox);

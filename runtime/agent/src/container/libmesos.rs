@@ -57,13 +57,14 @@ impl Libmesos {
             Libmesos::Off => None,
             Libmesos::Named(path) => path.is_file().then(|| path.clone()),
             Libmesos::Near(binary, owner) => {
-                let folder = binary.parent()?;
-                let near = match folder.ends_with("usr/bin") {
+                let directory = binary.parent()?;
+                let near = match directory.ends_with("usr/bin") {
                     // The archive, wherever it is unpacked.
-                    true => folder.with_file_name("lib/tepui/libmesos.so"),
-                    false => folder.join("libmesos.so"),
+                    true => directory.with_file_name("lib/tepui/libmesos.so"),
+                    false => directory.join("libmesos.so"),
                 };
-                // In a folder such as /tmp, any user could put code there for the tasks of others.
+                // In a directory such as /tmp, any user could put code there for the tasks of
+                // others.
                 let is_trusted = lstat(&near).is_ok_and(|file| [0, *owner].contains(&file.st_uid));
                 let paths = is_trusted.then_some(near).into_iter();
                 paths.chain([INSTALLED.into()]).find(|path| path.is_file())

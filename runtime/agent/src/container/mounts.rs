@@ -1,7 +1,7 @@
 //! The volumes that a container's description asks for.
 
 use super::describe::OWN_SANDBOX;
-use super::folder::open_around;
+use super::directory::open_around;
 use super::host_paths::{HostPath, allow};
 use super::isolation::Isolation;
 use super::user::User;
@@ -21,7 +21,7 @@ use tepui_mesos::v1::volume::{Mode as VolumeMode, source};
 /// Where a container is, for its volumes.
 #[derive(Debug)]
 pub(super) struct Place<'a> {
-    /// The open folder of its sandbox on the host.
+    /// The open directory of its sandbox on the host.
     pub(super) sandbox: &'a Path,
     /// Its sandbox as the container sees it.
     pub(super) inside: &'a Path,
@@ -35,9 +35,9 @@ pub(super) struct Place<'a> {
     pub(super) outer_volumes: Option<&'a Resources>,
     /// Whether it has a root file system of its own.
     pub(super) has_root: bool,
-    /// The owner of new folders.
+    /// The owner of new directories.
     pub(super) user: &'a User,
-    /// Which folders of the host it may mount.
+    /// Which directories of the host it may mount.
     pub(super) host_paths: &'a [HostPath],
     /// Decides which of them are hidden nevertheless.
     pub(super) isolation: &'a Isolation,
@@ -127,8 +127,9 @@ impl Place<'_> {
         }))
     }
 
-    /// The persistent volume among `resources` that is at `from` of their sandbox, or the folder in
-    /// it that is there. On the host, the sandbox has only a link or an empty mount point for it.
+    /// The persistent volume among `resources` that is at `from` of their sandbox, or the directory
+    /// in it that is there. On the host, the sandbox has only a link or an empty mount point for
+    /// it.
     fn of_volume(
         &self,
         resources: Option<&Resources>,
@@ -144,13 +145,14 @@ impl Place<'_> {
             return Ok(None);
         };
         let is_writable = !found.read_only && volume.mode != Some(VolumeMode::Ro);
-        // The executor of a group has no user, so the first task that mounts the folder gets it.
-        let is_roots = std::fs::metadata(&found.folder).is_ok_and(|folder| folder.uid() == 0);
+        // The executor of a group has no user, so the first task that mounts the directory gets it.
+        let is_roots =
+            std::fs::metadata(&found.directory).is_ok_and(|directory| directory.uid() == 0);
         if is_roots && !found.read_only {
-            self.user.give(&found.folder)?;
+            self.user.give(&found.directory)?;
         }
         let bind = Bind {
-            source: found.folder.clone(),
+            source: found.directory.clone(),
             target: self.target(path, true)?,
             read_only: !is_writable,
             owned: self.has_root && is_writable,
@@ -160,12 +162,12 @@ impl Place<'_> {
             return Ok(Some(Mount::Bind(bind)));
         }
         if !found.read_only {
-            create(&found.folder, &rest.to_string_lossy(), true, self.user)?;
+            create(&found.directory, &rest.to_string_lossy(), true, self.user)?;
         }
         // Tasks write to the volume, so links in it must not lead out of it.
         Ok(Some(Mount::Bind(Bind {
             source: Path::new("/").join(rest),
-            within: Some(found.folder.clone()),
+            within: Some(found.directory.clone()),
             ..bind
         })))
     }
@@ -186,8 +188,8 @@ impl Place<'_> {
         }
     }
 
-    /// A folder of a sandbox, which is created if it is missing. The sandbox has one path for this
-    /// process and one for the helper that mounts it.
+    /// A directory of a sandbox, which is created if it is missing. The sandbox has one path for
+    /// this process and one for the helper that mounts it.
     fn of_sandbox(
         &self,
         (sandbox, for_helper): (&Path, &Path),
@@ -205,7 +207,7 @@ impl Place<'_> {
 
     /// The mount point in the container. A missing one is created in the sandbox. Elsewhere it must
     /// exist, unless the container has a root file system of its own.
-    pub(super) fn target(&self, path: &str, is_folder: bool) -> Result<PathBuf, String> {
+    pub(super) fn target(&self, path: &str, is_directory: bool) -> Result<PathBuf, String> {
         if path.starts_with('/') {
             return match self.has_root || Path::new(path).exists() {
                 true => Ok(PathBuf::from(path)),
@@ -215,7 +217,7 @@ impl Place<'_> {
                 )),
             };
         }
-        create(self.sandbox, path, is_folder, self.user)?;
+        create(self.sandbox, path, is_directory, self.user)?;
         Ok(self.inside.join(path))
     }
 }
@@ -233,11 +235,11 @@ fn missing(reference: Option<&v1::secret::Reference>) -> String {
     format!("the cluster and the agent's --secrets_dir have no secret '{name}{key}'")
 }
 
-/// Creates a file or folder in a sandbox, unless there is one.
-fn create(sandbox: &Path, path: &str, is_folder: bool, user: &User) -> Result<(), String> {
+/// Creates a file or directory in a sandbox, unless there is one.
+fn create(sandbox: &Path, path: &str, is_directory: bool, user: &User) -> Result<(), String> {
     let (around, name) = open_around(sandbox, path, user)?;
-    let made = match is_folder {
-        true => make_folder(&around, name),
+    let made = match is_directory {
+        true => make_directory(&around, name),
         false => make_file(&around, name),
     };
     match made {
@@ -247,7 +249,7 @@ fn create(sandbox: &Path, path: &str, is_folder: bool, user: &User) -> Result<()
     }
 }
 
-fn make_folder(around: &File, name: &OsStr) -> Result<File, Errno> {
+fn make_directory(around: &File, name: &OsStr) -> Result<File, Errno> {
     mkdirat(around, name, Mode::from_raw_mode(0o755))?;
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     openat(around, name, flags, Mode::empty()).map(File::from)

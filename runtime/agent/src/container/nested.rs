@@ -72,7 +72,7 @@ pub(super) struct Started {
     pub(super) id: String,
     pub(super) sandbox: PathBuf,
     pub(super) tree: Tree,
-    /// The control group around it, whose limits hold for it too.
+    /// The cgroup around it, whose limits hold for it too.
     pub(super) outer: Option<Group>,
     pub(super) session: Option<Session>,
     /// What it may use, if it has limits of its own.

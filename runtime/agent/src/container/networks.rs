@@ -1,4 +1,4 @@
-//! Networks of containers, through CNI plug-ins.
+//! Networks of containers, through CNI plugins.
 
 use super::kind::Kind;
 use super::launch::Containers;
@@ -16,10 +16,10 @@ use tepui_isolation::network::{Attached, Children, Interface, Join, Label, PortM
 use tepui_mesos::v1;
 use tepui_mesos::v1::network_info::{IpAddress, Protocol};
 
-/// How long a plug-in for networks may take.
+/// How long a plugin for networks may take.
 pub const PLUGIN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Starts plug-ins as children of the agent.
+/// Starts plugins as children of the agent.
 #[derive(Debug)]
 pub struct AgentChildren(pub Reaper);
 

@@ -38,7 +38,7 @@ pub struct TaskContainer {
     pub id: String,
     /// Its processes.
     pub tree: Tree,
-    /// Its folder.
+    /// Its directory.
     pub sandbox: PathBuf,
     /// Set if it is a container of Docker Engine.
     pub docker: Option<Running>,
@@ -254,8 +254,8 @@ impl Containers {
             })
     }
 
-    /// Takes over the control group around a task of a former agent. Call this before any other
-    /// task of the executor is started, or that task would replace the group.
+    /// Takes over the cgroup around a task of a former agent. Call this before any other task of
+    /// the executor is started, or that task would replace the group.
     pub fn resume_surroundings(&self, launch: &ContainerLaunch, former: &FormerContainer) {
         if let Some(outer) = &former.file.fields.outer {
             self.table().set_group(&launch.container_id, outer.clone());
@@ -346,8 +346,8 @@ impl Containers {
         })
     }
 
-    /// The control group and the network namespace that the tasks of an executor for groups share.
-    /// They are created for the first task.
+    /// The cgroup and the network namespace that the tasks of an executor for groups share. They
+    /// are created for the first task.
     fn surroundings(
         &self,
         launch: &ContainerLaunch,
@@ -413,7 +413,7 @@ impl Containers {
     /// Ends what is left of an executor that was part of this process, and reports its end.
     /// `status` is `None` if it was stopped.
     pub async fn close_own(&self, id: &ContainerId, status: Option<i32>) {
-        // Usually its task has ended, and the control group is empty.
+        // Usually its task has ended, and the cgroup is empty.
         let is_left = |tree: &Tree| tree.is_populated() != Some(false);
         if let Some(tree) = self.tree(id).filter(is_left) {
             kill(tree).await;

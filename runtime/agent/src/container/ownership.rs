@@ -1,7 +1,7 @@
 //! Whom a container and its sandbox belong to, for the rights of callers.
 //!
 //! A sandbox outlives the agent's records. So its owners are also stored in an extended attribute
-//! of its folder, which is deleted with it.
+//! of its directory, which is deleted with it.
 
 use super::launch::Containers;
 use crate::node::history::{AgentHistory, ExecutorEntry, FrameworkEntry};
@@ -152,7 +152,7 @@ mod tests {
     fn the_schema_only_grows() {
         let mut tracer = tepui_schema::Tracer::json("");
         tracer.trace::<Vec<Ownership>>("owners");
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/container/ownership");
-        tracer.schema(None).pin(folder);
+        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/container/ownership");
+        tracer.schema(None).pin(directory);
     }
 }

@@ -21,14 +21,14 @@ pub struct Fields {
     /// The container's name in the agent's API: the ids of the containers around it, outermost
     /// first, and its own.
     pub name: Vec<String>,
-    /// Its control group, if it has one.
+    /// Its cgroup, if it has one.
     pub group: Option<Group>,
-    /// The control group of the container around it, if it is the task of an executor.
+    /// The cgroup of the container around it, if it is the task of an executor.
     pub outer: Option<Group>,
     /// Whether the container runs on for a while when its agent ends, so that the restarted agent
     /// can recover it.
     pub outlives_agent: bool,
-    /// The container's folder.
+    /// The container's directory.
     pub sandbox: PathBuf,
     /// What programs need that enter it later.
     #[serde(default)]
@@ -125,8 +125,8 @@ mod tests {
         json["pid"] = me.pid.into();
         json["start_ticks"] = me.start_ticks.into();
         json["boot_id"] = proc_fs::boot_id().unwrap().into();
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("c1");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("c1");
         fs::write(&path, json.to_string()).unwrap();
         let read = PidFile::read(&path).unwrap().unwrap();
         assert_eq!((&read.fields, read.process()), (&fields, Some(me)));
@@ -143,8 +143,8 @@ mod tests {
 
     #[test]
     fn files_of_other_releases_are_read_and_an_unreadable_one_is_not_missing() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("c1");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("c1");
         assert_eq!(PidFile::read(&path), Ok(None));
         let read = |text: &str| {
             fs::write(&path, text).unwrap();

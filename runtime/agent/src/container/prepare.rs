@@ -86,8 +86,8 @@ impl Containers {
             sandbox,
             user: Arc::new(user),
         };
-        let folder = (prepared.sandbox.as_path(), &prepared.user);
-        self.fetch(folder, Some(launch), &kind.uris, stop)?;
+        let directory = (prepared.sandbox.as_path(), &prepared.user);
+        self.fetch(directory, Some(launch), &kind.uris, stop)?;
         Ok(prepared)
     }
 
@@ -167,8 +167,8 @@ impl Containers {
             sandbox,
             user: Arc::new(user),
         };
-        let folder = (prepared.sandbox.as_path(), &prepared.user);
-        self.fetch(folder, Some(launch), &kind.uris, stop)?;
+        let directory = (prepared.sandbox.as_path(), &prepared.user);
+        self.fetch(directory, Some(launch), &kind.uris, stop)?;
         Ok(prepared)
     }
 
@@ -185,7 +185,7 @@ impl Containers {
         }
         let settings = self.settings();
         let info = settings.history.lock().info.clone();
-        let disks = info.map(|info| volumes::folders(&info.resources));
+        let disks = info.map(|info| volumes::directories(&info.resources));
         let fetch = Fetch {
             fetcher: Arc::clone(&settings.fetcher),
             isolation: Arc::clone(&settings.isolation),

@@ -1,5 +1,5 @@
-//! Counts how often the memory of containers was scarce. The kernel reports it for control groups
-//! of version 1 only.
+//! Counts how often the memory of containers was scarce. The kernel reports it for cgroups of
+//! version 1 only.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

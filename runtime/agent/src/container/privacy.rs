@@ -1,10 +1,10 @@
-//! What a container without an image sees of the agent's folders in a secure cluster: the sandbox
-//! and the persistent volumes of its executor, under the same paths as on the host.
+//! What a container without an image sees of the agent's directories in a secure cluster: the
+//! sandbox and the persistent volumes of its executor, under the same paths as on the host.
 
 use super::launch::Containers;
 use super::sandbox::create_passable;
 use super::start::Order;
-use super::volumes::{folder_of, on_other_disks};
+use super::volumes::{directory_of, on_other_disks};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use tepui_core::ids::ContainerId;
@@ -24,16 +24,18 @@ impl Containers {
             return Ok(());
         }
         let info = settings.history.lock().info.clone();
-        for folder in info.iter().flat_map(|info| on_other_disks(&info.resources)) {
-            // Only a folder that exists can be covered. A disk that is missing has no volumes.
-            if folder.parent().is_some_and(Path::is_dir) {
-                let created = create_passable(&folder);
-                created.map_err(|error| format!("cannot create {}: {error}", folder.display()))?;
+        for directory in info.iter().flat_map(|info| on_other_disks(&info.resources)) {
+            // Only a directory that exists can be covered. A disk that is missing has no volumes.
+            if directory.parent().is_some_and(Path::is_dir) {
+                let created = create_passable(&directory);
+                created
+                    .map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
             }
         }
-        // Tasks can replace the folders in a sandbox, so only the outermost one has a safe path.
+        // Tasks can replace the directories in a sandbox, so only the outermost one has a safe
+        // path.
         let outermost = settings.work_dir.outermost(order.sandbox);
-        let mut visible = self.volume_folders(order);
+        let mut visible = self.volume_directories(order);
         visible.insert(outermost.ok_or("its sandbox is not in the work directory")?);
         let bind = |source: PathBuf| {
             Some(Bind {
@@ -46,13 +48,13 @@ impl Containers {
         let points: Vec<PathBuf> = binds.iter().map(|bind| bind.target.clone()).collect();
         spec.mounts.extend(settings.isolation.covers(&points));
         spec.mounts.extend(binds.into_iter().map(Mount::Bind));
-        // The helper starts in the host's folder, from which `..` leads below the covers.
+        // The helper starts in the host's directory, from which `..` leads below the covers.
         spec.program.working_dir = Some(order.sandbox.to_owned());
         Ok(())
     }
 
-    /// The folders of the persistent volumes that a container or its executor has.
-    fn volume_folders(&self, order: &Order<'_>) -> BTreeSet<PathBuf> {
+    /// The directories of the persistent volumes that a container or its executor has.
+    fn volume_directories(&self, order: &Order<'_>) -> BTreeSet<PathBuf> {
         let settings = self.settings();
         let id = order.name.first().and_then(|id| ContainerId::new(id).ok());
         let history = settings.history.lock();
@@ -63,11 +65,12 @@ impl Containers {
         let resources = resources.chain(executor.map(|found| &found.info.resources));
         let items = resources.chain(order.volumes).flatten();
         let root = settings.work_dir.root();
-        let mut folders: BTreeSet<_> = items.filter_map(|item| folder_of(root, item)).collect();
+        let mut directories: BTreeSet<_> =
+            items.filter_map(|item| directory_of(root, item)).collect();
         drop(history);
         // The volume of another task of a group is created when that task starts.
-        folders.retain(|folder| folder.is_dir());
-        folders
+        directories.retain(|directory| directory.is_dir());
+        directories
     }
 
     /// Makes the volumes of a further task visible to a running executor without an image.
@@ -84,9 +87,9 @@ impl Containers {
         let process = self.found_tree(id).and_then(|tree| tree.first_process());
         let process = process.ok_or("the container has ended")?;
         let root = settings.work_dir.root();
-        for folder in resources.iter().filter_map(|item| folder_of(root, item)) {
-            if let Some(target) = settings.isolation.mount_point(&folder) {
-                uncover(process, &folder, &target)?;
+        for directory in resources.iter().filter_map(|item| directory_of(root, item)) {
+            if let Some(target) = settings.isolation.mount_point(&directory) {
+                uncover(process, &directory, &target)?;
             }
         }
         Ok(())

@@ -97,11 +97,11 @@ impl Isolation {
         name: &str,
         capabilities: Option<Capabilities>,
     ) -> Result<Seccomp, String> {
-        let folder = self.seccomp_folder().ok_or_else(|| {
+        let directory = self.seccomp_directory().ok_or_else(|| {
             format!("there is no Seccomp profile '{name}': this agent has no --seccomp_config_dir")
         })?;
         let is_name = Path::new(name).file_name().is_some_and(|own| own == name);
-        let path = folder.join(name);
+        let path = directory.join(name);
         let text = match is_name {
             true => fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?,
             false => return Err(format!("'{name}' is no name of a Seccomp profile")),

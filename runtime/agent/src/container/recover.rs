@@ -47,7 +47,7 @@ impl Containers {
         Ok(found)
     }
 
-    /// Removes what containers have left which no former agent could remove. Only the plug-ins of
+    /// Removes what containers have left which no former agent could remove. Only the plugins of
     /// networks run on in the background. All else is removed now, because tasks start soon, also
     /// with the ids of former containers.
     fn sweep(&self, running: &BTreeMap<Name, FormerContainer>) {
@@ -61,8 +61,8 @@ impl Containers {
         self.detach_later(|id| !running.contains(id));
     }
 
-    /// Removes the networks of containers in the background, because plug-ins may take minutes.
-    /// A container with the same id waits for that before it starts.
+    /// Removes the networks of containers in the background, because plugins may take minutes. A
+    /// container with the same id waits for that before it starts.
     fn detach_later(&self, is_over: impl Fn(&str) -> bool) {
         let left = self.settings().networks.leftovers(is_over);
         let detach = move || {
@@ -105,7 +105,7 @@ impl Containers {
             adopted.push(id);
         }
         if let Err(error) = self.settings().run_dir.remove_unused_groups() {
-            tracing::warn!("control groups of former executors may be left: {error}");
+            tracing::warn!("cgroups of former executors may be left: {error}");
         }
         // The tasks of an executor that was over have used its network until now.
         self.detach_later(|id| over.contains(id) && !self.is_in_use(id));

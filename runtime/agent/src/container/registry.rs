@@ -14,7 +14,7 @@ use tepui_images::{Credentials, Images, PullOptions, Reference};
 const TRIES_MAX: u32 = 11;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
-/// Where Docker looks for logins in its home folder, which Mesos sets to the sandbox.
+/// Where Docker looks for logins in its home directory, which Mesos sets to the sandbox.
 const LOGIN_FILES: [&str; 2] = [".docker/config.json", ".dockercfg"];
 /// More than [`Credentials::parse`] accepts.
 const LOGIN_BYTES_MAX: u64 = 2 << 20;
@@ -70,8 +70,8 @@ impl FromStr for DefaultRegistry {
         match registry.reference("image") {
             Ok(_) => Ok(registry),
             Err(_) => Err(String::from(
-                "it must be https://HOST[:PORT] or http://HOST[:PORT]; folders with archives are \
-                 not supported: push their images to a registry",
+                "it must be https://HOST[:PORT] or http://HOST[:PORT]; directories with archives \
+                 are not supported: push their images to a registry",
             )),
         }
     }

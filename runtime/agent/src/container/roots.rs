@@ -1,7 +1,7 @@
 //! Root file systems of containers: an image, and a private layer for what the container writes.
 
+use super::directory::open_directory;
 use super::disk::trash::discard;
-use super::folder::open_folder;
 use super::registry::DefaultRegistry;
 use super::sandbox::WorkDir;
 use super::stop::{DESTROYED, Stop};
@@ -18,10 +18,10 @@ use tepui_mesos::v1;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
 
-/// The folder with what a container writes outside of its mounts.
+/// The directory with what a container writes outside of its mounts.
 const UPPER: &str = "upper";
 
-/// The folder with the files that are mounted in a container's `/etc`.
+/// The directory with the files that are mounted in a container's `/etc`.
 const ETC: &str = "etc";
 
 /// The longest time between two lines about the progress of a pull.
@@ -32,9 +32,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 pub struct Roots {
     /// `Err` says why the agent runs no images.
     images: Result<Images, String>,
-    /// One folder for each container with an image.
-    folder: PathBuf,
-    /// Where these folders go when their containers have ended. It is in the same file system.
+    /// One directory for each container with an image.
+    directory: PathBuf,
+    /// Where these directories go when their containers have ended. It is in the same file system.
     trash: PathBuf,
     /// Images that are never deleted.
     kept: Vec<Reference>,
@@ -46,13 +46,13 @@ pub struct Roots {
 pub(super) struct RootFs {
     pub(super) image: Image,
     /// For files of the container that are not in its image.
-    pub(super) folder: PathBuf,
+    pub(super) directory: PathBuf,
 }
 
 impl std::fmt::Debug for Roots {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Roots")
-            .field("folder", &self.folder)
+            .field("folder", &self.directory)
             .finish_non_exhaustive()
     }
 }
@@ -67,18 +67,18 @@ impl Roots {
         kept: Vec<Reference>,
         registry: DefaultRegistry,
     ) -> Roots {
-        let folder = work_dir.root().join("meta/roots");
+        let directory = work_dir.root().join("meta/roots");
         let images = options.and_then(|options| {
             let made = DirBuilder::new()
                 .recursive(true)
                 .mode(0o711)
-                .create(&folder);
-            made.map_err(|error| format!("cannot create {}: {error}", folder.display()))?;
+                .create(&directory);
+            made.map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
             Images::open(options).map_err(|error| error.to_string())
         });
         Roots {
             images,
-            folder,
+            directory,
             trash: work_dir.trash(),
             kept,
             registry,
@@ -202,40 +202,40 @@ impl Roots {
     /// Creates the private layer of the container `id`, and keeps its image until
     /// [`Roots::remove`].
     pub(super) fn make(&self, id: &str, image: Image) -> Result<RootFs, String> {
-        let folder = self.folder.join(id);
-        let failed = |error: io::Error| format!("cannot create {}: {error}", folder.display());
+        let directory = self.directory.join(id);
+        let failed = |error: io::Error| format!("cannot create {}: {error}", directory.display());
         for name in [UPPER, ETC, "work"] {
             let made = DirBuilder::new()
                 .recursive(true)
                 .mode(0o755)
-                .create(folder.join(name));
+                .create(directory.join(name));
             made.map_err(failed)?;
         }
         self.images()?
             .lease(id, &image)
             .map_err(|error| error.to_string())?;
-        Ok(RootFs { image, folder })
+        Ok(RootFs { image, directory })
     }
 
     /// Whether the container `id` has a root file system of its own.
     pub(super) fn has(&self, id: &str) -> bool {
-        self.folder.join(id).exists()
+        self.directory.join(id).exists()
     }
 
-    /// The folders with what the container `id` has written outside of its sandbox and volumes, if
-    /// it has a root file system of its own.
+    /// The directories with what the container `id` has written outside of its sandbox and volumes,
+    /// if it has a root file system of its own.
     pub(super) fn written(&self, id: &str) -> Vec<PathBuf> {
-        let folders = [UPPER, ETC].map(|name| self.folder.join(id).join(name));
-        folders
+        let directories = [UPPER, ETC].map(|name| self.directory.join(id).join(name));
+        directories
             .into_iter()
-            .filter(|folder| folder.exists())
+            .filter(|directory| directory.exists())
             .collect()
     }
 
     /// Discards what the container `id` has written outside of its mounts. Its processes must have
     /// ended.
     pub(super) fn remove(&self, id: &str) {
-        let around = open_folder(CWD, &self.folder).map_err(io::Error::from);
+        let around = open_directory(CWD, &self.directory).map_err(io::Error::from);
         let removed = around.and_then(|around| discard(&around, id.as_ref(), &self.trash));
         if let Err(error) = removed.or_else(unless_missing) {
             tracing::warn!(%id, "cannot delete the root file system of a container: {error}");
@@ -249,8 +249,11 @@ impl Roots {
 
     /// Removes what containers of former agents have left, except for those that run.
     pub fn sweep(&self, running: &BTreeSet<String>) {
-        let folders = fs::read_dir(&self.folder).into_iter().flatten().flatten();
-        let mut found: BTreeSet<String> = folders
+        let directories = fs::read_dir(&self.directory)
+            .into_iter()
+            .flatten()
+            .flatten();
+        let mut found: BTreeSet<String> = directories
             .filter_map(|entry| entry.file_name().into_string().ok())
             .collect();
         if let Ok(images) = &self.images {
@@ -280,8 +283,8 @@ impl RootFs {
     pub(super) fn record(&self) -> Root {
         Root::Overlay {
             layers: self.image.layers.clone(),
-            upper: self.folder.join(UPPER),
-            work: self.folder.join("work"),
+            upper: self.directory.join(UPPER),
+            work: self.directory.join("work"),
             read_only: false,
         }
     }
@@ -294,7 +297,7 @@ impl RootFs {
         contents: &[u8],
         ids: Option<IdMap>,
     ) -> Result<PathBuf, String> {
-        let path = self.folder.join(ETC).join(name);
+        let path = self.directory.join(ETC).join(name);
         let root = ids.map(|ids| ids.first);
         let written = fs::write(&path, contents).and_then(|()| readable(&path));
         let written = written.and_then(|()| chown(&path, root, root));

@@ -1,5 +1,5 @@
-//! The folder with the files of running containers. It is on a file system that does not survive a
-//! reboot, as the containers do not. It also outlives the agent's work directory, so that the
+//! The directory with the files of running containers. It is on a file system that does not survive
+//! a reboot, as the containers do not. It also outlives the agent's work directory, so that the
 //! containers of an agent end even if its work directory is deleted.
 
 use super::pid_file::PidFile;
@@ -14,13 +14,13 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tepui_isolation::cgroup::Groups;
 
-/// The default folder for the files of all agents, if they run as root.
+/// The default directory for the files of all agents, if they run as root.
 const ROOT: &str = "/run/tepui";
 
-/// The link to the folder, in the agent's work directory.
+/// The link to the directory, in the agent's work directory.
 const LINK: &str = "meta/run";
 
-/// The subfolder with the files of containers.
+/// The subdirectory with the files of containers.
 const CONTAINERS: &str = "containers";
 
 /// The file that names the agent's work directory.
@@ -55,7 +55,7 @@ const CLAIM_POLL: Duration = Duration::from_millis(2);
 /// How long the processes of a container may take to end that was being started.
 const UNDO_PATIENCE: Duration = Duration::from_secs(5);
 
-/// The files of the containers in a folder.
+/// The files of the containers in a directory.
 #[derive(Debug, Default)]
 pub struct ContainerFiles {
     /// By the containers' ids.
@@ -64,7 +64,7 @@ pub struct ContainerFiles {
     pub unreadable: Vec<String>,
 }
 
-/// The folder of one agent.
+/// The directory of one agent.
 #[derive(Clone, Debug)]
 pub struct RunDir {
     root: PathBuf,
@@ -83,13 +83,13 @@ impl RunDir {
         self.root.join(GPUS)
     }
 
-    /// Creates and locks the folder for the agent with this work directory, which must exist.
-    /// `given` is the folder for all agents that the operator chose.
+    /// Creates and locks the directory for the agent with this work directory, which must exist.
+    /// `given` is the directory for all agents that the operator chose.
     ///
     /// # Errors
-    /// When a folder cannot be created.
+    /// When a directory cannot be created.
     pub fn take(work_dir: &Path, given: Option<&Path>) -> io::Result<(RunDir, File)> {
-        /// The keeper of a former agent may delete the folder, but not this many times.
+        /// The keeper of a former agent may delete the directory, but not this many times.
         const TRIES: usize = 10;
         let take = || {
             let run_dir = RunDir::create(work_dir, given)?;
@@ -109,7 +109,7 @@ impl RunDir {
     fn create(work_dir: &Path, given: Option<&Path>) -> io::Result<RunDir> {
         let work_dir = work_dir.canonicalize()?;
         let link = work_dir.join(LINK);
-        // Helpers start in other folders.
+        // Helpers start in other directories.
         let given = given.map(std::path::absolute).transpose()?;
         let all = given
             .as_deref()
@@ -121,14 +121,14 @@ impl RunDir {
         });
         let root = match shared {
             Some(Ok(root)) => {
-                // There may be a former link, or the folder of an agent that was not root.
+                // There may be a former link, or the directory of an agent that was not root.
                 let _ = fs::remove_file(&link);
                 RunDir::at(link.clone()).remove();
                 symlink(&root, &link)?;
                 root
             }
             Some(Err(error)) if given.is_some() => return Err(error),
-            // Without such a folder, the files are in the work directory.
+            // Without such a directory, the files are in the work directory.
             _ => {
                 let _ = fs::remove_file(&link);
                 create(&link.join(CONTAINERS))?;
@@ -148,22 +148,22 @@ impl RunDir {
         Ok(PathBuf::from(OsString::from_vec(bytes)))
     }
 
-    /// The folder at `root`, which exists.
+    /// The directory at `root`, which exists.
     #[must_use]
     pub fn at(root: PathBuf) -> RunDir {
         RunDir { root }
     }
 
-    /// The folder's path.
+    /// The directory's path.
     #[must_use]
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// Waits until no other process has locked the folder, and locks it.
+    /// Waits until no other process has locked the directory, and locks it.
     ///
     /// # Errors
-    /// When the folder is gone.
+    /// When the directory is gone.
     pub fn lock(&self) -> io::Result<File> {
         let path = self.root.join(LOCK);
         loop {
@@ -215,7 +215,7 @@ impl RunDir {
         self.pid_file(id).with_extension(KILLED).exists()
     }
 
-    /// Stores that a container is being started, before its control group is created in the folder
+    /// Stores that a container is being started, before its cgroup is created in the directory
     /// `cgroups_root`. The container's supervisor replaces this file by its own. The file of an
     /// executor for groups, which has no supervisor, stays as it is.
     ///
@@ -265,10 +265,10 @@ impl RunDir {
         Ok(())
     }
 
-    /// Removes the control groups of executors that have no containers any more.
+    /// Removes the cgroups of executors that have no containers any more.
     ///
     /// # Errors
-    /// When the folder cannot be listed.
+    /// When the directory cannot be listed.
     pub fn remove_unused_groups(&self) -> io::Result<()> {
         self.all().map(drop)
     }
@@ -277,7 +277,7 @@ impl RunDir {
     /// of those that were being started, and of executors for groups that have no containers.
     ///
     /// # Errors
-    /// When the folder cannot be listed.
+    /// When the directory cannot be listed.
     pub fn all(&self) -> io::Result<ContainerFiles> {
         let (mut files, mut others) = (ContainerFiles::default(), BTreeSet::new());
         let entries = match fs::read_dir(self.root.join(CONTAINERS)) {
@@ -303,7 +303,7 @@ impl RunDir {
         let mut unstarted = Vec::new();
         for id in others {
             let lock = match self.lock_announcement(&id) {
-                // The container has ended since the folder was listed.
+                // The container has ended since the directory was listed.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 lock => lock?,
             };
@@ -317,7 +317,7 @@ impl RunDir {
                 )),
             }
         }
-        // A file that was replaced while the folder was listed may have been listed twice.
+        // A file that was replaced while the directory was listed may have been listed twice.
         files.found.sort_by(|(one, _), (other, _)| one.cmp(other));
         files.found.dedup_by(|(one, _), (other, _)| one == other);
         if !files.unreadable.is_empty() {
@@ -349,8 +349,8 @@ impl RunDir {
         let _ = fs::remove_file(self.pid_file(id));
     }
 
-    /// The folders of agents whose work directories are gone, among those beside this one. Normally
-    /// their keepers delete them.
+    /// The directories of agents whose work directories are gone, among those beside this one.
+    /// Normally their keepers delete them.
     #[must_use]
     pub fn orphans(&self) -> Vec<RunDir> {
         let all = self.root.parent().filter(|_| !self.root.ends_with(LINK));
@@ -360,26 +360,27 @@ impl RunDir {
             .flatten()
             .flatten()
             .flatten();
-        let folders = entries.map(|entry| RunDir::at(entry.path()));
-        let others = folders.filter(|folder| folder.root != self.root);
-        let is_gone = |folder: &RunDir| folder.work_dir().is_ok_and(|path| !path.exists());
+        let directories = entries.map(|entry| RunDir::at(entry.path()));
+        let others = directories.filter(|directory| directory.root != self.root);
+        let is_gone = |directory: &RunDir| directory.work_dir().is_ok_and(|path| !path.exists());
         others.filter(is_gone).collect()
     }
 
-    /// Whether no process has locked the folder.
+    /// Whether no process has locked the directory.
     #[must_use]
     pub fn is_free(&self) -> bool {
         let lock = File::open(self.root.join(LOCK));
         lock.is_ok_and(|lock| lock.try_lock().is_ok())
     }
 
-    /// Deletes the folder, if it has no containers. The caller has locked it, or no agent uses it.
+    /// Deletes the directory, if it has no containers. The caller has locked it, or no agent uses
+    /// it.
     pub fn remove(&self) {
         match fs::remove_dir(self.root.join(CONTAINERS)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return,
             _ => {}
         }
-        // An agent that starts now must find all of the folder or nothing.
+        // An agent that starts now must find all of the directory or nothing.
         let doomed = self.root.with_extension(std::process::id().to_string());
         if fs::rename(&self.root, &doomed).is_ok() {
             // What is left are the lock and the keeper's own files.
@@ -388,7 +389,7 @@ impl RunDir {
     }
 }
 
-/// The name of an agent's folder: a hash (FNV-1a) of the path of its work directory. No other
+/// The name of an agent's directory: a hash (FNV-1a) of the path of its work directory. No other
 /// agent of this host has the same.
 #[must_use]
 pub fn name_of(work_dir: &Path) -> String {
@@ -399,9 +400,12 @@ pub fn name_of(work_dir: &Path) -> String {
     format!("agent-{hash:016x}")
 }
 
-/// Creates a private folder and its missing parents.
-fn create(folder: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(folder)
+/// Creates a private directory and its missing parents.
+fn create(directory: &Path) -> io::Result<()> {
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(directory)
 }
 
 #[cfg(test)]
@@ -412,11 +416,11 @@ mod tests {
 
     #[test]
     fn a_start_is_only_undone_if_no_supervisor_goes_on_with_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let run_dir = RunDir::at(folder.path().to_owned());
-        create(&folder.path().join(CONTAINERS)).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let run_dir = RunDir::at(directory.path().to_owned());
+        create(&directory.path().join(CONTAINERS)).unwrap();
         for id in ["executor", "claimed", "unclaimed"] {
-            // No control group is created in a folder with an invalid name.
+            // No cgroup is created in a directory with an invalid name.
             run_dir.announce(id, "").unwrap();
         }
         fs::write(run_dir.pid_file("half-announced"), "").unwrap();
@@ -456,8 +460,8 @@ mod tests {
 
     #[test]
     fn the_files_outlive_the_work_directory() {
-        let folder = tempfile::tempdir().unwrap();
-        let [work_dir, all] = ["work", "run"].map(|name| folder.path().join(name));
+        let directory = tempfile::tempdir().unwrap();
+        let [work_dir, all] = ["work", "run"].map(|name| directory.path().join(name));
         fs::create_dir_all(work_dir.join("meta")).unwrap();
         let run_dir = RunDir::create(&work_dir, Some(&all)).unwrap();
         assert!(run_dir.root().starts_with(&all));
@@ -466,7 +470,7 @@ mod tests {
         let groups = Groups::find(&cgroups_root);
         let limits = Limits::new(0.1, 0);
         if let Err(error) = groups.create("c", &limits) {
-            println!("without a control group: {error}");
+            println!("without a cgroup: {error}");
         }
         fs::write(run_dir.status_file("c"), "7\n").unwrap();
         assert_eq!(run_dir.status("c"), Some(7));

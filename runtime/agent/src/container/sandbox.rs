@@ -1,9 +1,9 @@
 //! The layout of an agent's work directory, the same as in Mesos.
 //!
-//! Ids were validated when they entered the process, so none of them can lead out of its folder.
+//! Ids were validated when they entered the process, so none of them can lead out of its directory.
 
-use super::folder::{enter_same_mount, open_folder};
-use super::plain_folder;
+use super::directory::{enter_same_mount, open_directory};
+use super::plain_directory;
 use super::user::User;
 use rustix::fs::{CWD, Mode, OFlags, fchmod, mkdirat, openat};
 use rustix::process::geteuid;
@@ -17,13 +17,13 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use tepui_core::agent::ContainerLaunch;
 
-/// The folder with the sandboxes of inner containers: of nested ones within a sandbox, of
+/// The directory with the sandboxes of inner containers: of nested ones within a sandbox, of
 /// standalone ones within the work directory.
 const CONTAINERS: &str = "containers";
 
-/// How many folders of the work directory lead to the sandboxes of executors: `slaves/<agent>`,
+/// How many directories of the work directory lead to the sandboxes of executors: `slaves/<agent>`,
 /// `frameworks/<id>`, `executors/<id>` and `runs`.
-const FOLDERS_TO_EXECUTORS: usize = 7;
+const DIRECTORIES_TO_EXECUTORS: usize = 7;
 
 /// An agent's work directory.
 #[derive(Clone, Debug)]
@@ -34,24 +34,24 @@ pub struct WorkDir {
 }
 
 impl WorkDir {
-    /// Creates the folders that are missing.
+    /// Creates the directories that are missing.
     ///
     /// # Errors
-    /// When a folder cannot be created.
+    /// When a directory cannot be created.
     pub fn create(root: &Path) -> io::Result<WorkDir> {
         create_passable(root)?;
         let (given, root) = (root.to_owned(), root.canonicalize()?);
         if geteuid().is_root() {
-            // The folder may have been created for this agent only, but tasks of other users must
-            // get through.
+            // The directory may have been created for this agent only, but tasks of other users
+            // must get through.
             let mode = fs::metadata(&root)?.mode();
             fs::set_permissions(&root, Permissions::from_mode(mode | 0o011))?;
         }
         create_passable(&root.join("slaves"))?;
         let private = |name: &str| {
-            let folder = root.join(name);
-            fs::create_dir_all(&folder)?;
-            fs::set_permissions(folder, Permissions::from_mode(0o700))
+            let directory = root.join(name);
+            fs::create_dir_all(&directory)?;
+            fs::set_permissions(directory, Permissions::from_mode(0o700))
         };
         // The journal and other files of the agent.
         private("meta")?;
@@ -77,31 +77,31 @@ impl WorkDir {
         self.root.join("meta/journal")
     }
 
-    /// The folder with all sandboxes.
+    /// The directory with all sandboxes.
     #[must_use]
     pub fn sandboxes(&self) -> PathBuf {
         self.root.join("slaves")
     }
 
-    /// The folder with the sandboxes of standalone containers. It may be missing.
+    /// The directory with the sandboxes of standalone containers. It may be missing.
     #[must_use]
     pub fn standalone(&self) -> PathBuf {
         self.root.join(CONTAINERS)
     }
 
-    /// The folder into which sandboxes are moved to be deleted.
+    /// The directory into which sandboxes are moved to be deleted.
     #[must_use]
     pub fn trash(&self) -> PathBuf {
         self.root.join("meta/trash")
     }
 
-    /// Opens a folder, which may be in the sandbox of a running task. There, links are not
+    /// Opens a directory, which may be in the sandbox of a running task. There, links are not
     /// followed and mounts are not entered, since the task could have created one that leads out.
     ///
     /// # Errors
-    /// When the folder is missing, or a link or a mount is on the way to it.
-    pub fn enter(&self, folder: &Path) -> io::Result<OwnedFd> {
-        let (outside, below) = self.split(folder).ok_or(io::ErrorKind::NotFound)?;
+    /// When the directory is missing, or a link or a mount is on the way to it.
+    pub fn enter(&self, directory: &Path) -> io::Result<OwnedFd> {
+        let (outside, below) = self.split(directory).ok_or(io::ErrorKind::NotFound)?;
         // Links outside of sandboxes are followed: only an administrator can have created them.
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let mut opened = openat(CWD, outside, flags, Mode::empty())?;
@@ -116,7 +116,7 @@ impl WorkDir {
     #[must_use]
     pub fn inner_name(&self, sandbox: &Path) -> Option<Vec<String>> {
         let (outside, below) = self.split(sandbox)?;
-        // Between two ids there is a folder `containers`.
+        // Between two ids there is a directory `containers`.
         let ids = below.components().step_by(2);
         let ids = ids.map(|id| id.as_os_str().to_string_lossy().into_owned());
         let name: Vec<String> = ids.collect();
@@ -129,13 +129,13 @@ impl WorkDir {
         Some(outside.join(below.components().next()?))
     }
 
-    /// Splits a path in the work directory. The first part leads to the folder with the outermost
-    /// sandbox, and only the agent or an administrator can have created it. Tasks may have created
-    /// the rest.
+    /// Splits a path in the work directory. The first part leads to the directory with the
+    /// outermost sandbox, and only the agent or an administrator can have created it. Tasks may
+    /// have created the rest.
     fn split(&self, path: &Path) -> Option<(PathBuf, PathBuf)> {
         let below = path.strip_prefix(&self.root).ok()?;
         let outside = match below.starts_with("slaves") {
-            true => FOLDERS_TO_EXECUTORS,
+            true => DIRECTORIES_TO_EXECUTORS,
             false => 1,
         };
         let mut parts = below.components();
@@ -154,7 +154,7 @@ impl WorkDir {
         path.push(launch.agent_id.as_str());
         path.push("frameworks");
         path.push(launch.framework_id.as_str());
-        plain_folder::of_executor(&path, launch.executor_id.as_str()).join("runs")
+        plain_directory::of_executor(&path, launch.executor_id.as_str()).join("runs")
     }
 
     /// Creates the sandbox, and makes the link `latest` point to it.
@@ -162,8 +162,8 @@ impl WorkDir {
     /// # Errors
     /// When the disk refuses.
     pub fn create_sandbox(&self, launch: &ContainerLaunch) -> io::Result<PathBuf> {
-        /// A folder may be removed as empty while the sandbox in it is created, but not this many
-        /// times.
+        /// A directory may be removed as empty while the sandbox in it is created, but not this
+        /// many times.
         const TRIES: usize = 10;
         let mut created = self.try_sandbox(launch);
         for _ in 1..TRIES {
@@ -176,17 +176,19 @@ impl WorkDir {
         created
     }
 
-    /// Removes the folders around a deleted sandbox, as far as they are empty.
+    /// Removes the directories around a deleted sandbox, as far as they are empty.
     pub fn forget_sandbox(&self, sandbox: &Path) {
         let all = self.sandboxes();
         let above = sandbox.ancestors().skip(1);
-        for folder in above.take_while(|folder| folder.starts_with(&all) && **folder != all) {
-            let latest = folder.join("latest");
+        for directory in
+            above.take_while(|directory| directory.starts_with(&all) && **directory != all)
+        {
+            let latest = directory.join("latest");
             if fs::read_link(&latest).is_ok() && !latest.exists() {
                 // The link pointed to the deleted sandbox.
                 let _ = fs::remove_file(latest);
             }
-            if plain_folder::remove(folder).is_err() {
+            if plain_directory::remove(directory).is_err() {
                 return;
             }
         }
@@ -199,7 +201,7 @@ impl WorkDir {
         reopen(&runs)?;
         create_private(&sandbox)?;
         let executor = runs.parent().ok_or(io::ErrorKind::InvalidInput)?;
-        plain_folder::link(executor, launch.executor_id.as_str())?;
+        plain_directory::link(executor, launch.executor_id.as_str())?;
         // Only an executor that has run before has a link to replace.
         if symlink(launch.container_id.as_str(), runs.join("latest")).is_ok() {
             return Ok(sandbox);
@@ -217,7 +219,7 @@ impl WorkDir {
 
 /// Closes the sandbox of a container of Docker Engine to all users of the host, and opens it to
 /// whichever user the image has. The container can change the mode of its sandbox and leave setuid
-/// programs there, so the folder around it is closed.
+/// programs there, so the directory around it is closed.
 ///
 /// # Errors
 /// When the disk refuses.
@@ -227,7 +229,7 @@ pub fn seclude(sandbox: &Path) -> io::Result<()> {
     fs::set_permissions(sandbox, Permissions::from_mode(0o777))
 }
 
-/// Lets tasks through a folder that [`seclude`] has closed, because its executor runs again. The
+/// Lets tasks through a directory that [`seclude`] has closed, because its executor runs again. The
 /// former sandboxes in it stay closed.
 fn reopen(runs: &Path) -> io::Result<()> {
     if !geteuid().is_root() || fs::metadata(runs)?.mode() & 0o001 != 0 {
@@ -246,52 +248,53 @@ fn reopen(runs: &Path) -> io::Result<()> {
 /// Sets the modification time of an ended container's sandbox to now: its age counts from then.
 /// False if there is no sandbox.
 pub fn touch(sandbox: &Path) -> bool {
-    let folder = open_folder(CWD, sandbox).map(File::from);
-    folder.is_ok_and(|folder| folder.set_modified(SystemTime::now()).is_ok())
+    let directory = open_directory(CWD, sandbox).map(File::from);
+    directory.is_ok_and(|directory| directory.set_modified(SystemTime::now()).is_ok())
 }
 
-/// Creates a folder that only its owner may read, unless there is one.
+/// Creates a directory that only its owner may read, unless there is one.
 ///
 /// # Errors
 /// When the disk refuses.
-pub fn create_private(folder: &Path) -> io::Result<()> {
-    match DirBuilder::new().mode(0o700).create(folder) {
+pub fn create_private(directory: &Path) -> io::Result<()> {
+    match DirBuilder::new().mode(0o700).create(directory) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
         _ => Ok(()),
     }
 }
 
-/// Creates a folder and its missing parents. Other users may not list them, but their tasks can get
-/// through to their sandboxes.
+/// Creates a directory and its missing parents. Other users may not list them, but their tasks can
+/// get through to their sandboxes.
 ///
 /// # Errors
 /// When the disk refuses.
-pub fn create_passable(folder: &Path) -> io::Result<()> {
-    if folder.is_dir() {
+pub fn create_passable(directory: &Path) -> io::Result<()> {
+    if directory.is_dir() {
         return Ok(());
     }
-    if let Some(parent) = folder
+    if let Some(parent) = directory
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty())
     {
         create_passable(parent)?;
     }
-    create_private(folder)?;
-    make_passable(folder)
+    create_private(directory)?;
+    make_passable(directory)
 }
 
-/// Lets tasks of other users through a folder. Only an agent that runs as root can have such tasks.
+/// Lets tasks of other users through a directory. Only an agent that runs as root can have such
+/// tasks.
 ///
 /// # Errors
 /// When the disk refuses.
-pub fn make_passable(folder: &Path) -> io::Result<()> {
+pub fn make_passable(directory: &Path) -> io::Result<()> {
     match geteuid().is_root() {
-        true => fs::set_permissions(folder, Permissions::from_mode(0o711)),
+        true => fs::set_permissions(directory, Permissions::from_mode(0o711)),
         false => Ok(()),
     }
 }
 
-/// Creates the folder `containers/<name>` in an open sandbox, for a nested container, and makes
+/// Creates the directory `containers/<name>` in an open sandbox, for a nested container, and makes
 /// `user` its owner. Links are not followed: anyone who may write to the sandbox could have created
 /// one.
 ///
@@ -304,9 +307,9 @@ pub fn create_inner(sandbox: &OwnedFd, name: &str, user: &User) -> Result<OwnedF
             Ok(()) | Err(rustix::io::Errno::EXIST) => {}
             Err(error) => return Err(failed(error)),
         }
-        let folder = open_folder(around, name).map_err(failed)?;
-        fchmod(&folder, mode).map_err(failed)?;
-        Ok(folder)
+        let directory = open_directory(around, name).map_err(failed)?;
+        fchmod(&directory, mode).map_err(failed)?;
+        Ok(directory)
     };
     let containers = create(sandbox, CONTAINERS, Mode::from_raw_mode(0o711))?;
     let own = File::from(create(&containers, name, Mode::RWXU)?);
@@ -336,8 +339,8 @@ pub(super) fn open_existing_output(path: &Path) -> Result<File, String> {
 
 /// Creates a missing file only if there is an `owner` for it.
 fn open_for_appending(path: &Path, owner: Option<&User>) -> Result<File, String> {
-    // The path may be one of an open folder, below `/proc/self/fd`, so only its last part is useful
-    // in a message.
+    // The path may be one of an open directory, below `/proc/self/fd`, so only its last part is
+    // useful in a message.
     let name = path.file_name().unwrap_or_default().display();
     let failed = |error: io::Error| format!("cannot open {name} in the sandbox: {error}");
     let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY;
@@ -365,18 +368,18 @@ fn open_for_appending(path: &Path, owner: Option<&User>) -> Result<File, String>
 
 #[cfg(test)]
 mod tests {
-    use super::super::folder::enter_folder;
+    use super::super::directory::enter_directory;
     use super::*;
     use rustix::fs::{FileType, mknodat};
     use std::process::Command;
 
     #[test]
     fn an_inner_sandbox_is_not_created_behind_a_link() {
-        let folder = tempfile::tempdir().unwrap();
-        let [sandbox, other] = ["sandbox", "other"].map(|name| folder.path().join(name));
+        let directory = tempfile::tempdir().unwrap();
+        let [sandbox, other] = ["sandbox", "other"].map(|name| directory.path().join(name));
         fs::create_dir(&sandbox).unwrap();
         fs::create_dir(&other).unwrap();
-        let around = enter_folder(CWD, &sandbox).unwrap();
+        let around = enter_directory(CWD, &sandbox).unwrap();
         let create = || create_inner(&around, "c", &User::default());
         create().unwrap();
         assert!(inner_path(&sandbox, "c").is_dir());
@@ -392,8 +395,8 @@ mod tests {
 
     #[test]
     fn links_in_sandboxes_are_not_followed() {
-        let folder = tempfile::tempdir().unwrap();
-        let dir = WorkDir::create(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let dir = WorkDir::create(directory.path()).unwrap();
         let runs = "slaves/s/frameworks/f/executors/e/runs";
         for (inner, name) in [
             (format!("{runs}/c"), None),
@@ -427,8 +430,8 @@ mod tests {
 
     #[test]
     fn mounts_in_sandboxes_are_not_entered() {
-        let folder = tempfile::tempdir().unwrap();
-        let dir = WorkDir::create(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let dir = WorkDir::create(directory.path()).unwrap();
         let inside = dir.standalone().join("c/containers");
         fs::create_dir_all(&inside).unwrap();
         dir.enter(&inside).unwrap();
@@ -436,7 +439,7 @@ mod tests {
             let output = Command::new(program).args(line).output();
             output.unwrap().status.success()
         };
-        if !mounted("mount", &[Path::new("--bind"), folder.path(), &inside]) {
+        if !mounted("mount", &[Path::new("--bind"), directory.path(), &inside]) {
             tepui_check::skip("this process may not mount");
             return;
         }
@@ -447,8 +450,8 @@ mod tests {
 
     #[test]
     fn output_goes_to_plain_files_only() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = |name: &str| folder.path().join(name);
+        let directory = tempfile::tempdir().unwrap();
+        let at = |name: &str| directory.path().join(name);
         let open = |name: &str| open_output(&at(name), &User::default());
         open("stdout").unwrap();
         open("stdout").unwrap();

@@ -2,7 +2,8 @@
 //!
 //! Descriptions of tasks pass through the agent's state machine, which shows and stores them. So
 //! the values in them are encrypted when they arrive, and decrypted for the container. The key is
-//! in the folder for running containers, which does not survive a reboot, as the containers do not.
+//! in the directory for running containers, which does not survive a reboot, as the containers do
+//! not.
 //!
 //! A description can also name a secret that is a file on the agent's host. Names without a file
 //! are resolved by `cluster_secrets`.
@@ -45,15 +46,15 @@ struct Vault {
     /// Derives the nonce from the value. So equal values look equal, and an executor that is
     /// described again is recognised.
     nonces: hmac::Key,
-    /// The folder with secrets in files.
-    folder: Option<PathBuf>,
+    /// The directory with secrets in files.
+    directory: Option<PathBuf>,
 }
 
-/// Reads the key, or makes one. `folder` contains the secrets that tasks can name.
+/// Reads the key, or makes one. `directory` contains the secrets that tasks can name.
 ///
 /// # Errors
 /// When the key can be neither read nor stored.
-pub fn start(key_file: &Path, folder: Option<PathBuf>) -> io::Result<()> {
+pub fn start(key_file: &Path, directory: Option<PathBuf>) -> io::Result<()> {
     let bytes = match fs::read(key_file) {
         Ok(bytes) if bytes.len() == KEY_BYTES => bytes,
         Ok(_) => make_key(key_file)?,
@@ -61,7 +62,7 @@ pub fn start(key_file: &Path, folder: Option<PathBuf>) -> io::Result<()> {
         Err(error) => return Err(error),
     };
     // Tests may start several agents in one process. They share the first one's key.
-    let _ = VAULT.set(Vault::new(&bytes, folder));
+    let _ = VAULT.set(Vault::new(&bytes, directory));
     Ok(())
 }
 
@@ -76,12 +77,12 @@ fn make_key(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 impl Vault {
-    fn new(key: &[u8], folder: Option<PathBuf>) -> Vault {
+    fn new(key: &[u8], directory: Option<PathBuf>) -> Vault {
         let unbound = UnboundKey::new(&CHACHA20_POLY1305, key).expect("a key of this length");
         Vault {
             key: LessSafeKey::new(unbound),
             nonces: hmac::Key::new(hmac::HMAC_SHA256, key),
-            folder,
+            directory,
         }
     }
 
@@ -204,9 +205,9 @@ impl Vault {
 
     /// Replaces the name of a secret by its value, if there is a file with it.
     fn resolve_one(&self, secret: &mut Secret) {
-        let folder = self.folder.as_deref();
-        let named = secret.reference.as_ref().zip(folder);
-        let found = named.and_then(|(reference, folder)| read(folder, reference));
+        let directory = self.directory.as_deref();
+        let named = secret.reference.as_ref().zip(directory);
+        let found = named.and_then(|(reference, directory)| read(directory, reference));
         if let Some(data) = found {
             *secret = Secret {
                 r#type: Some(Type::Value),
@@ -305,11 +306,11 @@ pub mod encrypted {
 
 /// Reads `folder/name` or, if there is a key, `folder/name/key`. `None` if there is no such file.
 /// Both may have several parts, and the name may begin with `/`, as names in Mesos do.
-fn read(folder: &Path, reference: &Reference) -> Option<Vec<u8>> {
+fn read(directory: &Path, reference: &Reference) -> Option<Vec<u8>> {
     let name = reference.name.as_deref()?;
     let name = name.strip_prefix('/').unwrap_or(name);
     let texts = [name].into_iter().chain(reference.key.as_deref());
-    let mut path = folder.to_owned();
+    let mut path = directory.to_owned();
     for part in texts.flat_map(|text| text.split('/')) {
         if part.is_empty() || part.starts_with('.') {
             return None;
@@ -353,18 +354,18 @@ mod tests {
     }
 
     #[test]
-    fn names_stay_within_the_folder() {
+    fn names_stay_within_the_directory() {
         let around = tempfile::tempdir().unwrap();
         fs::write(around.path().join("outside"), "x").unwrap();
-        let folder = around.path().join("secrets");
-        fs::create_dir_all(folder.join("db")).unwrap();
-        fs::write(folder.join("db/password"), "p").unwrap();
+        let directory = around.path().join("secrets");
+        fs::create_dir_all(directory.join("db")).unwrap();
+        fs::write(directory.join("db/password"), "p").unwrap();
         let find = |name: &str, key: Option<&str>| {
             let reference = Reference {
                 name: Some(name.to_owned()),
                 key: key.map(str::to_owned),
             };
-            read(&folder, &reference)
+            read(&directory, &reference)
         };
         for (name, key) in [
             ("db", Some("password")),

@@ -54,7 +54,7 @@ pub struct Settings {
     pub networks: Networks,
     /// The name servers of containers whose networks name none.
     pub name_servers: NameServers,
-    /// The folders of the host that tasks may mount.
+    /// The directories of the host that tasks may mount.
     pub host_paths: Vec<HostPath>,
     /// The sandbox's path in containers with an image.
     pub sandbox_directory: PathBuf,

@@ -1,8 +1,8 @@
 //! Starts one container, whatever kind it is.
 
+use super::directory::enter_directory;
 use super::end::remove;
 use super::environment::mark;
-use super::folder::enter_folder;
 use super::launch::Containers;
 use super::networks::requested;
 use super::pid_file::PidFile;
@@ -66,10 +66,10 @@ pub(super) struct Order<'a> {
     pub(super) variables: Vec<(String, String)>,
     /// The variables that replace the command's own ones.
     pub(super) fixed: Vec<(&'static str, String)>,
-    /// Its folder.
+    /// Its directory.
     pub(super) sandbox: &'a Path,
-    /// Another path to its folder, in which it starts. Tasks may replace the folders on the way to
-    /// `sandbox`.
+    /// Another path to its directory, in which it starts. Tasks may replace the directories on the
+    /// way to `sandbox`.
     pub(super) inside: &'a Path,
     /// The container that its program enters, instead of having one of its own.
     pub(super) visits: Option<&'a PidFile>,
@@ -80,11 +80,11 @@ pub(super) struct Order<'a> {
 /// What a nested container shares with the one around it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Outer<'a> {
-    /// Its control group.
+    /// Its cgroup.
     pub(super) group: Option<&'a Group>,
     /// Its network namespace, if it has its own.
     pub(super) network: Option<&'a Path>,
-    /// Its folder.
+    /// Its directory.
     pub(super) sandbox: Option<&'a Path>,
     /// Its resources, if it is the agent's executor for groups. Its tasks can mount its volumes.
     pub(super) volumes: Option<&'a Resources>,
@@ -203,14 +203,14 @@ impl Containers {
     /// Starts the supervisor of a container. It ends by itself if the other parts cannot be made.
     fn spawn_supervisor(&self, order: &Order<'_>, streams: Streams) -> Result<Supervisor, String> {
         // `inside` itself may be a link in `/proc`.
-        let folder = enter_folder(CWD, order.inside.join("."));
-        let folder = folder.map_err(|error| format!("cannot enter its sandbox: {error}"))?;
+        let directory = enter_directory(CWD, order.inside.join("."));
+        let directory = directory.map_err(|error| format!("cannot enter its sandbox: {error}"))?;
         // Operators see in the environment of a supervisor which container it has.
         let mut label = OsString::from("MESOS_SANDBOX=");
         label.push(order.sandbox);
         let inherited = Inherited {
             label: &label,
-            folder: folder.as_fd(),
+            directory: directory.as_fd(),
             stdout: streams.stdout.as_fd(),
             stderr: streams.stderr.as_fd(),
         };

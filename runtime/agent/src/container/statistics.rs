@@ -1,4 +1,4 @@
-//! What containers use, by their control groups or, without these, by their processes.
+//! What containers use, by their cgroups or, without these, by their processes.
 
 mod disk;
 mod docker;
@@ -40,7 +40,7 @@ struct Subject {
     roots: Vec<u32>,
     /// Its network namespace, if it has its own.
     network: Option<PathBuf>,
-    /// Its folder. `None` for nested containers, which are a part of the one around them.
+    /// Its directory. `None` for nested containers, which are a part of the one around them.
     sandbox: Option<PathBuf>,
     /// What it and those nested in it have written in their images' root file systems.
     written: Vec<PathBuf>,
@@ -66,10 +66,10 @@ impl Containers {
             .collect();
         // The host's processes are listed once, however many containers there are.
         let usages = usage::of_trees(&roots);
-        let folders = subjects
+        let directories = subjects
             .values()
-            .flat_map(|subject| self.folders_of(subject));
-        let sizes = self.disk_usage().of(&folders.collect::<Vec<_>>());
+            .flat_map(|subject| self.directories_of(subject));
+        let sizes = self.disk_usage().of(&directories.collect::<Vec<_>>());
         let measured = subjects.into_iter().filter_map(|(name, subject)| {
             let mut statistics = match by_engine.get(name) {
                 Some(statistics) => statistics.clone(),
@@ -117,8 +117,8 @@ impl Containers {
         })
     }
 
-    /// The folders with what an executor's container, and those nested in it, have written outside
-    /// of their sandboxes.
+    /// The directories with what an executor's container, and those nested in it, have written
+    /// outside of their sandboxes.
     fn written_in(&self, id: &str) -> Vec<PathBuf> {
         let nested = self.nested().ids_in(&[id.to_owned()]);
         let ids = nested.into_iter().chain([id.to_owned()]);
@@ -158,7 +158,7 @@ impl Containers {
     }
 }
 
-/// What a container without a control group uses: the sum over its processes.
+/// What a container without a cgroup uses: the sum over its processes.
 fn of_processes<'a>(limits: &Limits, trees: impl Iterator<Item = &'a Usage>) -> Statistics {
     let sum = trees.fold(Usage::default(), |sum, tree| Usage {
         user_secs: sum.user_secs + tree.user_secs,

@@ -1,8 +1,8 @@
 //! Ends the process trees of containers, many with one scan of `/proc`.
 //!
-//! The kernel ends a container that has a control group. For the others `/proc` must be scanned,
-//! which takes longer the more processes the host has. If each container did so itself, a thousand
-//! that end together would scan a thousand processes each. So one thread scans for all of them, and
+//! The kernel ends a container that has a cgroup. For the others `/proc` must be scanned, which
+//! takes longer the more processes the host has. If each container did so itself, a thousand that
+//! end together would scan a thousand processes each. So one thread scans for all of them, and
 //! pauses between two scans.
 
 use super::proc_fs::Process;

@@ -26,7 +26,7 @@ pub(super) enum Run {
         executor: Handle<CommandExecutor>,
         /// The processes of its task, if it runs a single one. Other tasks have nested containers.
         processes: Option<Tree>,
-        /// The control group around the nested containers of its tasks.
+        /// The cgroup around the nested containers of its tasks.
         group: Option<Group>,
     },
 }
@@ -113,8 +113,8 @@ impl Table {
         }
     }
 
-    /// Stores the control group around the tasks of an own executor. Returns the stored one if
-    /// there is one already.
+    /// Stores the cgroup around the tasks of an own executor. Returns the stored one if there is
+    /// one already.
     pub(super) fn set_group(&self, id: &ContainerId, new: Group) -> Group {
         let mut containers = self.containers();
         match containers.get_mut(id).map(|container| &mut container.run) {
@@ -128,7 +128,7 @@ impl Table {
         self.containers().get(id)?.run.tree().cloned()
     }
 
-    /// The control group of a container, or the one around its tasks.
+    /// The cgroup of a container, or the one around its tasks.
     pub(super) fn group(&self, id: &ContainerId) -> Option<Group> {
         self.containers().get(id)?.run.group().cloned()
     }
@@ -166,7 +166,7 @@ impl Table {
     }
 
     /// Whether the limits of a running container do not allow these resources yet. The agent itself
-    /// limits the disk, also without a control group.
+    /// limits the disk, also without a cgroup.
     pub(super) fn needs_more(&self, id: &ContainerId, needed: &Share) -> bool {
         let containers = self.containers();
         let container = containers.get(id);

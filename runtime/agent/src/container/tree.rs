@@ -1,10 +1,10 @@
 //! Finds all processes of a container, even those that try to hide, and ends them reliably.
 //!
-//! If a container has a control group, its processes are those in the group. Otherwise they are the
+//! If a container has a cgroup, its processes are those in the group. Otherwise they are the
 //! session that its first process leads, all their descendants, and orphans that have the
 //! container's mark in their environment: a daemon that forks twice and starts its own session
 //! loses its parents, but not its mark. (A process that also clears its environment can only be
-//! found through a control group.)
+//! found through a cgroup.)
 
 use super::proc_fs::Process;
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -45,7 +45,7 @@ pub struct Tree {
     pub root_start_ticks: u64,
     /// `NAME=value` in the environment of all processes of the container, by which they are found.
     pub marker: String,
-    /// The container's control group, if it has one.
+    /// The container's cgroup, if it has one.
     pub group: Option<Group>,
 }
 
@@ -76,8 +76,8 @@ impl Tree {
         Err(format!("{left} processes could not be killed"))
     }
 
-    /// Kills the processes in the container's control group. Returns 0 if there were none, and
-    /// `None` if there is no group.
+    /// Kills the processes in the container's cgroup. Returns 0 if there were none, and `None` if
+    /// there is no group.
     #[must_use]
     pub fn kill_group(&self) -> Option<usize> {
         let group = self.group.as_ref().filter(|group| group.exists())?;
@@ -113,7 +113,7 @@ impl Tree {
         first.filter(|_| is_same())
     }
 
-    /// Whether any process is in the container's control group; `None` if there is no group.
+    /// Whether any process is in the container's cgroup; `None` if there is no group.
     #[must_use]
     pub fn is_populated(&self) -> Option<bool> {
         let group = self.group.as_ref().filter(|group| group.exists())?;

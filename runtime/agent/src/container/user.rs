@@ -115,7 +115,7 @@ impl User {
         Some((Uid::from_raw(ids.uid), Gid::from_raw(ids.gid)))
     }
 
-    /// Makes the account the owner of a file or folder.
+    /// Makes the account the owner of a file or directory.
     ///
     /// # Errors
     /// When the host refuses.

@@ -50,8 +50,8 @@ pub fn checkpoint(writes: &[Write], resources: Option<&Resources>) -> Result<Che
 /// # Errors
 /// When a file cannot be read or removed, or a process does not end.
 pub fn end_tasks(work_dir: &WorkDir, checkpoint: &Checkpoint) -> io::Result<()> {
-    let folder = work_dir.root().join("meta/containers");
-    let entries = match fs::read_dir(&folder) {
+    let directory = work_dir.root().join("meta/containers");
+    let entries = match fs::read_dir(&directory) {
         // An earlier start has got past this step.
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         entries => entries?,
@@ -80,5 +80,5 @@ pub fn end_tasks(work_dir: &WorkDir, checkpoint: &Checkpoint) -> io::Result<()> 
         let killed = tree.kill(&adopters(std::process::id()));
         killed.map_err(|why| io::Error::other(format!("container {id}: {why}")))?;
     }
-    fs::remove_dir_all(folder)
+    fs::remove_dir_all(directory)
 }

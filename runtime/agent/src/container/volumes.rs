@@ -1,5 +1,6 @@
-//! Persistent volumes: folders that outlive the tasks that use them, laid out as Mesos lays them
-//! out. A `MOUNT` disk is laid out as a `PATH` disk is, while Mesos uses its root as the volume.
+//! Persistent volumes: directories that outlive the tasks that use them, laid out as Mesos lays
+//! them out. A `MOUNT` disk is laid out as a `PATH` disk is, while Mesos uses its root as the
+//! volume.
 
 mod directories;
 mod ledger;
@@ -9,7 +10,7 @@ pub mod transfer;
 pub use directories::Directories;
 pub use removal::finish_wiping;
 
-use super::folder::open_around;
+use super::directory::open_around;
 use super::user::User;
 use rustix::fs::{AtFlags, readlinkat, symlinkat, unlinkat};
 use rustix::io::Errno;
@@ -21,11 +22,11 @@ use std::path::{Component, Path, PathBuf};
 use std::slice;
 use tepui_core::resources::{Disk, DiskSourceKind, Resource, Resources, Volume};
 
-/// The folder with the volumes of a disk.
+/// The directory with the volumes of a disk.
 const VOLUMES: &str = "volumes/roles";
 
-/// The folder of the disk that a resource is on; `None` if the disk has none, as a block
-/// device. `root` is the agent's work directory.
+/// The directory of the disk that a resource is on; `None` if the disk has none, as a block device.
+/// `root` is the agent's work directory.
 fn disk_root(root: &Path, disk: Option<&Disk>) -> Option<PathBuf> {
     let Some(source) = disk.and_then(|disk| disk.source.as_ref()) else {
         return Some(root.to_owned());
@@ -34,14 +35,14 @@ fn disk_root(root: &Path, disk: Option<&Disk>) -> Option<PathBuf> {
     path.filter(|_| matches!(source.kind, DiskSourceKind::Path | DiskSourceKind::Mount))
 }
 
-/// The folder with a volume's data; `None` if `item` is no volume, or if its disk has no
-/// folder.
+/// The directory with a volume's data; `None` if `item` is no volume, or if its disk has no
+/// directory.
 #[must_use]
-pub fn folder_of(root: &Path, item: &Resource) -> Option<PathBuf> {
+pub fn directory_of(root: &Path, item: &Resource) -> Option<PathBuf> {
     let volume = item.kind.volume()?;
     let role = item.kind.reserved_role()?;
     // Roles and ids were validated when they entered the process, so neither can lead upwards. A
-    // hierarchical role is the name of a single folder, as in Mesos.
+    // hierarchical role is the name of a single directory, as in Mesos.
     let mut path = disk_root(root, item.kind.disk.as_ref())?.join(VOLUMES);
     path.push(role.as_str().replace('/', " "));
     path.push(&*volume.id);
@@ -49,8 +50,8 @@ pub fn folder_of(root: &Path, item: &Resource) -> Option<PathBuf> {
 }
 
 /// The id of the volume with this directory.
-fn id_of(folder: &Path) -> Cow<'_, str> {
-    folder.file_name().unwrap_or_default().to_string_lossy()
+fn id_of(directory: &Path) -> Cow<'_, str> {
+    directory.file_name().unwrap_or_default().to_string_lossy()
 }
 
 /// The app for which `tepui service` has reserved a volume. Another framework could write the same
@@ -62,9 +63,9 @@ pub fn app_of(item: &Resource) -> Option<String> {
     Some(format!("/{}", key.rsplit_once('.')?.0.replace('_', "/")))
 }
 
-/// As [`folder_of`], for a volume that a task needs: it must not run without it.
-fn required_folder(root: &Path, item: &Resource, volume: &Volume) -> Result<PathBuf, String> {
-    folder_of(root, item).ok_or_else(|| {
+/// As [`directory_of`], for a volume that a task needs: it must not run without it.
+fn required_directory(root: &Path, item: &Resource, volume: &Volume) -> Result<PathBuf, String> {
+    directory_of(root, item).ok_or_else(|| {
         format!(
             "volume '{}': this agent serves volumes only on its own disk, and on disks of the \
              types PATH and MOUNT that have a root",
@@ -73,15 +74,16 @@ fn required_folder(root: &Path, item: &Resource, volume: &Volume) -> Result<Path
     })
 }
 
-/// The folders with volumes on disks other than that of the agent's work directory. `resources` are
-/// the agent's: they name its disks.
-pub(super) fn folders(resources: &Resources) -> Vec<PathBuf> {
-    let folders = on_other_disks(resources).filter_map(|folder| folder.canonicalize().ok());
+/// The directories with volumes on disks other than that of the agent's work directory. `resources`
+/// are the agent's: they name its disks.
+pub(super) fn directories(resources: &Resources) -> Vec<PathBuf> {
+    let directories =
+        on_other_disks(resources).filter_map(|directory| directory.canonicalize().ok());
     // Several resources may be on the same disk.
-    folders.collect::<BTreeSet<_>>().into_iter().collect()
+    directories.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// As [`folders`], but also those that do not exist yet, and with the links in their paths.
+/// As [`directories`], but also those that do not exist yet, and with the links in their paths.
 pub fn on_other_disks(resources: &Resources) -> impl Iterator<Item = PathBuf> {
     let disks = resources.iter().filter_map(|item| item.kind.disk.as_ref());
     let disks = disks.filter(|disk| disk.source.is_some());
@@ -98,8 +100,8 @@ pub fn are_in(resources: &Resources) -> bool {
 /// A persistent volume to mount.
 #[derive(Clone, Debug)]
 pub struct Found<'a> {
-    /// Its folder.
-    pub folder: PathBuf,
+    /// Its directory.
+    pub directory: PathBuf,
     /// Its path in the container, which may be relative to the sandbox.
     pub path: &'a str,
     /// Whether the container can only read it.
@@ -122,7 +124,7 @@ impl Found<'_> {
 /// The volumes among `resources`. Those that are used for the first time are created.
 ///
 /// # Errors
-/// When the directory of a volume is missing, or its disk has no folder or refuses.
+/// When the directory of a volume is missing, or its disk has no directory or refuses.
 pub fn find<'a>(
     directories: &Directories,
     resources: &'a Resources,
@@ -132,10 +134,10 @@ pub fn find<'a>(
         .iter()
         .filter_map(|item| Some((item, item.kind.volume()?)));
     let made = volumes.map(|(item, volume)| {
-        let folder = required_folder(directories.root(), item, volume)?;
-        directories.provide(&folder, user)?;
+        let directory = required_directory(directories.root(), item, volume)?;
+        directories.provide(&directory, user)?;
         Ok(Found {
-            folder,
+            directory,
             path: &volume.container_path,
             read_only: volume.read_only,
         })
@@ -180,24 +182,24 @@ pub fn add(
         let Some(volume) = item.kind.volume() else {
             continue;
         };
-        let folder = required_folder(root, item, volume)?;
+        let directory = required_directory(root, item, volume)?;
         let path = &volume.container_path;
         let is_needed = |target: &Path| {
             let mut all = needed.iter().flatten();
             all.any(|other| {
                 let volume = other.kind.volume();
                 let same_path = volume.is_some_and(|v| is_same_path(&v.container_path, path));
-                same_path && folder_of(root, other).is_some_and(|folder| folder == target)
+                same_path && directory_of(root, other).is_some_and(|directory| directory == target)
             })
         };
-        // As in Mesos, the folder passes to its next user, unless others may be using it.
+        // As in Mesos, the directory passes to its next user, unless others may be using it.
         let hand_over = || match item.kind.shared || volume.read_only || user.is_root() {
             true => Ok(()),
-            false => user.give(&folder),
+            false => user.give(&directory),
         };
-        directories.provide(&folder, user)?;
+        directories.provide(&directory, user)?;
         hand_over()
-            .and_then(|()| link_at(sandbox, path, &folder, is_needed, user))
+            .and_then(|()| link_at(sandbox, path, &directory, is_needed, user))
             .map_err(|error| format!("volume '{}': {error}", volume.id))?;
     }
     Ok(())
@@ -216,28 +218,30 @@ fn is_same_path(one: &str, other: &str) -> bool {
 fn link_at(
     sandbox: &Path,
     path: &str,
-    folder: &Path,
+    directory: &Path,
     is_needed: impl Fn(&Path) -> bool,
     user: &User,
 ) -> Result<(), String> {
     let (around, name) = open_around(sandbox, path, user)?;
     let failed = |error: Errno| format!("cannot link {}: {error}", sandbox.join(path).display());
-    match symlinkat(folder, &around, name) {
+    match symlinkat(directory, &around, name) {
         Err(Errno::EXIST) => {}
         result => return result.map_err(failed),
     }
     let target = readlinkat(&around, name, Vec::new()).map_err(|_| failed(Errno::EXIST))?;
     let target = Path::new(OsStr::from_bytes(target.as_bytes()));
-    if target == folder {
+    if target == directory {
         // Another task of the executor already uses this volume.
         return Ok(());
     }
-    let is_volume = target.ancestors().any(|folder| folder.ends_with(VOLUMES));
+    let is_volume = target
+        .ancestors()
+        .any(|directory| directory.ends_with(VOLUMES));
     if !is_volume || is_needed(target) {
         return Err(failed(Errno::EXIST));
     }
     unlinkat(&around, name, AtFlags::empty())
-        .and_then(|()| symlinkat(folder, &around, name))
+        .and_then(|()| symlinkat(directory, &around, name))
         .map_err(failed)
 }
 

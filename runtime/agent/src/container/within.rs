@@ -1,7 +1,7 @@
 //! Runs a program in a container that runs already.
 
 use super::describe::program;
-use super::folder::path_of;
+use super::directory::path_of;
 use super::launch::Containers;
 use super::nested::token;
 use super::own::TaskContainer;
@@ -100,11 +100,11 @@ impl Containers {
         let work_dir = self.settings().work_dir.clone();
         let (sandbox, line) = (container.sandbox.clone(), format!("{line}\n"));
         let write = move || {
-            let folder = work_dir
+            let directory = work_dir
                 .enter(&sandbox)
                 .map_err(|error| error.to_string())?;
             // A new file would belong to the agent's user, so the task could not write to it.
-            let mut file = open_existing_output(&path_of(&folder).join("stderr"))?;
+            let mut file = open_existing_output(&path_of(&directory).join("stderr"))?;
             let written = file.write_all(line.as_bytes());
             written.map_err(|error| error.to_string())
         };
@@ -166,7 +166,7 @@ impl Drop for KillOnDrop {
                 root: root.pid,
                 root_start_ticks: root.start_ticks,
                 marker: self.marker.clone(),
-                // The control group also has the container's other processes.
+                // The cgroup also has the container's other processes.
                 group: None,
             };
             if let Err(error) = tree.kill(&adopters) {

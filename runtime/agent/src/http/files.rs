@@ -44,7 +44,7 @@ fn refusal(error: &PathError) -> Response {
     super::operator::path_refusal(error).into_answer()
 }
 
-/// `/files/browse`: lists a folder.
+/// `/files/browse`: lists a directory.
 pub async fn browse(State(agent): State<AgentHttp>, caller: Caller, asked: Parameters) -> Response {
     let path = match file_query::path(&asked) {
         Ok(path) => path.to_owned(),
@@ -223,7 +223,7 @@ impl AgentHttp {
         }
     }
 
-    /// Lists a folder.
+    /// Lists a directory.
     pub(super) async fn list(
         &self,
         caller: &Caller,

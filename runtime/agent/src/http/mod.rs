@@ -50,7 +50,7 @@ use tepui_node::verbosity::Verbosity;
 pub struct AgentHttp {
     /// The agent's state machine.
     pub node: Handle<AgentNode>,
-    /// The folder that contains the agent's files.
+    /// The directory that contains the agent's files.
     pub work_dir: WorkDir,
     /// Records of what runs and ran on this agent.
     pub history: SharedHistory,

@@ -4,7 +4,7 @@
 //! sandbox can be named, that is `.../frameworks/F/executors/E/runs/C` and everything below it.
 
 use crate::container::output::{Kept, STREAMS};
-use crate::container::plain_folder::{EXECUTORS, PLAIN};
+use crate::container::plain_directory::{EXECUTORS, PLAIN};
 use crate::container::sandbox::WorkDir;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, Stat, openat2, statat};
 use std::fs::File;
@@ -12,21 +12,21 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Component, Path, PathBuf};
 
-/// The maximum number of entries in the listing of a folder.
+/// The maximum number of entries in the listing of a directory.
 const ENTRIES_MAX: usize = 10_000;
 
 /// The number of components in `frameworks/F/executors/E/runs/C`.
 const RUN_COMPONENTS: usize = 6;
 
-const FOLDER: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY);
+const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY);
 
 /// How often a path is resolved again.
 const TRIES_MAX: usize = 100;
 
-/// One entry in the listing of a folder.
+/// One entry in the listing of a directory.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
-    /// The path of the requested folder, followed by the entry's name.
+    /// The path of the requested directory, followed by the entry's name.
     pub path: String,
     /// The number of hard links.
     pub links: u64,
@@ -103,21 +103,21 @@ fn within(work_dir: &WorkDir, agent_id: &str, path: &str) -> Option<PathBuf> {
     is_run.then_some(below)
 }
 
-/// A path in a sandbox, and the folder that its links cannot leave.
+/// A path in a sandbox, and the directory that its links cannot leave.
 #[derive(Debug)]
 pub struct Located {
-    folder: OwnedFd,
+    directory: OwnedFd,
     below: PathBuf,
     /// The path as the client has sent it.
     path: String,
 }
 
-fn open_beneath(folder: &OwnedFd, path: &Path, flags: OFlags) -> Result<OwnedFd, PathError> {
+fn open_beneath(directory: &OwnedFd, path: &Path, flags: OFlags) -> Result<OwnedFd, PathError> {
     // Tasks own their sandboxes and can create any link there. With BENEATH, the kernel rejects
-    // links that lead out of the folder. Without NONBLOCK, opening a named pipe would block.
+    // links that lead out of the directory. Without NONBLOCK, opening a named pipe would block.
     let flags = flags | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY;
     let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
-    let open = || openat2(folder, path, flags, Mode::empty(), resolve);
+    let open = || openat2(directory, path, flags, Mode::empty(), resolve);
     // A link with `..` fails if any file of the host is renamed at the same time.
     let mut tries = std::iter::repeat_with(open).take(TRIES_MAX);
     let settled = tries.find(|opened| !matches!(opened, Err(rustix::io::Errno::AGAIN)));
@@ -135,36 +135,36 @@ impl Located {
             return Err(PathError::Invalid("A path has no NUL character.\n"));
         }
         Ok(Located {
-            folder: File::open(work_dir.sandboxes())?.into(),
+            directory: File::open(work_dir.sandboxes())?.into(),
             below,
             path: path.to_owned(),
         })
     }
 
-    /// Keeps the path within its own sandbox, if `check` accepts that open folder. Only the agent
-    /// can have made the links on the way to a sandbox.
+    /// Keeps the path within its own sandbox, if `check` accepts that open directory. Only the
+    /// agent can have made the links on the way to a sandbox.
     pub(super) fn confine(
         self,
         check: impl FnOnce(&OwnedFd) -> Result<(), PathError>,
     ) -> Result<Located, PathError> {
         let mut parts = self.below.components();
         let sandbox: PathBuf = parts.by_ref().take(1 + RUN_COMPONENTS).collect();
-        let folder = open_beneath(&self.folder, &sandbox, FOLDER)?;
-        check(&folder)?;
+        let directory = open_beneath(&self.directory, &sandbox, DIRECTORY)?;
+        check(&directory)?;
         Ok(Located {
-            folder,
+            directory,
             below: Path::new(".").join(parts.as_path()),
             path: self.path,
         })
     }
 
     /// Opens `stdout` or `stderr` with its rotated files. `None` for any other path, and if the
-    /// task has replaced the file by a link or a folder.
+    /// task has replaced the file by a link or a directory.
     pub(super) fn open_output(&self) -> Option<Kept> {
         let name = self.below.file_name()?.to_str()?;
         STREAMS.contains(&name).then_some(())?;
-        let folder = open_beneath(&self.folder, self.below.parent()?, FOLDER).ok()?;
-        Kept::open(folder, name).ok()
+        let directory = open_beneath(&self.directory, self.below.parent()?, DIRECTORY).ok()?;
+        Kept::open(directory, name).ok()
     }
 
     /// Opens a file.
@@ -172,7 +172,7 @@ impl Located {
     /// # Errors
     /// If the file does not exist or may not be read.
     pub fn open_file(&self) -> Result<File, PathError> {
-        let file = File::from(open_beneath(&self.folder, &self.below, OFlags::RDONLY)?);
+        let file = File::from(open_beneath(&self.directory, &self.below, OFlags::RDONLY)?);
         let kind = file.metadata()?.file_type();
         match (kind.is_file(), kind.is_dir()) {
             (true, _) => Ok(file),
@@ -181,21 +181,21 @@ impl Located {
         }
     }
 
-    /// Lists a folder, sorted by name.
+    /// Lists a directory, sorted by name.
     ///
     /// # Errors
-    /// If the folder does not exist or may not be read.
+    /// If the directory does not exist or may not be read.
     pub fn list(&self) -> Result<Vec<Entry>, PathError> {
-        let folder = open_beneath(&self.folder, &self.below, FOLDER)?;
+        let directory = open_beneath(&self.directory, &self.below, DIRECTORY)?;
         let mut found = Vec::new();
-        for entry in Dir::read_from(&folder)?.take(ENTRIES_MAX) {
+        for entry in Dir::read_from(&directory)?.take(ENTRIES_MAX) {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
             if name == "." || name == ".." {
                 continue;
             }
             // Skip entries that were deleted meanwhile.
-            let Ok(stat) = stat_at(&folder, &name) else {
+            let Ok(stat) = stat_at(&directory, &name) else {
                 continue;
             };
             found.push(described(&self.path, &name, &stat));
@@ -205,15 +205,15 @@ impl Located {
     }
 }
 
-/// The status of an entry. A link is followed if its target is in the same folder or below.
-fn stat_at(folder: &OwnedFd, name: &str) -> Result<Stat, rustix::io::Errno> {
-    let stat = statat(folder, name, AtFlags::SYMLINK_NOFOLLOW)?;
+/// The status of an entry. A link is followed if its target is in the same directory or below.
+fn stat_at(directory: &OwnedFd, name: &str) -> Result<Stat, rustix::io::Errno> {
+    let stat = statat(directory, name, AtFlags::SYMLINK_NOFOLLOW)?;
     if FileType::from_raw_mode(stat.st_mode) != FileType::Symlink {
         return Ok(stat);
     }
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
-    match openat2(folder, name, flags, Mode::empty(), resolve) {
+    match openat2(directory, name, flags, Mode::empty(), resolve) {
         Ok(target) => rustix::fs::fstat(&target),
         Err(_) => Ok(stat),
     }
@@ -277,17 +277,17 @@ mod tests {
 
     #[test]
     fn readers_stay_within_the_sandboxes() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let outside = tempfile::tempdir().unwrap();
         let link = outside.path().join("link");
-        symlink(folder.path(), &link).unwrap();
+        symlink(directory.path(), &link).unwrap();
         let work_dir = WorkDir::create(&link).unwrap();
         let runs = work_dir
             .root()
             .join("slaves/a/frameworks/f/executors/e/runs");
         fs::create_dir_all(runs.join("c/deep")).unwrap();
         fs::write(runs.join("c/stdout"), "hello").unwrap();
-        fs::write(folder.path().join("secret"), "secret").unwrap();
+        fs::write(directory.path().join("secret"), "secret").unwrap();
         symlink("c", runs.join("latest")).unwrap();
         symlink("deep", runs.join("c/inner")).unwrap();
         symlink("/etc/passwd", runs.join("c/absolute")).unwrap();

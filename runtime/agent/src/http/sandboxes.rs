@@ -19,8 +19,8 @@ use tepui_node::http::reply::{Parameters, json};
 /// The most tasks in an answer.
 const FOUND_MAX: usize = 32;
 
-/// The most executors whose folders are compared.
-const FOLDERS_MAX: usize = 500_000;
+/// The most executors whose directories are compared.
+const DIRECTORIES_MAX: usize = 500_000;
 
 /// The longest name or message in an answer, in characters.
 const TEXT_MAX: usize = 1_000;
@@ -62,7 +62,7 @@ pub async fn find(State(agent): State<AgentHttp>, caller: Caller, asked: Paramet
         let own_id = value!(history.agent_id.as_ref().map_or("", |id| id.as_str()));
         let recorded = recorded(&history, &sought);
         let is_allowed = |sandbox: &Path| {
-            let owners = |folder: File| agent.executors.owners_of_sandbox(&folder.into());
+            let owners = |directory: File| agent.executors.owners_of_sandbox(&directory.into());
             caller.sees_all()
                 || File::open(sandbox).map(owners).is_ok_and(|owners| {
                     let mut all = owners.iter();
@@ -103,14 +103,14 @@ fn recorded(history: &AgentHistory, sought: &Sought) -> Recorded {
     recorded
 }
 
-/// The names and paths in a folder. Names from requests are only compared with these, and never
+/// The names and paths in a directory. Names from requests are only compared with these, and never
 /// become a part of a path.
-fn children(folder: &Path) -> impl Iterator<Item = (String, PathBuf)> + use<> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+fn children(directory: &Path) -> impl Iterator<Item = (String, PathBuf)> + use<> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.path())))
 }
 
-/// Searches the folders of all ids that this agent has had.
+/// Searches the directories of all ids that this agent has had.
 fn search(
     agents: &Path,
     sought: &Sought,
@@ -118,7 +118,7 @@ fn search(
     is_allowed: impl Fn(&Path) -> bool,
 ) -> Vec<Value> {
     let mut found = Vec::new();
-    let mut left = FOLDERS_MAX;
+    let mut left = DIRECTORIES_MAX;
     for (agent_id, agent) in children(agents) {
         let frameworks = children(&agent.join("frameworks"));
         for (framework_id, framework) in frameworks.filter(|(id, _)| sought.has_framework(id)) {
@@ -172,7 +172,7 @@ fn ended_tasks(tasks: &BTreeMap<String, TaskEntry>) -> Vec<Value> {
 }
 
 /// The matching tasks of an executor of which only the sandbox is left. A plain command has the id
-/// of its executor, and the members of a task group are listed in the folder `tasks`.
+/// of its executor, and the members of a task group are listed in the directory `tasks`.
 fn unrecorded_tasks(executor_id: &str, sandbox: &Path, sought: &Sought) -> Vec<Value> {
     let own = executor_id.strip_prefix(EXECUTOR_PREFIX);
     let mut ids = vec![
@@ -181,7 +181,7 @@ fn unrecorded_tasks(executor_id: &str, sandbox: &Path, sought: &Sought) -> Vec<V
             .to_owned(),
     ];
     let group = sandbox.join("tasks");
-    // A task owns its sandbox, and could link to any folder of the host.
+    // A task owns its sandbox, and could link to any directory of the host.
     if fs::symlink_metadata(&group).is_ok_and(|entry| entry.is_dir()) {
         ids.extend(children(&group).take(FOUND_MAX).map(|(id, _)| id));
     }
@@ -212,20 +212,25 @@ mod tests {
 
     #[test]
     fn the_disk_alone_is_enough_to_find_a_task() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         for (agent, executor) in [("S1", "web.1"), ("S2", "web.10"), ("S2", "marathon-db.1")] {
             let run = format!("{agent}/frameworks/F/executors/{executor}/runs/latest");
-            fs::create_dir_all(folder.path().join(run)).unwrap();
+            fs::create_dir_all(directory.path().join(run)).unwrap();
         }
-        fs::create_dir_all(folder.path().join("S2/frameworks/F/executors/web.11/runs")).unwrap();
+        fs::create_dir_all(
+            directory
+                .path()
+                .join("S2/frameworks/F/executors/web.11/runs"),
+        )
+        .unwrap();
         let member = "S2/frameworks/F/executors/pod/runs/latest/tasks/side";
-        fs::create_dir_all(folder.path().join(member)).unwrap();
+        fs::create_dir_all(directory.path().join(member)).unwrap();
         let found = |name: &str, framework_id: Option<&str>| {
             let sought = Sought {
                 name: name.to_owned(),
                 framework_id: framework_id.map(str::to_owned),
             };
-            let found = search(folder.path(), &sought, &Recorded::new(), |_| true);
+            let found = search(directory.path(), &sought, &Recorded::new(), |_| true);
             let ids = |task: &Value| format!("{} {}", task["agent_id"], task["task_id"]);
             let ids: Vec<String> = found.iter().map(ids).collect();
             ids.join(", ").replace('"', "")

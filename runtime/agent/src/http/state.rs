@@ -83,8 +83,8 @@ fn page(agent: &AgentHttp, history: &AgentHistory) -> Map<String, Value> {
         add("id", value!(id.as_str()));
     }
     add("pid", value!(agent.pid()));
-    if let Some(folder) = agent.log_file.as_ref().and_then(|file| file.parent()) {
-        add("log_dir", value!(folder.display().to_string()));
+    if let Some(directory) = agent.log_file.as_ref().and_then(|file| file.parent()) {
+        add("log_dir", value!(directory.display().to_string()));
     }
     let capabilities = agent_capabilities()
         .into_iter()

@@ -142,7 +142,7 @@ pub(super) async fn list(State(agent): State<AgentHttp>, caller: Caller) -> Answ
 fn check_present(directories: &Directories, stored: &[Stored]) -> io::Result<()> {
     let checked = stored
         .iter()
-        .try_for_each(|one| directories.check(one.folder()));
+        .try_for_each(|one| directories.check(one.directory()));
     checked.map_err(io::Error::other)
 }
 

@@ -19,7 +19,7 @@ use tepui_node::net::address;
 use tepui_security::api::{
     self, Force, Issued, ListedHost, NewAuthority, Purpose, Status, some_of,
 };
-use tepui_security::folder::{self, Folder};
+use tepui_security::directory::{self, Directory};
 use tepui_security::token::Token;
 
 #[derive(Clone, Debug, Args)]
@@ -43,7 +43,7 @@ enum Step {
     Enable(Own),
     /// Give the agent of this host its identity, while it runs.
     Join(Join),
-    /// Refuse all callers without a name, for ever.
+    /// Refuse all callers without a name, forever.
     Enforce {
         /// Go on although some nodes have no identity. They are refused from then on.
         #[arg(long)]
@@ -95,7 +95,7 @@ struct Join {
     /// A token from `tepui token create --join agent`.
     #[arg(env = "TEPUI_JOIN_TOKEN", hide_env_values = true)]
     token: Hidden,
-    /// The agent's --security_dir, which by default is the folder `security` in its --work_dir.
+    /// The agent's --security_dir, which by default is the directory `security` in its --work_dir.
     #[arg(long = "security_dir", value_name = "DIR")]
     security_dir: PathBuf,
     /// The address at which others reach this host.
@@ -115,10 +115,10 @@ impl Join {
         }
         let names = [Some(self.ip.to_string()), self.hostname.clone()];
         let names = Vec::from_iter(names.into_iter().flatten());
-        let folder = Folder::new(&self.security_dir);
+        let directory = Directory::new(&self.security_dir);
         let masters: Result<Vec<_>, _> = self.masters.split(',').map(address::parse).collect();
         let masters = masters.map_err(Failure::usage)?;
-        let joining = folder::join(&folder, &masters, &token, "", &names);
+        let joining = directory::join(&directory, &masters, &token, "", &names);
         match credentials::wait(joining)? {
             Ok(_) => Ok(()),
             Err(refused) if refused.is_final => Err(Failure::new(code::REFUSED, refused.why)),
@@ -149,7 +149,7 @@ impl Security {
                 return how.asking.done(session, "This host has its identity.");
             }
             Some(Step::Enforce { force }) => {
-                how.confirm(session, "Refuse callers without a name, for ever?".into())?;
+                how.confirm(session, "Refuse callers without a name, forever?".into())?;
                 send(session, api::ENFORCE, &Force { force: *force })?;
                 return how.asking.done(session, "The cluster is secure.");
             }
@@ -318,7 +318,7 @@ pub struct Hosts {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Revocation {
-    /// Refuse a host's certificate for ever, and cut its connections.
+    /// Refuse a host's certificate forever, and cut its connections.
     Revoke {
         /// Its id, or an address or a name that only this host has.
         host: String,
@@ -328,7 +328,7 @@ enum Revocation {
 impl Hosts {
     pub(super) fn run(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
         if let Some(Revocation::Revoke { host }) = &self.verb {
-            (self.how).confirm(session, format!("Revoke the host {host} for ever?"))?;
+            (self.how).confirm(session, format!("Revoke the host {host} forever?"))?;
             send(session, api::REVOKE, &api::Id { id: host.clone() })?;
             let gone = command(&["mark-gone", "AGENT"]);
             let text = format!(

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use tepui_http::secure::Name;
 use tepui_node::net::find::Masters;
 use tepui_security::api::{self, Issued, NewToken, Purpose, Whoami};
-use tepui_security::folder::Folder;
+use tepui_security::directory::Directory;
 use tepui_security::token::Token;
 
 #[derive(Clone, Debug, Args)]
@@ -33,7 +33,7 @@ pub struct Flags {
     #[arg(long, conflicts_with = "link")]
     name: Option<String>,
     /// If all tokens are lost: on a master's host, make a new one with that host's identity in this
-    /// folder.
+    /// directory.
     #[arg(long = "security_dir", value_name = "DIR", conflicts_with = "link")]
     security_dir: Option<PathBuf>,
     /// Store nothing, and print a link that logs in to the page once.
@@ -85,7 +85,7 @@ pub fn run(around: &mut Surroundings<'_>, flags: &Flags) -> Result<(), Failure> 
 impl Flags {
     fn token(&self, session: &mut Session<'_, '_>) -> Result<Token, Failure> {
         let text = match (&self.security_dir, &self.asking.to.token_file) {
-            (Some(folder), _) => self.by_host(session, folder)?,
+            (Some(directory), _) => self.by_host(session, directory)?,
             _ if self.principal.is_some() => {
                 return Err(Failure::usage("--principal needs --link or --security_dir"));
             }
@@ -101,10 +101,12 @@ impl Flags {
         credentials::parse(&text, "the token")
     }
 
-    fn by_host(&self, session: &mut Session<'_, '_>, folder: &Path) -> Result<String, Failure> {
-        let identity = Folder::new(folder).install().map_err(Failure::usage)?;
+    fn by_host(&self, session: &mut Session<'_, '_>, directory: &Path) -> Result<String, Failure> {
+        let identity = Directory::new(directory)
+            .install()
+            .map_err(Failure::usage)?;
         if !identity.is_some_and(|own| matches!(own.name(), Ok(Name::Master { .. }))) {
-            let text = format!("{} has no master's identity", folder.display());
+            let text = format!("{} has no master's identity", directory.display());
             return Err(Failure::new(code::REFUSED, text));
         }
         let request = NewToken {

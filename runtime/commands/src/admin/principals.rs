@@ -43,7 +43,7 @@ enum Verb {
     Add {
         #[command(flatten)]
         wanted: Wanted,
-        /// How long the token is valid [default: for ever].
+        /// How long the token is valid [default: forever].
         #[arg(long, value_name = "TIME", value_parser = tokens::seconds)]
         #[arg(conflicts_with = "password_file")]
         ttl: Option<u64>,
@@ -104,7 +104,7 @@ struct Wanted {
     /// The replicated schedulers whose instances it may run, as in service/shop.
     #[arg(long, value_delimiter = ',')]
     schedulers: Option<Vec<String>>,
-    /// The folders of hosts that its tasks may use: PATH or PATH:ro.
+    /// The directories of hosts that its tasks may use: PATH or PATH:ro.
     #[arg(long, value_delimiter = ',', value_name = "PATHS")]
     host_paths: Option<Vec<String>>,
     /// Whether its tasks may have what amounts to root on their host.

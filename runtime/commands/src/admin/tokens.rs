@@ -47,7 +47,7 @@ struct New {
     /// A token that has the name and the rights of this principal.
     #[arg(long, group = "purpose", value_name = "NAME")]
     principal: Option<String>,
-    /// How long it is valid [default: 1d for joins, for ever for principals].
+    /// How long it is valid [default: 1d for joins, forever for principals].
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     ttl: Option<u64>,
     /// How many hosts may join with it [default: one master, or any number of agents].

@@ -41,7 +41,7 @@ impl Credential {
 impl Stored {
     /// Reads the file. Without one, there are no credentials.
     pub(crate) fn read(settings: Option<&Path>) -> Result<Stored, Failure> {
-        let Some(path) = settings.map(|folder| folder.join(FILE)) else {
+        let Some(path) = settings.map(|directory| directory.join(FILE)) else {
             return Ok(Stored::default());
         };
         let text = match fs::read_to_string(&path) {
@@ -63,10 +63,10 @@ impl Stored {
         masters.split(',').find_map(of)
     }
 
-    pub(crate) fn write(&self, folder: &Path) -> Result<(), Failure> {
-        let path = folder.join(FILE);
+    pub(crate) fn write(&self, directory: &Path) -> Result<(), Failure> {
+        let path = directory.join(FILE);
         let text = toml::to_string(self).expect("a map of texts is valid TOML");
-        fs::create_dir_all(folder).map_err(|error| wrong(&path, &error))?;
+        fs::create_dir_all(directory).map_err(|error| wrong(&path, &error))?;
         replaced::write(&path, text.as_bytes()).map_err(|error| wrong(&path, &error))
     }
 }
@@ -83,7 +83,7 @@ pub(crate) fn save_in(
     masters: &str,
     name: Option<&str>,
 ) -> Result<String, Failure> {
-    let Some(folder) = settings else {
+    let Some(directory) = settings else {
         return Err(Failure::usage("set HOME: tokens are kept in a file there"));
     };
     let (mut stored, mut file) = (Stored::read(settings)?, Contexts::read(settings)?);
@@ -96,7 +96,7 @@ pub(crate) fn save_in(
         masters_file: former.and_then(|former| former.masters_file),
     };
     stored.clusters.insert(token.pin.to_string(), credential);
-    stored.write(folder)?;
+    stored.write(directory)?;
 
     // The address of ZooKeeper can have a password, and names are printed.
     let first = masters

@@ -45,13 +45,13 @@ const REFUSAL_MAX: usize = 600;
 /// # Errors
 /// If `token` is invalid, or the files cannot be written.
 pub fn save(token: &str, master: &str, masters_file: &Path) -> Result<(), cli::Failure> {
-    let (folder, token) = (settings(), parse(token, "the token")?);
-    file::save_in(folder.as_deref(), &token, master, None)?;
-    let mut stored = Stored::read(folder.as_deref())?;
+    let (directory, token) = (settings(), parse(token, "the token")?);
+    file::save_in(directory.as_deref(), &token, master, None)?;
+    let mut stored = Stored::read(directory.as_deref())?;
     if let Some(own) = stored.clusters.get_mut(&token.pin.to_string()) {
         own.masters_file = Some(masters_file.display().to_string());
     }
-    Ok(folder.map_or(Ok(()), |folder| stored.write(&folder))?)
+    Ok(directory.map_or(Ok(()), |directory| stored.write(&directory))?)
 }
 
 /// Makes all requests of this process use a token, if the user has one for `target`.
@@ -69,7 +69,7 @@ pub(crate) fn choose(
         Err(_) if target.name.is_none() => return Ok(()),
         stored => stored?,
     };
-    // No probe: an impostor could answer as an open cluster, and then receive secrets.
+    // No probe: an impostor could answer as an insecure cluster, and then receive secrets.
     if let Some((_, own)) = stored.of(&target.masters).filter(|_| target.name.is_some()) {
         install(parse(&own.token, "the stored token")?, &target.masters)?;
         // The shell's completion has no time for this.
@@ -210,7 +210,7 @@ pub fn refusal(address: &str, status: u16, body: &[u8]) -> Option<cli::Failure> 
     Some(cli::Failure { message, code })
 }
 
-/// Fails if the first of `masters` refuses this process' name. A scheduler would try for ever.
+/// Fails if the first of `masters` refuses this process' name. A scheduler would try forever.
 pub(crate) async fn checked(masters: Masters) -> Result<Masters, cli::Failure> {
     let asked = async {
         let first = masters.target(masters.addresses().first()?.clone());

@@ -99,7 +99,7 @@ impl Agent {
         self.ask(&call).await.map(drop)
     }
 
-    /// Removes a container that has ended, with its folder.
+    /// Removes a container that has ended, with its directory.
     pub(super) async fn remove(&self, container_id: &ContainerId) -> Result<(), String> {
         let call = Call {
             r#type: Some(Type::RemoveNestedContainer),

@@ -113,7 +113,7 @@ async fn change(resized: &mut Option<Signal>) {
     }
 }
 
-/// Reads the standard input on a thread of its own, because it may block for ever.
+/// Reads the standard input on a thread of its own, because it may block forever.
 fn read_input() -> mpsc::Receiver<Vec<u8>> {
     let (pieces, received) = mpsc::channel(PIECES_MAX);
     if terminal::is_used_elsewhere() {

@@ -147,8 +147,8 @@ impl Flags {
         has_terminal: bool,
     ) -> LaunchNestedContainerSession {
         let mut arguments = self.command.clone();
-        if let Some(folder) = &self.workdir {
-            let start = ["/bin/sh", "-c", IN_DIRECTORY, folder].map(str::to_owned);
+        if let Some(directory) = &self.workdir {
+            let start = ["/bin/sh", "-c", IN_DIRECTORY, directory].map(str::to_owned);
             arguments.splice(0..0, start);
         }
         let mut variables = self.env.clone();

@@ -224,7 +224,7 @@ pub fn write_rows<R: DeserializeOwned>(
     Writer::new(kind, format, session).write_rows(session, rows)
 }
 
-/// Writes a list as its flags ask: now, when a condition holds, or again and again.
+/// Writes a list as its flags ask: now, when a condition holds, or repeatedly.
 pub fn list<R: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     kind: &Kind<R>,

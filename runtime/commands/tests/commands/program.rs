@@ -6,17 +6,17 @@ use std::path::PathBuf;
 use std::process::Command;
 use tepui_page::sample::Size;
 
-/// A place with an empty folder for settings.
+/// A place with an empty directory for settings.
 fn place() -> (Place, tempfile::TempDir) {
-    let folder = tempfile::tempdir().expect("a folder for the test");
+    let directory = tempfile::tempdir().expect("a directory for the test");
     let mut place = Place::new(Size::Small);
-    place.settings = Some(folder.path().join("tepui"));
-    (place, folder)
+    place.settings = Some(directory.path().join("tepui"));
+    (place, directory)
 }
 
 #[test]
 fn contexts_name_clusters() {
-    let (mut place, folder) = place();
+    let (mut place, directory) = place();
     assert!(
         place
             .run(&["context"])
@@ -53,7 +53,7 @@ fn contexts_name_clusters() {
         "{}",
         ran.errors
     );
-    let file = folder.path().join("tepui/contexts.toml");
+    let file = directory.path().join("tepui/contexts.toml");
     std::fs::write(&file, "current = 1").expect("the file can be written");
     let ran = place.run(&["status"]);
     assert_eq!(ran.code, 1);
@@ -62,9 +62,9 @@ fn contexts_name_clusters() {
 
 #[test]
 fn unreadable_tokens_stop_only_commands_with_a_context() {
-    let (mut place, folder) = place();
+    let (mut place, directory) = place();
     place.run(&["context", "add", "prod", "10.0.0.1:5050"]);
-    std::fs::create_dir(folder.path().join("tepui/credentials.toml")).expect("a new name");
+    std::fs::create_dir(directory.path().join("tepui/credentials.toml")).expect("a new name");
     assert_eq!(place.run(&["agents", "--master", "a:1"]).code, 0);
     let ran = place.run(&["agents"]);
     assert!(ran.code == 1 && ran.errors.contains("credentials.toml"));
@@ -72,7 +72,7 @@ fn unreadable_tokens_stop_only_commands_with_a_context() {
 
 #[test]
 fn a_protected_cluster_is_named_before_each_change() {
-    let (mut place, _folder) = place();
+    let (mut place, _directory) = place();
     place.run(&["context", "add", "prod", "10.0.0.1:5050", "--protect"]);
     let kill = ["kill", "cart.206"];
     let ran = place.run(&["kill", "cart.206", "--yes"]);
@@ -170,10 +170,10 @@ fn hostile_names_are_not_completed() {
     assert_eq!(ran.out.chars().find(|c| !is_harmless(*c)), None);
 }
 
-/// The program of the folder `examples`, which is built with the tests.
+/// The program of the directory `examples`, which is built with the tests.
 fn program() -> PathBuf {
     let test = std::env::current_exe().expect("the path of this test");
-    let target = test.ancestors().nth(2).expect("the folder of the build");
+    let target = test.ancestors().nth(2).expect("the directory of the build");
     target.join("examples/offline")
 }
 
@@ -192,11 +192,11 @@ fn a_real_bash_completes_words() {
         complete_line 'tepui kill cart.206'
         complete_line 'tepui tasks --role=web/'
     "#;
-    let folder = tempfile::tempdir().expect("a folder for the test");
+    let directory = tempfile::tempdir().expect("a directory for the test");
     let ran = Command::new("bash")
         .args(["--norc", "-c", script])
         .env("PROGRAM", program())
-        .env("FOLDER", folder.path())
+        .env("FOLDER", directory.path())
         .output()
         .expect("bash is installed");
     let errors = String::from_utf8_lossy(&ran.stderr);
@@ -215,12 +215,12 @@ fn a_real_fish_completes_words() {
         complete -C'tepui teardown mara'
         complete -C'tepui tasks --role=web/'
     "#;
-    let folder = tempfile::tempdir().expect("a folder for the test");
-    std::os::unix::fs::symlink(program(), folder.path().join("tepui")).expect("a link");
+    let directory = tempfile::tempdir().expect("a directory for the test");
+    std::os::unix::fs::symlink(program(), directory.path().join("tepui")).expect("a link");
     let ran = Command::new("fish")
         .args(["--no-config", "-c", script])
-        .env("FOLDER", folder.path())
-        .env("HOME", folder.path())
+        .env("FOLDER", directory.path())
+        .env("HOME", directory.path())
         .output();
     let Ok(ran) = ran else {
         return tepui_check::skip("fish is not installed");
@@ -233,8 +233,8 @@ fn a_real_fish_completes_words() {
 
 #[test]
 fn every_command_has_a_manual_page() {
-    let (mut place, folder) = place();
-    let pages = folder.path().join("man");
+    let (mut place, directory) = place();
+    let pages = directory.path().join("man");
     let ran = place.run(&["man", pages.to_str().expect("a plain path")]);
     assert_eq!((ran.code, &*ran.errors), (0, ""));
     for page in ["tepui.1", "tepui-tasks.1", "tepui-quota-set.1"] {

@@ -92,8 +92,8 @@ fn replay(written: &str) -> String {
 
 #[test]
 fn commands_write_what_the_sessions_show() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/commands/sessions");
-    let files = fs::read_dir(folder).expect("the folder is there");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/commands/sessions");
+    let files = fs::read_dir(directory).expect("the directory is there");
     let mut files: Vec<_> = files.map(|file| file.expect("a file").path()).collect();
     files.sort();
     assert!(!files.is_empty(), "there are no sessions");

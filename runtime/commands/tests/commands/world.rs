@@ -137,14 +137,14 @@ impl Fake {
             Need::Why(question) => Given::Why(Ok(why(&question))),
             Need::Room(question) => panic!("{question:?}"),
             Need::Fit(_) => Given::Fit(Err("not in this test".to_string())),
-            Need::Folder(_) | Need::Part { .. } if !self.has_files => {
+            Need::Directory(_) | Need::Part { .. } if !self.has_files => {
                 let text = || "There is no such file.".to_string();
                 match need {
-                    Need::Folder(_) => Given::Folder(Err(text())),
+                    Need::Directory(_) => Given::Directory(Err(text())),
                     _ => Given::Part(Err(text())),
                 }
             }
-            Need::Folder(_) => Given::Folder(Ok(entries())),
+            Need::Directory(_) => Given::Directory(Ok(entries())),
             Need::Part { part, .. } => Given::Part(Ok(part_of(&self.output, part))),
             Need::Download(_) => return Err(reply(200, self.output.clone().into_bytes())),
             Need::Stream { .. } => {
@@ -197,9 +197,9 @@ fn part_of(file: &str, part: Part) -> Text {
 }
 
 fn entries() -> Vec<Entry> {
-    let entry = |name: &str, is_folder, size| Entry {
+    let entry = |name: &str, is_directory, size| Entry {
         name: name.to_string(),
-        is_folder,
+        is_directory,
         size,
         changed_at: Moment(sample::NOW.0 - 90_000),
     };

@@ -37,7 +37,7 @@ struct Served {
 
 pub struct Certificates {
     haproxy: PathBuf,
-    folder: PathBuf,
+    directory: PathBuf,
     wanted: watch::Sender<BTreeSet<String>>,
     secrets: watch::Receiver<Secrets>,
     /// By host name.
@@ -56,8 +56,8 @@ impl Certificates {
         let (found, secrets) = watch::channel(Secrets::new());
         let mut task = JoinSet::new();
         task.spawn(secrets::follow(scheduler, names, found));
-        let folder = beside(output, ".tls");
-        let served = fs::read(folder.join(SERVED)).unwrap_or_default();
+        let directory = beside(output, ".tls");
+        let served = fs::read(directory.join(SERVED)).unwrap_or_default();
         Certificates {
             served: serde_json::from_slice(&served).unwrap_or_default(),
             checked: BTreeMap::new(),
@@ -65,7 +65,7 @@ impl Certificates {
             used: BTreeSet::new(),
             _task: task,
             haproxy,
-            folder,
+            directory,
             wanted,
             secrets,
         }
@@ -105,7 +105,7 @@ impl Certificates {
             // Another application must not inherit the key with the host name.
             let is_own = |last: &Served| last.app == *app || last.secret == secret;
             let last = last.filter(|_| self.served.get(host).is_some_and(is_own));
-            let last = last.filter(|file| self.folder.join(file).is_file());
+            let last = last.filter(|file| self.directory.join(file).is_file());
             let file = self.newest(claim, &secrets).await.unwrap_or_else(|why| {
                 let effect = match last {
                     Some(_) => "keeps its last good certificate",
@@ -135,7 +135,8 @@ impl Certificates {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         fits(certificate, &claim.host, now.as_secs().cast_signed())?;
         let name = format!("{}.pem", digest(certificate.pem.as_bytes()));
-        let is_lost = |result: &Result<_, _>| result.is_ok() && !self.folder.join(&name).is_file();
+        let is_lost =
+            |result: &Result<_, _>| result.is_ok() && !self.directory.join(&name).is_file();
         if self.checked.get(&name).is_none_or(is_lost) {
             let result = self.check(&name, &certificate.pem).await;
             self.checked.insert(name.clone(), result);
@@ -147,7 +148,7 @@ impl Certificates {
     /// Writes a certificate, and lets HAProxy load it alone. In the whole configuration, one that
     /// it rejects would stop the updates of all applications.
     async fn check(&self, name: &str, pem: &str) -> Result<(), String> {
-        let path = self.folder.join(name).display().to_string();
+        let path = self.directory.join(name).display().to_string();
         if !is_word(&path) {
             return Err("HAProxy needs a short --output without spaces or quotes".into());
         }
@@ -158,7 +159,7 @@ impl Certificates {
         let mut command = Command::new(&self.haproxy);
         command
             .args(["-c", "-f"])
-            .arg(self.folder.join("check.cfg"));
+            .arg(self.directory.join("check.cfg"));
         file::run(&mut command).await.map_err(|output| {
             let _ = fs::remove_file(&path);
             match output.lines().find(|line| line.contains(name)) {
@@ -174,7 +175,7 @@ impl Certificates {
     /// names in a certificate have no effect.
     fn store(&mut self, served: BTreeMap<String, Served>) -> io::Result<Option<String>> {
         let line = |(host, one): (&String, &Served)| {
-            format!("{} {host}\n", self.folder.join(&one.file).display())
+            format!("{} {host}\n", self.directory.join(&one.file).display())
         };
         let list: String = served.iter().map(line).collect();
         let name = format!("{}.list", digest(list.as_bytes()));
@@ -185,7 +186,7 @@ impl Certificates {
             return Ok(None);
         }
         self.used.extend([name.clone(), String::from(SERVED)]);
-        let path = self.folder.join(&name);
+        let path = self.directory.join(&name);
         if served != self.served || !path.is_file() {
             self.write(&name, &list)?;
             self.write(SERVED, &serde_json::to_string(&served)?)?;
@@ -196,24 +197,29 @@ impl Certificates {
 
     /// Only this user can read the file, and it is complete or absent.
     fn write(&self, name: &str, text: &str) -> io::Result<()> {
-        (DirBuilder::new().recursive(true)).create(self.folder.parent().unwrap_or(&self.folder))?;
-        (DirBuilder::new().recursive(true).mode(0o700)).create(&self.folder)?;
-        let (new, mut options) = (self.folder.join("new"), OpenOptions::new());
+        (DirBuilder::new().recursive(true))
+            .create(self.directory.parent().unwrap_or(&self.directory))?;
+        (DirBuilder::new().recursive(true).mode(0o700)).create(&self.directory)?;
+        let (new, mut options) = (self.directory.join("new"), OpenOptions::new());
         options.write(true).create(true).truncate(true).mode(0o600);
         let mut file = options.open(&new)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
-        fs::rename(new, self.folder.join(name))
+        fs::rename(new, self.directory.join(name))
     }
 
     fn failed(&self, error: &io::Error) -> String {
-        format!("cannot write to {}: {error}", self.folder.display())
+        format!("cannot write to {}: {error}", self.directory.display())
     }
 
     /// Call it when the latest configuration is loaded.
     pub fn remove_unused(&mut self) {
         self.checked.retain(|name, _| self.used.contains(name));
-        for entry in fs::read_dir(&self.folder).into_iter().flatten().flatten() {
+        for entry in fs::read_dir(&self.directory)
+            .into_iter()
+            .flatten()
+            .flatten()
+        {
             if !self.used.contains(&*entry.file_name().to_string_lossy())
                 && let Err(error) = fs::remove_file(entry.path())
             {

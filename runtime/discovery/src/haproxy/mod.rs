@@ -174,11 +174,11 @@ fn print(text: &str) -> Result<(), String> {
     written.map_err(|error| format!("cannot print: {error}"))
 }
 
-/// Distributions install HAProxy in a folder that is only in root's `PATH`.
+/// Distributions install HAProxy in a directory that is only in root's `PATH`.
 fn find(program: PathBuf) -> PathBuf {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let folders = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
-    let mut places = folders.map(|folder| folder.join(&program));
+    let directories = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
+    let mut places = directories.map(|directory| directory.join(&program));
     let found = places.find(|place| place.is_file());
     found
         .filter(|_| program.components().count() == 1)

@@ -233,8 +233,8 @@ async fn haproxy_is_reloaded_taken_over_and_kept_from_bad_configurations() {
     if !haproxy.is_absolute() {
         return tepui_check::skip("haproxy is not installed");
     }
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("new/haproxy.cfg");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("new/haproxy.cfg");
     let (old, new) = (instance("old").await, instance("new").await);
     let (_occupied, occupied_port) = listener().await;
     let free = [listener().await, listener().await, listener().await];
@@ -300,8 +300,8 @@ async fn requests_are_counted_in_workers_that_were_replaced() {
     if !haproxy.is_absolute() {
         return tepui_check::skip("haproxy is not installed");
     }
-    let folder = tempfile::tempdir().unwrap();
-    let (path, socket) = (folder.path().join("cfg"), folder.path().join("stats"));
+    let directory = tempfile::tempdir().unwrap();
+    let (path, socket) = (directory.path().join("cfg"), directory.path().join("stats"));
     let [health_port, port] = [listener().await, listener().await].map(|(_, port)| port);
     let apps = snapshot(&[app("/web", port, &[], &[instance("web").await])]);
     let mut model = Model::new(&settings(80, health_port), &apps, "", &|_| Ok(()));

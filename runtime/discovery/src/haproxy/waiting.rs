@@ -118,7 +118,8 @@ impl Rooms {
         let mut files = getrlimit(Resource::Nofile);
         files.current = files.maximum;
         let _ = setrlimit(Resource::Nofile, files);
-        // An abstract socket needs no folder that HAProxy's user can reach. HAProxy pads its name.
+        // An abstract socket needs no directory that HAProxy's user can reach. HAProxy pads its
+        // name.
         let address = net::SocketAddr::from_abstract_name(format!("{name:\0<107}"))?;
         let listener = net::UnixListener::bind_addr(&address)?;
         listener.set_nonblocking(true)?;

@@ -174,7 +174,7 @@ impl Context {
             }
             Some(rustls::Error::InvalidMessage(_)) => Err(denied(
                 "it does not speak TLS, so it is no node of this secure cluster. Check the \
-                 address. An open cluster is used without a token and without --security_dir",
+                 address. An insecure cluster is used without a token and without --security_dir",
             )),
             _ => Err(error),
         }

@@ -116,9 +116,9 @@ pub async fn connect_by<F: Future<Output = io::Result<TcpStream>>>(
     match context() {
         Some(context) => context.open(dial, expect, protocol, requires_tls).await,
         None if requires_tls => Err(denied(
-            "https:// needs a token or a host's identity, which tell the cluster's authority. Set \
-             TEPUI_TOKEN, or --security_dir on a host that has joined. For an open cluster, omit \
-             https://",
+            "https:// needs a token or a host's identity, which tell the cluster's authority. \
+             Set TEPUI_TOKEN, or --security_dir on a host that has joined. For an insecure \
+             cluster, omit https://",
         )),
         None => Ok(dial().await?.into()),
     }

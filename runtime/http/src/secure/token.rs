@@ -56,9 +56,8 @@ impl FromStr for TokenText {
         };
         read().ok_or_else(|| {
             String::from(
-                "that is no token, or only a part of one, or it has a typing error: a token is \
-                 'tepui_' and four more parts, as `tepui token create` has printed it. Copy all of \
-                 it",
+                "that is no token, or only a part of one, or it has a typo: a token is 'tepui_' \
+                 and four more parts, as `tepui token create` has printed it. Copy all of it",
             )
         })
     }

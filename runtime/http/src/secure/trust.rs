@@ -189,8 +189,8 @@ fn explain(error: &webpki::Error, is_pinned: bool) -> Unverified {
         ),
         // A pin is always a part of a token.
         UnknownIssuer | InvalidSignatureForPublicKey if is_pinned => String::from(
-            "the certificate is of another cluster, or the token has a typing error: its \
-             fingerprint does not fit. Copy the token again, and check the address",
+            "the certificate is of another cluster, or the token has a typo: its fingerprint \
+             does not fit. Copy the token again, and check the address",
         ),
         UnknownIssuer | InvalidSignatureForPublicKey => String::from(
             "the certificate is of another cluster: no trusted authority has signed it. Check the \

@@ -88,7 +88,7 @@ impl Framework {
                 self.constraints.clone(),
             ));
         }
-        // A launch may have been lost with the leader. Spark would wait for it for ever.
+        // A launch may have been lost with the leader. Spark would wait for it forever.
         let unheard = self.launches.iter().map(|(id, agent_id)| TaskStatus {
             task_id: Some(TaskId { value: id.clone() }),
             agent_id: agent_id.clone(),

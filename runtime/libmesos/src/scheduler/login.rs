@@ -41,7 +41,7 @@ impl Login {
         };
         let mut headers = HeaderMap::new();
         // libmesos never sent a password itself, so it is not sent to a server that is not proven.
-        // An open cluster needs none.
+        // An insecure cluster needs none.
         if setup.pin.is_none() && setup.authorities.is_empty() {
             return Ok(Login { tls: None, headers });
         }

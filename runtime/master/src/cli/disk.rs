@@ -26,14 +26,14 @@ pub(super) fn open(
     progress: &Arc<Notify>,
 ) -> Result<Disk, Failure> {
     let failed = |error: DiskError| Failure::run(error.to_string());
-    let folder = work_dir.join("log");
+    let directory = work_dir.join("log");
     let (journal, found) =
-        Wal::open_marked(&folder, JOURNAL_BYTES, Some(marks), Arc::clone(progress))
+        Wal::open_marked(&directory, JOURNAL_BYTES, Some(marks), Arc::clone(progress))
             .map_err(failed)?;
-    let path = folder.join("snapshot");
+    let path = directory.join("snapshot");
     let (snapshot, content) = ReplacedFile::open(&path, Arc::clone(progress)).map_err(failed)?;
     let mut recovered = records(&found)?;
-    version_1::keep_copy(&folder, &found).map_err(failed)?;
+    version_1::keep_copy(&directory, &found).map_err(failed)?;
     if let Some((at_bytes, why)) = &found.damage {
         tracing::error!(at_bytes, %why, "the disk is damaged");
     }

@@ -74,12 +74,12 @@ pub struct Flags {
     /// in ZooKeeper.
     #[arg(long, env = "TEPUI_QUORUM")]
     pub(crate) quorum: Option<usize>,
-    /// The folder for the replicated log.
+    /// The directory for the replicated log.
     #[arg(long = "work_dir", env = "TEPUI_WORK_DIR")]
     pub(crate) work_dir: PathBuf,
-    /// The folder for a few bytes that detect when --work_dir lost its newest data or was replaced
-    /// by an older copy. Never restore this folder from a backup [default: /var/lib/tepui for root,
-    /// else ~/.local/state/tepui].
+    /// The directory for a few bytes that detect when --work_dir lost its newest data or was
+    /// replaced by an older copy. Never restore this directory from a backup [default:
+    /// /var/lib/tepui for root, else ~/.local/state/tepui].
     #[arg(long = "state_dir", env = "TEPUI_STATE_DIR")]
     pub(crate) state_dir: Option<PathBuf>,
     /// The region and zone of the masters, as Mesos' DomainInfo in JSON. Agents of other regions
@@ -135,7 +135,7 @@ pub struct Flags {
     /// The settings of this host that joining hosts copy. The master only shows them in /flags.
     #[arg(long = "cluster_settings", hide = true)]
     cluster_settings: Option<String>,
-    /// How long a framework may hold an offer before the offer is rescinded [default: for ever].
+    /// How long a framework may hold an offer before the offer is rescinded [default: forever].
     #[arg(long = "offer_timeout", env = "TEPUI_OFFER_TIMEOUT", value_parser = duration::parse)]
     pub(crate) offer_timeout: Option<Duration>,
     /// Publishes the leader in ZooKeeper for clients that look for it there:
@@ -152,7 +152,7 @@ pub struct Flags {
         default_value = "10secs"
     )]
     pub(crate) zk_session_timeout: Duration,
-    /// The folder with the files of Mesos' own web interface.
+    /// The directory with the files of Mesos' own web interface.
     #[arg(long = "webui_dir", env = "TEPUI_WEBUI_DIR")]
     pub(crate) webui_dir: Option<PathBuf>,
     /// Whether there are metrics for each framework.
@@ -302,14 +302,14 @@ impl Flags {
     fn marks(&self, rng: &Rng) -> Marks {
         let state_dir = self.state_dir.clone();
         let state_dir = state_dir.unwrap_or_else(process::default_state_dir);
-        // An agent may have its work directory in this folder, and its tasks must get through. If
-        // the folder cannot be made, that is reported with the first mark.
+        // An agent may have its work directory in this directory, and its tasks must get through.
+        // If the directory cannot be made, that is reported with the first mark.
         if std::fs::create_dir(&state_dir).is_ok() {
             let passable = std::os::unix::fs::PermissionsExt::from_mode(0o711);
             let _ = std::fs::set_permissions(&state_dir, passable);
         }
         Marks {
-            folder: state_dir.join("marks"),
+            directory: state_dir.join("marks"),
             drawn: rng.fork("journal").next_u64(),
         }
     }
@@ -324,7 +324,7 @@ impl Flags {
     ) -> Result<(Disk, SavedMasters), Failure> {
         let marks = self.marks(rng);
         let disk = disk::open(&self.work_dir, &marks, progress)?;
-        let saved_masters = SavedMasters::new(&marks.folder, &self.work_dir);
+        let saved_masters = SavedMasters::new(&marks.directory, &self.work_dir);
         if disk.recovered == Recovered::default() {
             self.check_alone(&saved_masters)?;
         }

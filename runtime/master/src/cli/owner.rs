@@ -22,8 +22,8 @@ pub fn check(work_dir: &Path, id: u32) -> Result<(), Failure> {
     match fs::read_to_string(&path) {
         Ok(owner) if owner.trim() == id.to_string() => Ok(()),
         Ok(owner) => Err(Failure::usage(format!(
-            "--work_dir={shown} is that of master {0}, not of master {id}: start it with --id={0}, \
-             or give this master a folder of its own",
+            "--work_dir={shown} is that of master {0}, not of master {id}: start it with \
+             --id={0}, or give this master a directory of its own",
             owner.trim()
         ))),
         Err(error) if error.kind() == ErrorKind::NotFound => {

@@ -27,7 +27,7 @@ use tepui_node::zookeeper::{Address, Node, PREFIX};
 use tokio::time::{sleep, timeout};
 use zookeeper_client::{Client, CreateMode, Error};
 
-/// The roster's node below the path of `--zk`, and the folder of the candidates' nodes.
+/// The roster's node below the path of `--zk`, and the directory of the candidates' nodes.
 const ROSTER: &str = "tepui_masters";
 const CANDIDATES: &str = "tepui_candidates";
 
@@ -201,7 +201,7 @@ impl Registrar {
     fn has_log(&self) -> Failure {
         Failure::usage(format!(
             "--work_dir={} has the log of a master that ran alone or with --masters. To discard \
-             its state, stop it and empty that folder. To keep it, start all masters with \
+             its state, stop it and empty that directory. To keep it, start all masters with \
              --masters={},HOST:PORT,HOST:PORT, and add new ones with 'tepui masters add'",
             self.flags.work_dir.display(),
             self.me
@@ -267,8 +267,8 @@ impl Registrar {
         // A lone master only reads.
         if self.flags.has_roster() {
             let persistent = CreateMode::Persistent.with_acls(acls(&self.zk));
-            let folder = self.zk.child(CANDIDATES);
-            client.mkdir(&folder, &persistent).await?;
+            let directory = self.zk.child(CANDIDATES);
+            client.mkdir(&directory, &persistent).await?;
         }
         Ok(self.client.insert(client).clone())
     }
@@ -382,20 +382,20 @@ impl Registrar {
         if let Some(stored) = stored {
             return self.write(stored, None).await.map(|()| None);
         }
-        let (client, folder) = (self.client().await?, self.zk.child(CANDIDATES));
+        let (client, directory) = (self.client().await?, self.zk.child(CANDIDATES));
         let quorum = self
             .flags
             .quorum
             .expect("without a stored roster, it is given");
         let (prefix, needed) = (format!("quorum{quorum}_"), 2 * quorum - 1);
         let ephemeral = CreateMode::Ephemeral.with_acls(acls(&self.zk));
-        let node = format!("{folder}/{prefix}{}", self.me);
+        let node = format!("{directory}/{prefix}{}", self.me);
         match client.create(&node, &[], &ephemeral).await {
             // The node of an earlier process serves as well, until its session expires.
             Ok(_) | Err(Error::NodeExists) => {}
             Err(error) => return Err(error),
         }
-        let names = client.list_children(&folder).await?;
+        let names = client.list_children(&directory).await?;
         let all = names.iter().filter_map(|name| name.strip_prefix(&prefix));
         let mut all: Vec<String> = all.map(String::from).collect();
         all.sort();

@@ -49,14 +49,14 @@ impl Flags {
         security: &Security,
         ports: &MasterPorts,
     ) -> Result<Keeper, Failure> {
-        let folder = security.folder().expect("a master has a work directory");
+        let directory = security.directory().expect("a master has a work directory");
         Ok(Keeper::new(KeeperParts {
             node: ports.node.clone(),
             leader: ports.leader.clone(),
             requests: ports.requests.clone(),
             replica: ports.access.clone(),
             connections: ports.connections.clone(),
-            folder: folder.clone(),
+            directory: directory.clone(),
             audit: Audit::new(Some(&self.work_dir)),
             me: MasterInfo {
                 id: MasterId(self.id),

@@ -226,7 +226,7 @@ fn served(
     let translator = Translator::new(drivers, listen, api.clone(), &pages, files);
     let router = http::endpoints::of_master(&pages).merge(http::scheduler::router(api));
     let router = router.merge(tepui_recorder::http::router(
-        flags.recording.folder(&flags.work_dir),
+        flags.recording.directory(&flags.work_dir),
     ));
     let gate = pages.security.gate().with_login(tepui_page::login::LOGIN);
     let router = gate

@@ -89,8 +89,8 @@ fn given(flags: &Flags) -> BTreeMap<String, String> {
     if let Some(port) = flags.listen.advertise_port {
         set("advertise_port", port.to_string());
     }
-    if let Some(folder) = &flags.logging.log_dir {
-        set("log_dir", folder.display().to_string());
+    if let Some(directory) = &flags.logging.log_dir {
+        set("log_dir", directory.display().to_string());
     }
     if let Some(file) = &flags.whitelist {
         set("whitelist", file.display().to_string());
@@ -100,8 +100,8 @@ fn given(flags: &Flags) -> BTreeMap<String, String> {
         let networks = flags.drivers.libprocess_networks.join(",");
         set("libprocess_networks", networks);
     }
-    if let Some(folder) = &flags.webui_dir {
-        set("webui_dir", folder.display().to_string());
+    if let Some(directory) = &flags.webui_dir {
+        set("webui_dir", directory.display().to_string());
     }
     for (name, time) in flags.tuning.elections() {
         set(name, duration::format(time));

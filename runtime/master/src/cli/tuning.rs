@@ -1,4 +1,4 @@
-//! Time-outs and bounds of a master that few clusters change.
+//! Timeouts and bounds of a master that few clusters change.
 
 use clap::Args;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use tepui_core::master::Config;
 use tepui_core::master::leading::RateLimit;
 use tepui_mesos::duration;
 
-/// The core's default time-outs for elections are multiplied by this, because real hosts stall
+/// The core's default timeouts for elections are multiplied by this, because real hosts stall
 /// longer than simulated ones.
 const PATIENCE: u32 = 3;
 

@@ -148,8 +148,8 @@ mod tests {
 
     #[test]
     fn only_a_small_regular_file_with_text_is_read() {
-        let folder = tempfile::tempdir().unwrap();
-        let (file, pipe) = (folder.path().join("file"), folder.path().join("pipe"));
+        let directory = tempfile::tempdir().unwrap();
+        let (file, pipe) = (directory.path().join("file"), directory.path().join("pipe"));
         rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, Mode::RUSR).unwrap();
         assert!(read(&pipe).unwrap_err().contains("regular"));
         std::fs::write(&file, b"\xff\xfea\0").unwrap();

@@ -30,7 +30,7 @@ pub struct About {
     pub flags: BTreeMap<String, String>,
     /// The log file, if the master logs to one.
     pub log_file: Option<PathBuf>,
-    /// The folder of the web interface, if it is served.
+    /// The directory of the web interface, if it is served.
     pub webui_dir: Option<PathBuf>,
     /// Whether there are separate metrics for every framework.
     pub per_framework_metrics: bool,

@@ -28,7 +28,7 @@ pub fn pages() -> impl Iterator<Item = String> {
 fn of_page(path: &str) -> Option<Need> {
     Some(match path {
         login::LOGIN | login::LOGOUT => Need::Anybody,
-        _ if path.starts_with(assets::FOLDER) => Need::Anybody,
+        _ if path.starts_with(assets::DIRECTORY) => Need::Anybody,
         // For load balancers. They tell no more than `/redirect`.
         "/tepui/v1/leads" | "/tepui/v1/ready" => Need::Anybody,
         // Each page checks its own right, and refuses with a button that logs out.

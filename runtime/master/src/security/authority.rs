@@ -10,7 +10,7 @@ use tepui_core::message::operator::Refusal;
 use tepui_http::secure::{self, Expect, Pin};
 use tepui_security::api::{self, Issued, Status};
 use tepui_security::certificates::{self, Authority};
-use tepui_security::folder;
+use tepui_security::directory;
 use tepui_security::seal::{self, ClusterKey};
 
 /// How long a master may take to show its certificate.
@@ -123,7 +123,7 @@ fn add(access: &Access, new: &Authority, cross: Option<&[u8]>, key: &ClusterKey)
 
 fn wanted(asked: &Asked) -> Done<Authority> {
     let own = asked.read::<api::NewAuthority>()?.own;
-    folder::new_authority(own.as_ref()).map_err(invalid)
+    directory::new_authority(own.as_ref()).map_err(invalid)
 }
 
 /// While the cluster is being secured, a repeated call only makes another token, since the first
@@ -143,7 +143,7 @@ pub(super) async fn enable(asked: &Asked) -> Done<Issued> {
             (new.pin(), vec![add, Change::SetMode(Mode::Securing)])
         }
     };
-    let (issued, [set, add_token]) = folder::operator(pin);
+    let (issued, [set, add_token]) = directory::operator(pin);
     changes.extend([set, add_token]);
     asked.change(changes, "Began to secure the cluster").await?;
     Ok(issued)

@@ -13,7 +13,7 @@ use tepui_http::secure::{Expect, Name};
 use tepui_node::cli::security;
 use tepui_node::http::client;
 use tepui_security::api::{self, Joined, Keys};
-use tepui_security::folder;
+use tepui_security::directory;
 use tepui_security::seal::secret_context;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
@@ -64,12 +64,16 @@ pub async fn perform_duties(keeper: Keeper) {
 /// Gets this master the keys and the identity that it should have.
 async fn keep_up(keeper: &Keeper, access: &Access, leader: &LeaderView) -> Result<(), Refusal> {
     if access.mode > Mode::Open {
-        keeper.parts.folder.forget_founding();
+        keeper.parts.directory.forget_founding();
         match (security::identity(), leader) {
             (Some(own), _) if is_outdated(keeper, access, &own).await? => security::nudge(),
             (Some(_), _) | (None, LeaderView::Unknown) => {}
             (None, LeaderView::ThisMaster) if access.mode == Mode::Secure => {
-                let stored = keeper.parts.folder.identity().map_err(Refusal::Conflict)?;
+                let stored = keeper
+                    .parts
+                    .directory
+                    .identity()
+                    .map_err(Refusal::Conflict)?;
                 if stored.is_none() {
                     hosts::certify_leader(keeper).await?;
                 }
@@ -112,12 +116,12 @@ async fn enrol(keeper: &Keeper, leader: &str) -> Result<(), Refusal> {
     let parts = &keeper.parts;
     let joining = async {
         // The thread that renews is about to install it.
-        if parts.folder.identity()?.is_some() {
+        if parts.directory.identity()?.is_some() {
             return Ok(());
         }
         let request = api::Join {
             token: None,
-            public_key: folder::public_key(&parts.folder.ensure_key()?),
+            public_key: directory::public_key(&parts.directory.ensure_key()?),
             names: parts.names.clone(),
             address: parts.me.address.clone(),
         };
@@ -128,15 +132,15 @@ async fn enrol(keeper: &Keeper, leader: &str) -> Result<(), Refusal> {
             true => String::from("the answer is invalid"),
             false => answer.excerpt(),
         })?;
-        parts.folder.replace(None, &joined.identity)?;
+        parts.directory.replace(None, &joined.identity)?;
         security::nudge();
         Ok(())
     };
     joining.await.map_err(|why: String| {
         Refusal::Conflict(format!(
             "This master has no identity in {}: {why}. If the cluster is secure already, restore \
-             that folder, or add --join_token.",
-            parts.folder.path().display()
+             that directory, or add --join_token.",
+            parts.directory.path().display()
         ))
     })
 }
@@ -147,7 +151,11 @@ async fn lead(
     nudging: &mut Option<JoinHandle<()>>,
 ) -> Result<(), Refusal> {
     if access.mode == Mode::Open {
-        let founding = keeper.parts.folder.founding().map_err(Refusal::Conflict)?;
+        let founding = keeper
+            .parts
+            .directory
+            .founding()
+            .map_err(Refusal::Conflict)?;
         return match founding {
             Some(founding) => keeper.change(founding.changes).await,
             // `access` may be from before this master led.
@@ -156,7 +164,7 @@ async fn lead(
                     "This master has the identity of a secure cluster, but its log has no such \
                      cluster, so no token works. Restore it with `tepui masters rescue`, or \
                      remove {} to give that cluster up.",
-                    keeper.parts.folder.path().display()
+                    keeper.parts.directory.path().display()
                 )))
             }
             None => Ok(()),

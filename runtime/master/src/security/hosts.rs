@@ -2,7 +2,7 @@
 
 use super::Keeper;
 use super::authority::{self, latest};
-use super::directory::check_token;
+use super::registered::check_token;
 use super::routes::{Asked, Declined, Done, conflict, invalid};
 use crate::http::leader::LeaderView;
 use std::net::IpAddr;
@@ -18,7 +18,7 @@ use tepui_node::net::address;
 use tepui_security::api::{self, Identity, Joined, ListedHost};
 use tepui_security::bytes::unhex;
 use tepui_security::certificates::{self, Subject};
-use tepui_security::folder::{host_id, new_host};
+use tepui_security::directory::{host_id, new_host};
 use tepui_security::token::{self, Token, seconds};
 use tokio::sync::MutexGuard;
 
@@ -132,10 +132,10 @@ async fn identity(
 /// rescue, when only the registry and the cluster key are left. Both together can sign anyway.
 pub(super) async fn certify_leader(keeper: &Keeper) -> Result<(), Refusal> {
     let (access, parts) = (keeper.access(), &keeper.parts);
-    // A mistyped folder has no cluster key, and must change nothing.
+    // A mistyped directory has no cluster key, and must change nothing.
     authority::signer(keeper, &access)?;
     let key = parts
-        .folder
+        .directory
         .ensure_key()
         .map_err(Refusal::Conflict)?
         .public();
@@ -155,7 +155,7 @@ pub(super) async fn certify_leader(keeper: &Keeper) -> Result<(), Refusal> {
     let own = identity(keeper, &access, (&name_of(id, master), &key), names).await?;
     keeper.change(changes).await?;
     parts
-        .folder
+        .directory
         .replace(None, &own)
         .map_err(Refusal::Conflict)?;
     tracing::warn!("this master had no identity, and has joined as host {id} by its cluster key");

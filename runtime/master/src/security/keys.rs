@@ -15,7 +15,7 @@ use tepui_http::Link;
 use tepui_http::secure::{self, Expect, Name};
 use tepui_node::format;
 use tepui_security::api::{self, Keys};
-use tepui_security::folder::Folder;
+use tepui_security::directory::Directory;
 use tepui_security::seal::ClusterKey;
 use tokio::task::JoinSet;
 
@@ -28,9 +28,9 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// The keys that this master has.
 #[derive(Debug)]
 pub(super) struct Keyring {
-    folder: Folder,
+    directory: Directory,
     loaded: Mutex<BTreeMap<u64, ClusterKey>>,
-    /// The next key. It is kept after a failure, so that attempts do not fill the folders.
+    /// The next key. It is kept after a failure, so that attempts do not fill the directories.
     next: tokio::sync::Mutex<Option<ClusterKey>>,
 }
 
@@ -42,10 +42,10 @@ pub(super) fn needed(access: &Access) -> BTreeSet<u64> {
 }
 
 impl Keyring {
-    pub(super) fn new(folder: Folder) -> Keyring {
+    pub(super) fn new(directory: Directory) -> Keyring {
         let (loaded, next) = Default::default();
         Keyring {
-            folder,
+            directory,
             loaded,
             next,
         }
@@ -55,12 +55,12 @@ impl Keyring {
         if let Some(key) = self.loaded.lock().get(&id) {
             return Ok(key.clone());
         }
-        let key = self.folder.cluster_key(id).map_err(Refusal::Busy)?;
+        let key = self.directory.cluster_key(id).map_err(Refusal::Busy)?;
         let key = key.ok_or_else(|| {
             Refusal::Busy(format!(
                 "This master lacks a cluster key, and asks the others for it. If none has it, \
                  restore the file cluster-{id:016x}.key in {}.",
-                self.folder.path().display()
+                self.directory.path().display()
             ))
         })?;
         self.loaded.lock().insert(id, key.clone());
@@ -80,14 +80,16 @@ impl Keyring {
             let why = "This master runs with the --wire_version of a former release.";
             return Err(Refusal::NotFound(why.into()));
         }
-        let folder = self.folder.clone();
+        let directory = self.directory.clone();
         let add = move |text: &String| {
             let key = ClusterKey::read(text).ok_or("A cluster key is invalid.")?;
-            if folder.cluster_key_count() >= KEYS_MAX && folder.cluster_key(key.id())?.is_none() {
-                let path = folder.path().display();
+            if directory.cluster_key_count() >= KEYS_MAX
+                && directory.cluster_key(key.id())?.is_none()
+            {
+                let path = directory.path().display();
                 return Err(format!("{path} has {KEYS_MAX} keys: move old ones away."));
             }
-            folder.add_cluster_key(&key)
+            directory.add_cluster_key(&key)
         };
         let stored = tokio::task::spawn_blocking(move || keys.iter().try_for_each(add)).await;
         stored.map_err(|_| super::ending())?.map_err(Refusal::Busy)

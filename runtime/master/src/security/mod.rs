@@ -2,11 +2,11 @@
 //! tokens, and keep the cluster keys. What they store is [`Access`].
 
 mod authority;
-mod directory;
 mod duties;
 mod hosts;
 mod keys;
 pub(crate) mod networks;
+mod registered;
 mod routes;
 mod tokens;
 
@@ -18,9 +18,9 @@ pub(crate) use tokens::setting;
 use crate::http::leader::Leader;
 use crate::http::operator::Requests;
 use crate::http::ui::releases;
-use directory::Registered;
 use keys::Keyring;
 use parking_lot::Mutex;
+use registered::Registered;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ use tepui_core::message::operator::{Refusal, Request};
 use tepui_core::model::MasterInfo;
 use tepui_node::access::{Audit, Gate};
 use tepui_node::driver::Handle;
-use tepui_security::folder::Folder;
+use tepui_security::directory::Directory;
 use tokio::sync::watch;
 
 /// The releases that cannot read previous values of secrets.
@@ -62,7 +62,7 @@ pub struct KeeperParts {
     pub requests: Requests,
     pub replica: Replica,
     pub connections: crate::peers::Connections,
-    pub folder: Folder,
+    pub directory: Directory,
     pub audit: Audit,
     /// This master.
     pub me: MasterInfo,
@@ -79,7 +79,7 @@ pub struct KeeperParts {
 pub struct Keeper {
     parts: Arc<KeeperParts>,
     keyring: Arc<Keyring>,
-    directory: Arc<Registered>,
+    registered: Arc<Registered>,
     gate: Gate,
     /// The authority of each host whose renewal is not stored yet.
     renewed: Arc<Mutex<BTreeMap<HostId, u64>>>,
@@ -98,13 +98,13 @@ impl Keeper {
     /// Starts nothing: see [`perform_duties`].
     #[must_use]
     pub fn new(parts: KeeperParts) -> Keeper {
-        let keyring = Arc::new(Keyring::new(parts.folder.clone()));
-        let directory = Arc::new(Registered::new(&parts, Arc::clone(&keyring)));
+        let keyring = Arc::new(Keyring::new(parts.directory.clone()));
+        let registered = Arc::new(Registered::new(&parts, Arc::clone(&keyring)));
         Keeper {
-            gate: Gate::new(directory.clone(), parts.audit.clone()),
+            gate: Gate::new(registered.clone(), parts.audit.clone()),
             parts: Arc::new(parts),
             keyring,
-            directory,
+            registered,
             renewed: Arc::default(),
             masters_names: Arc::default(),
             numbering: Arc::default(),

@@ -162,7 +162,7 @@ pub(crate) async fn json_body(
         return Err(text(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
     }
     let body = master.bodies.read_within(body, bytes_max, timeout).await?;
-    // A slow body must not carry the rights of an open cluster into a secure one.
+    // A slow body must not carry the rights of an insecure cluster into a secure one.
     if Caller::in_head(head).is_open() && master.security.gate.mode() == Mode::Secure {
         let why = "This cluster has become secure: use https and a token.";
         return Err(text(StatusCode::UNAUTHORIZED, why));

@@ -2,7 +2,7 @@
 
 use super::Keeper;
 use super::authority::pin;
-use super::directory::{Ticket, check_token};
+use super::registered::{Ticket, check_token};
 use super::routes::{Asked, Declined, Done, conflict, invalid};
 use std::time::Duration;
 use tepui_core::access::{
@@ -175,9 +175,9 @@ pub(super) fn whoami(caller: &Caller) -> api::Whoami {
 }
 
 pub(super) async fn whois(asked: &Asked) -> Done<Result<Known, Denied>> {
-    let (whois, directory): (Whois, _) = (asked.read()?, &asked.master.security.directory);
+    let (whois, registered): (Whois, _) = (asked.read()?, &asked.master.security.registered);
     let server = || asked.caller.node().cloned();
-    let known = directory.identify_at(&whois.credential, whois.plain_from, server);
+    let known = registered.identify_at(&whois.credential, whois.plain_from, server);
     Ok(known.await)
 }
 

@@ -197,8 +197,8 @@ mod tests {
         let masters: Masters = "a:1,b:2".parse().unwrap();
         assert_eq!(masters.addresses(), ["a:1", "b:2"]);
         assert!("a:1,b".parse::<Masters>().is_err());
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("masters");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("masters");
         let flag = format!("file://{}", path.display());
         assert!(flag.parse::<Masters>().is_err(), "there is no file");
         std::fs::write(&path, "a:1,b:2\n").unwrap();

@@ -17,7 +17,7 @@ pub const AUDIT: &str = "/security/audit";
 
 /// A file of this size replaces its predecessor, `NAME.1`.
 const FILE_BYTES_MAX: u64 = 16 << 20;
-/// The most lines in an answer, and of each kind in a process without a folder.
+/// The most lines in an answer, and of each kind in a process without a directory.
 pub(super) const LINES_MAX: usize = 10_000;
 /// Longer texts are cut.
 const TEXT_CHARS_MAX: usize = 400;
@@ -53,18 +53,18 @@ pub struct AuditLine {
 /// Where a server's lines go.
 #[derive(Clone, Debug)]
 pub struct Audit {
-    folder: Option<Arc<Path>>,
+    directory: Option<Arc<Path>>,
     /// Its lock also orders the writes to the files.
     recent: Arc<Mutex<[VecDeque<AuditLine>; 2]>>,
 }
 
 impl Audit {
-    /// Writes files in `folder`. Without one, the lines go to the process' log, and the latest stay
-    /// in memory.
+    /// Writes files in `directory`. Without one, the lines go to the process' log, and the latest
+    /// stay in memory.
     #[must_use]
-    pub fn new(folder: Option<&Path>) -> Audit {
+    pub fn new(directory: Option<&Path>) -> Audit {
         Audit {
-            folder: folder.map(Arc::from),
+            directory: directory.map(Arc::from),
             recent: Arc::default(),
         }
     }
@@ -96,9 +96,9 @@ impl Audit {
         let json = serde_json::to_string(&line).expect("plain data");
         let kind = usize::from(line.refusal.is_some());
         let mut recent = self.recent.lock();
-        if let Some(folder) = &self.folder {
+        if let Some(directory) = &self.directory {
             // A full disk must not stop the operator who wants to clear it.
-            if let Err(error) = append(&folder.join(FILES[kind]), &json) {
+            if let Err(error) = append(&directory.join(FILES[kind]), &json) {
                 tracing::error!(%error, "cannot write the audit log: {json}");
             }
             return;
@@ -124,9 +124,9 @@ impl Audit {
             .cloned()
             .collect();
         let files = self
-            .folder
+            .directory
             .iter()
-            .flat_map(|folder| FILES.map(|name| folder.join(name)));
+            .flat_map(|directory| FILES.map(|name| directory.join(name)));
         for path in files.flat_map(|path| [former(&path), path]) {
             let bytes = fs::read(path).unwrap_or_default();
             // A line that a crash has cut is skipped.

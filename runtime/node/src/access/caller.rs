@@ -27,7 +27,7 @@ pub(super) fn in_text(status: StatusCode, why: &str) -> Response {
     (status, format!("{why}\n")).into_response()
 }
 
-/// The caller of one request or connection. In an open cluster it has all rights and no name.
+/// The caller of one request or connection. In an insecure cluster it has all rights and no name.
 #[derive(Clone, Debug)]
 pub struct Caller(Arc<Asking>);
 
@@ -79,7 +79,7 @@ impl Caller {
         &self.0.known
     }
 
-    /// The proven name. `None` in an open cluster, and for an anonymous caller.
+    /// The proven name. `None` in an insecure cluster, and for an anonymous caller.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         Some(self.0.known.name.as_str()).filter(|name| !name.is_empty())
@@ -210,7 +210,7 @@ impl Caller {
     /// server acts for the caller without receiving its secret.
     pub fn pass_on(&self, headers: &mut HeaderMap) {
         headers.remove(PASSED_FOR);
-        // In an open cluster, the schedulers check a password of their own.
+        // In an insecure cluster, the schedulers check a password of their own.
         if self.is_open() {
             return;
         }

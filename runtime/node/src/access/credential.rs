@@ -138,7 +138,7 @@ pub struct Known {
 static ALL: LazyLock<Arc<Rights>> = LazyLock::new(|| Arc::new(Rights::all()));
 
 impl Known {
-    /// Any caller of an open cluster.
+    /// Any caller of an insecure cluster.
     #[must_use]
     pub fn open() -> Known {
         Known {
@@ -187,11 +187,11 @@ pub enum Denied {
     Unavailable(String),
 }
 
-/// The result of [`Directory::identify`].
+/// The result of [`IdentityProvider::identify`].
 pub type Identifying<'a> = Pin<Box<dyn Future<Output = Result<Known, Denied>> + Send + 'a>>;
 
 /// Checks credentials against what the masters have stored.
-pub trait Directory: fmt::Debug + Send + Sync {
+pub trait IdentityProvider: fmt::Debug + Send + Sync {
     /// The mode of this server now.
     fn mode(&self) -> Mode;
 

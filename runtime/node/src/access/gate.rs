@@ -2,7 +2,7 @@
 
 use super::audit::{AUDIT, Audit, AuditLine, LINES_MAX};
 use super::caller::{Caller, PASSED_FOR, Refuse, in_text, passed_on};
-use super::credential::{Credential, Denied, Directory, Known};
+use super::credential::{Credential, Denied, IdentityProvider, Known};
 use super::places::{Client, PLACES_MAX, Place, Places};
 use super::streams;
 use crate::http::reply::{Parameters, json};
@@ -55,7 +55,7 @@ pub type Needs = fn(&Parts) -> Option<Need>;
 /// Finds out who sends each request, refuses those without the right, and writes the audit log.
 #[derive(Clone, Debug)]
 pub struct Gate {
-    directory: Arc<dyn Directory>,
+    provider: Arc<dyn IdentityProvider>,
     audit: Audit,
     places: Places,
     refuse: Refuse,
@@ -74,9 +74,9 @@ pub(super) struct Proof {
 impl Gate {
     /// A gate that refuses in plain text.
     #[must_use]
-    pub fn new(directory: Arc<dyn Directory>, audit: Audit) -> Gate {
+    pub fn new(provider: Arc<dyn IdentityProvider>, audit: Audit) -> Gate {
         Gate {
-            directory,
+            provider,
             audit,
             places: Places::default(),
             refuse: in_text,
@@ -121,7 +121,7 @@ impl Gate {
     /// The mode of this server now.
     #[must_use]
     pub fn mode(&self) -> Mode {
-        self.directory.mode()
+        self.provider.mode()
     }
 
     /// The caller of a connection. A credential counts before a certificate.
@@ -146,10 +146,10 @@ impl Gate {
         let (known, node) = match (credential, node) {
             // An instance sends its token and its certificate, which was issued for that token.
             (_, Some(Ok(name @ Name::Instance { .. }))) | (None, Some(Ok(name))) => {
-                let known = self.directory.identify(&name.into(), None).await?;
+                let known = self.provider.identify(&name.into(), None).await?;
                 (known, Some(name.clone()))
             }
-            (Some(credential), _) => (self.directory.identify(credential, plain_from).await?, None),
+            (Some(credential), _) => (self.provider.identify(credential, plain_from).await?, None),
             (None, Some(Err(why))) => return Err(Denied::Refused(why.to_string())),
             (None, None) => return Err(Denied::Refused(String::from(no_name(arrival)))),
         };

@@ -15,7 +15,7 @@ mod streams;
 pub use audit::{AUDIT, Audit, AuditLine};
 pub use caller::{Caller, Refuse};
 pub use credential::{
-    COOKIE, CREDENTIAL_BYTES_MAX, Credential, Denied, Directory, How, Identifying, Known,
+    COOKIE, CREDENTIAL_BYTES_MAX, Credential, Denied, How, Identifying, IdentityProvider, Known,
 };
 pub use gate::{AUTHORITY, Gate, Need, Needs, ROUTES};
 pub use places::PLACES_MAX;

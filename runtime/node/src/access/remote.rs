@@ -1,6 +1,6 @@
 //! How agents and schedulers check credentials: they ask a master, so that they hold no digests.
 
-use super::credential::{Credential, Denied, Directory, Identifying, Known};
+use super::credential::{Credential, Denied, Identifying, IdentityProvider, Known};
 use crate::http::client;
 use crate::net::find::Masters;
 use parking_lot::Mutex;
@@ -30,11 +30,11 @@ const LAST_PATIENCE: Duration = Duration::from_secs(10);
 pub struct Whois {
     /// What the caller has presented.
     pub credential: Credential,
-    /// As in [`Directory::identify`].
+    /// As in [`IdentityProvider::identify`].
     pub plain_from: Option<IpAddr>,
 }
 
-/// The [`Directory`] of a process that is no master.
+/// The [`IdentityProvider`] of a process that is no master.
 #[derive(Debug)]
 pub struct Remote {
     masters: Masters,
@@ -115,7 +115,7 @@ impl Remote {
     }
 }
 
-impl Directory for Remote {
+impl IdentityProvider for Remote {
     fn mode(&self) -> Mode {
         (self.mode)()
     }

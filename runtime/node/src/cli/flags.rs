@@ -123,7 +123,7 @@ pub struct Logging {
     #[arg(long = "logging_format", env = "TEPUI_LOGGING_FORMAT", default_value = "text",
           value_parser = ["text", "json"])]
     pub logging_format: String,
-    /// Log into a file in this folder instead of standard error.
+    /// Log into a file in this directory instead of standard error.
     #[arg(long = "log_dir", env = "TEPUI_LOG_DIR")]
     pub log_dir: Option<PathBuf>,
 }
@@ -132,10 +132,10 @@ impl Logging {
     /// The path of the log file for the node `name`. `None` without `--log_dir`.
     #[must_use]
     pub fn log_file(&self, name: &str) -> Option<PathBuf> {
-        let folder = self.log_dir.as_ref()?;
+        let directory = self.log_dir.as_ref()?;
         // The units of Mesos' names have their own names for these files.
         let given = std::env::var_os("TEPUI_LOG_FILE");
-        Some(folder.join(given.unwrap_or_else(|| format!("{name}.log").into())))
+        Some(directory.join(given.unwrap_or_else(|| format!("{name}.log").into())))
     }
 }
 

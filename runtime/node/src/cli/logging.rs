@@ -53,8 +53,8 @@ impl Write for LogFile {
         if let Some(bytes_max) = self.bytes_max
             && self.file.metadata()?.len() >= bytes_max
         {
-            // Copy, because renaming needs the right to write the folder. If the disk is too full
-            // for the copy, the old lines are lost.
+            // Copy, because renaming needs the right to write the directory. If the disk is too
+            // full for the copy, the old lines are lost.
             let _ = std::fs::copy(&self.path, format!("{}.1", self.path.display()));
             self.file.set_len(0)?;
         }
@@ -87,8 +87,8 @@ pub fn start(flags: &Logging, name: &str) -> Result<(), Failure> {
     let mut colours = std::io::stderr().is_terminal();
     let target: Box<dyn Write + Send> = match flags.log_dir.as_ref().zip(flags.log_file(name)) {
         None => Box::new(std::io::stderr()),
-        Some((folder, path)) => {
-            let file = std::fs::create_dir_all(folder)
+        Some((directory, path)) => {
+            let file = std::fs::create_dir_all(directory)
                 .and_then(|()| OpenOptions::new().create(true).append(true).open(&path))
                 .map_err(|error| {
                     Failure::usage(format!(

@@ -30,8 +30,8 @@ mod tests {
 
     #[test]
     fn readiness_reaches_a_path_and_an_abstract_name() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("notify").display().to_string();
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("notify").display().to_string();
         for (address, variable) in [
             (SocketAddr::from_pathname(&path), path.clone()),
             (SocketAddr::from_abstract_name(&path), format!("@{path}")),

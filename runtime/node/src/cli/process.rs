@@ -102,7 +102,7 @@ pub fn user_name() -> Option<String> {
     Some(user.ok()??.name)
 }
 
-/// The default of `--state_dir`: the folder for files that must not be copied with a work
+/// The default of `--state_dir`: the directory for files that must not be copied with a work
 /// directory.
 #[must_use]
 pub fn default_state_dir() -> PathBuf {
@@ -110,7 +110,7 @@ pub fn default_state_dir() -> PathBuf {
     let home = || Some(PathBuf::from(from("HOME")?).join(".local/state"));
     let own = from("XDG_STATE_HOME").map(PathBuf::from).or_else(home);
     match own {
-        Some(folder) if !rustix::process::geteuid().is_root() => folder.join("tepui"),
+        Some(directory) if !rustix::process::geteuid().is_root() => directory.join("tepui"),
         _ => PathBuf::from("/var/lib/tepui"),
     }
 }
@@ -242,58 +242,58 @@ pub struct WorkDirLock {
 }
 
 impl WorkDirLock {
-    /// Creates the folder and locks it. Files that this process creates afterwards can be read by
-    /// its own user only, unless it sets other permissions.
+    /// Creates the directory and locks it. Files that this process creates afterwards can be read
+    /// by its own user only, unless it sets other permissions.
     ///
     /// # Errors
-    /// When another process has locked the folder, or the disk refuses.
-    pub fn take(folder: &Path) -> Result<WorkDirLock, Failure> {
+    /// When another process has locked the directory, or the disk refuses.
+    pub fn take(directory: &Path) -> Result<WorkDirLock, Failure> {
         let failed = |error: &dyn std::fmt::Display| {
-            let shown = folder.display();
+            let shown = directory.display();
             Failure::usage(format!(
-                "--work_dir={shown} cannot be used: {error}; choose a folder that this user may \
-                 write to"
+                "--work_dir={shown} cannot be used: {error}; choose a directory that this user \
+                 may write to"
             ))
         };
-        // Create the parent folders before the umask is set: other users may need them to reach
+        // Create the parent directories before the umask is set: other users may need them to reach
         // their files. Only root has tasks of other users, which must pass whatever its umask is.
         if rustix::process::geteuid().is_root() {
             let inherited = umask(Mode::from_raw_mode(0o077));
             umask(inherited - (Mode::XGRP | Mode::XOTH));
         }
-        let above = folder.parent().map_or(Ok(()), fs::create_dir_all);
+        let above = directory.parent().map_or(Ok(()), fs::create_dir_all);
         above.map_err(|error| failed(&error))?;
         // Journals and checkpoints contain data that other users of the host must not read.
         umask(Mode::from_raw_mode(0o077));
-        fs::create_dir_all(folder).map_err(|error| failed(&error))?;
+        fs::create_dir_all(directory).map_err(|error| failed(&error))?;
         let file = OpenOptions::new()
             .create(true)
             .truncate(false)
             .write(true)
-            .open(folder.join(LOCK))
+            .open(directory.join(LOCK))
             .map_err(|error| failed(&error))?;
-        WorkDirLock::wait(file, folder)
+        WorkDirLock::wait(file, directory)
     }
 
-    /// Like [`take`](Self::take), for a folder that is only read and may be read-only. `None` if it
-    /// has no lock file, because then no process uses it.
+    /// Like [`take`](Self::take), for a directory that is only read and may be read-only. `None` if
+    /// it has no lock file, because then no process uses it.
     ///
     /// # Errors
-    /// When another process has locked the folder, or it cannot be read.
-    pub fn take_to_read(folder: &Path) -> Result<Option<WorkDirLock>, Failure> {
-        // What the caller copies from the folder is as private as the folder.
+    /// When another process has locked the directory, or it cannot be read.
+    pub fn take_to_read(directory: &Path) -> Result<Option<WorkDirLock>, Failure> {
+        // What the caller copies from the directory is as private as the directory.
         umask(Mode::from_raw_mode(0o077));
-        match File::open(folder.join(LOCK)) {
-            Ok(file) => WorkDirLock::wait(file, folder).map(Some),
+        match File::open(directory.join(LOCK)) {
+            Ok(file) => WorkDirLock::wait(file, directory).map(Some),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(Failure::usage(format!(
                 "cannot read {}: {error}",
-                folder.display()
+                directory.display()
             ))),
         }
     }
 
-    fn wait(file: File, folder: &Path) -> Result<WorkDirLock, Failure> {
+    fn wait(file: File, directory: &Path) -> Result<WorkDirLock, Failure> {
         let began = Instant::now();
         loop {
             match file.try_lock() {
@@ -303,12 +303,12 @@ impl WorkDirLock {
                 Err(TryLockError::WouldBlock) => {
                     return Err(Failure::usage(format!(
                         "--work_dir={} is in use by another process: stop it or choose another \
-                         folder",
-                        folder.display()
+                         directory",
+                        directory.display()
                     )));
                 }
                 Err(TryLockError::Error(error)) => {
-                    let shown = folder.display();
+                    let shown = directory.display();
                     return Err(Failure::usage(format!("cannot lock {shown}: {error}")));
                 }
             }

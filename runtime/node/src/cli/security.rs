@@ -16,7 +16,7 @@ use tepui_core::access::Mode;
 use tepui_http::secure::Name;
 use tepui_http::server::Routes;
 use tepui_security::api::{self, Identity, Purpose};
-use tepui_security::folder::Folder;
+use tepui_security::directory::Directory;
 use tepui_security::token::Token;
 use tokio::sync::Notify;
 
@@ -27,7 +27,7 @@ static NUDGE: Notify = Notify::const_new();
 /// Where a master, an agent or a scheduler gets its identity.
 #[derive(Clone, Debug, Args)]
 pub struct SecurityFlags {
-    /// The folder with this host's identity in a secure cluster, which its master, agent and
+    /// The directory with this host's identity in a secure cluster, which its master, agent and
     /// schedulers share. A master keeps the cluster's keys there [default: security in the work
     /// directory].
     #[arg(long = "security_dir", env = "TEPUI_SECURITY_DIR")]
@@ -74,7 +74,7 @@ pub enum Part {
 pub struct Applicant {
     /// What it runs.
     pub part: Part,
-    /// Its own folder, if it has one.
+    /// Its own directory, if it has one.
     pub work_dir: Option<PathBuf>,
     /// Where it looks for the leader.
     pub masters: Masters,
@@ -87,7 +87,7 @@ pub struct Applicant {
 /// What [`SecurityFlags::start`] has set up. An open process may become secure while it runs.
 #[derive(Clone, Debug)]
 pub struct Security {
-    folder: Option<Folder>,
+    directory: Option<Directory>,
     gate: Gate,
 }
 
@@ -127,18 +127,22 @@ impl SecurityFlags {
     /// If the identity is damaged or does not fit, or the masters refuse the token.
     pub fn start(&self, applicant: &Applicant) -> Result<Security, Failure> {
         let work_dir = applicant.work_dir.as_deref();
-        let default = || work_dir.map(|folder| folder.join("security"));
-        let folder = self.security_dir.clone().or_else(default).map(Folder::new);
-        let stored = folder.as_ref().map(Folder::identity).transpose();
+        let default = || work_dir.map(|directory| directory.join("security"));
+        let directory = self
+            .security_dir
+            .clone()
+            .or_else(default)
+            .map(Directory::new);
+        let stored = directory.as_ref().map(Directory::identity).transpose();
         let token = match stored.map_err(Failure::usage)?.flatten() {
             Some(_) => None,
             None => self.token(&applicant.part).map_err(Failure::usage)?,
         };
-        let source = match (&applicant.part, folder.clone(), token) {
+        let source = match (&applicant.part, directory.clone(), token) {
             (Part::Scheduler(name), _, Some(token)) => {
                 Some(Source::instance(name, token).map_err(Failure::run)?)
             }
-            (_, folder, token) => folder.map(|folder| Source::Host(folder, token)),
+            (_, directory, token) => directory.map(|directory| Source::Host(directory, token)),
         };
         if let Some(source) = source {
             Renewal::start(source, applicant.clone()).map_err(Failure::run)?;
@@ -146,7 +150,7 @@ impl SecurityFlags {
         self.check(applicant).map_err(Failure::usage)?;
         let remote = Remote::new(applicant.masters.clone(), mode);
         let gate = Gate::new(Arc::new(remote), Audit::new(work_dir));
-        Ok(Security { folder, gate })
+        Ok(Security { directory, gate })
     }
 
     fn check(&self, applicant: &Applicant) -> Result<(), String> {
@@ -160,11 +164,11 @@ impl SecurityFlags {
                 "this host has joined as an agent: give its master another --security_dir, and a \
                  --join_token for masters",
             )),
-            // A mistyped path must not make a node open. A master also needs the folder in an open
-            // cluster, and its log has the mode.
-            (Part::Agent | Part::Scheduler(_), None, Some(folder)) => Err(format!(
+            // A mistyped path must not make a node open. A master also needs the directory in an
+            // insecure cluster, and its log has the mode.
+            (Part::Agent | Part::Scheduler(_), None, Some(directory)) => Err(format!(
                 "--security_dir={} has no identity: correct the path, or join with a token",
-                folder.display()
+                directory.display()
             )),
             _ => Ok(()),
         }
@@ -183,10 +187,11 @@ impl Security {
         self.gate.clone()
     }
 
-    /// The host's folder, which may not exist yet. A scheduler has none without `--security_dir`.
+    /// The host's directory, which may not exist yet. A scheduler has none without
+    /// `--security_dir`.
     #[must_use]
-    pub fn folder(&self) -> Option<&Folder> {
-        self.folder.as_ref()
+    pub fn directory(&self) -> Option<&Directory> {
+        self.directory.as_ref()
     }
 
     /// The route [`api::NUDGE`], which is for masters only.

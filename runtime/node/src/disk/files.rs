@@ -11,15 +11,15 @@ const PREFIX: &str = "journal-";
 /// The name of the next file while it is being prepared.
 pub(super) const SPARE: &str = "spare";
 
-pub(super) fn file_path(folder: &Path, generation: u64) -> PathBuf {
-    folder.join(format!("{PREFIX}{generation:010}"))
+pub(super) fn file_path(directory: &Path, generation: u64) -> PathBuf {
+    directory.join(format!("{PREFIX}{generation:010}"))
 }
 
-/// The generations in `folder`, ascending.
-pub(super) fn generations(folder: &Path) -> Result<Vec<u64>, DiskError> {
+/// The generations in `directory`, ascending.
+pub(super) fn generations(directory: &Path) -> Result<Vec<u64>, DiskError> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder).map_err(tried("cannot list", folder))? {
-        let name = entry.map_err(tried("cannot list", folder))?.file_name();
+    for entry in fs::read_dir(directory).map_err(tried("cannot list", directory))? {
+        let name = entry.map_err(tried("cannot list", directory))?.file_name();
         let digits = name.to_str().and_then(|name| name.strip_prefix(PREFIX));
         found.extend(digits.and_then(|digits| digits.parse::<u64>().ok()));
     }
@@ -28,8 +28,8 @@ pub(super) fn generations(folder: &Path) -> Result<Vec<u64>, DiskError> {
 }
 
 /// Creates a file full of zeros, and syncs it.
-pub(super) fn prepare(folder: &Path, bytes: u64) -> Result<File, DiskError> {
-    let path = folder.join(SPARE);
+pub(super) fn prepare(directory: &Path, bytes: u64) -> Result<File, DiskError> {
+    let path = directory.join(SPARE);
     let file = File::create(&path).map_err(tried("cannot create", &path))?;
     write_zeros(&file, 0, bytes)
         .and_then(|()| file.sync_all())

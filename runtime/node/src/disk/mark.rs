@@ -1,4 +1,4 @@
-//! Stores how far a journal was durable, outside of the journal's folder.
+//! Stores how far a journal was durable, outside of the journal's directory.
 //!
 //! A journal whose end was cut off, or that was replaced by an older copy, looks intact. Its mark
 //! shows what is missing. The mark is written when a group of records is on disk, before the group
@@ -17,7 +17,7 @@ use std::sync::mpsc::{self, SyncSender};
 use std::thread;
 use std::time::Duration;
 
-/// The file in a journal's folder that contains the journal's name.
+/// The file in a journal's directory that contains the journal's name.
 const IDENTITY: &str = "identity";
 
 /// The pause between two syncs of a mark.
@@ -33,8 +33,8 @@ pub(super) type Reached = (u64, u64);
 /// Where marks are kept.
 #[derive(Clone, Debug)]
 pub struct Marks {
-    /// The folder with the marks. It must not be copied together with a journal.
-    pub folder: PathBuf,
+    /// The directory with the marks. It must not be copied together with a journal.
+    pub directory: PathBuf,
     /// The name for a journal that is new: a random number.
     pub drawn: u64,
 }
@@ -50,14 +50,14 @@ pub(super) struct Mark {
 }
 
 impl Mark {
-    /// Opens the mark of the journal in `folder`, which gets a name if it has none.
-    pub fn open(marks: &Marks, folder: &Path) -> Result<Mark, DiskError> {
+    /// Opens the mark of the journal in `directory`, which gets a name if it has none.
+    pub fn open(marks: &Marks, directory: &Path) -> Result<Mark, DiskError> {
         // The name of the mark depends on the journal's path. So a copy that is started elsewhere
         // has its own mark, and does not make this journal look too old.
-        let place = fs::canonicalize(folder).map_err(tried("cannot find", folder))?;
+        let place = fs::canonicalize(directory).map_err(tried("cannot find", directory))?;
         let place = crc32fast::hash(place.as_os_str().as_bytes());
-        let name = format!("{}-{place:08x}", identity(folder, marks.drawn)?);
-        let marks = &marks.folder;
+        let name = format!("{}-{place:08x}", identity(directory, marks.drawn)?);
+        let marks = &marks.directory;
         fs::create_dir_all(marks).map_err(tried("cannot create", marks))?;
         let path = marks.join(name);
         let mut options = OpenOptions::new();
@@ -128,8 +128,8 @@ fn decode(bytes: &[u8; MARK_BYTES]) -> Option<Reached> {
 }
 
 /// The journal's name. A new journal is named `drawn`; a copy of a journal has the same name.
-fn identity(folder: &Path, drawn: u64) -> Result<String, DiskError> {
-    let path = folder.join(IDENTITY);
+fn identity(directory: &Path, drawn: u64) -> Result<String, DiskError> {
+    let path = directory.join(IDENTITY);
     match fs::read_to_string(&path) {
         Ok(name) if name.len() == 16 && name.bytes().all(|b| b.is_ascii_hexdigit()) => {
             return Ok(name);
@@ -139,11 +139,11 @@ fn identity(folder: &Path, drawn: u64) -> Result<String, DiskError> {
         Err(error) => return Err(DiskError::new("cannot read", &path, &error)),
     }
     let name = format!("{drawn:016x}");
-    let fresh = folder.join("identity.new");
+    let fresh = directory.join("identity.new");
     fs::write(&fresh, &name)
         .and_then(|()| File::open(&fresh)?.sync_all())
         .and_then(|()| fs::rename(&fresh, &path))
         .map_err(tried("cannot write", &path))?;
-    super::sync_folder(folder)?;
+    super::sync_directory(directory)?;
     Ok(name)
 }

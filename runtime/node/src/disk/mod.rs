@@ -52,7 +52,7 @@ impl DiskError {
                 "; nothing acknowledged is lost: free some space, then start it again"
             }
             io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
-                "; choose another folder with --work_dir or let this user write there"
+                "; choose another directory with --work_dir or let this user write there"
             }
             _ => "; nothing acknowledged is lost: check the disk, then start it again",
         };
@@ -70,14 +70,14 @@ fn tried<'a>(what: &'static str, path: &'a Path) -> impl FnOnce(io::Error) -> Di
     move |error| DiskError::new(what, path, &error)
 }
 
-/// Makes the creation and removal of names in `folder` durable.
-fn sync_folder(folder: &Path) -> Result<(), DiskError> {
-    // A path without a folder is in the current one.
-    let folder = match folder.as_os_str().is_empty() {
+/// Makes the creation and removal of names in `directory` durable.
+fn sync_directory(directory: &Path) -> Result<(), DiskError> {
+    // A path without a directory is in the current one.
+    let directory = match directory.as_os_str().is_empty() {
         true => Path::new("."),
-        false => folder,
+        false => directory,
     };
-    File::open(folder)
+    File::open(directory)
         .and_then(|file| file.sync_all())
-        .map_err(tried("cannot sync the folder", folder))
+        .map_err(tried("cannot sync the directory", directory))
 }

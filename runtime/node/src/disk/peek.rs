@@ -12,14 +12,14 @@ use tepui_core::journal;
 ///
 /// # Errors
 /// When the disk refuses.
-pub fn read(folder: &Path, initial_bytes: u64) -> Result<Found, DiskError> {
-    let Some(generation) = generations(folder)?.pop() else {
+pub fn read(directory: &Path, initial_bytes: u64) -> Result<Found, DiskError> {
+    let Some(generation) = generations(directory)?.pop() else {
         return Ok(Found {
-            cut: Some(format!("there is no journal in {}", folder.display())),
+            cut: Some(format!("there is no journal in {}", directory.display())),
             ..Found::default()
         });
     };
-    let path = file_path(folder, generation);
+    let path = file_path(directory, generation);
     let bytes = fs::read(&path).map_err(tried("cannot read", &path))?;
     let scan = journal::scan(&bytes, generation);
     let mut found = Found::of(&scan, bytes.len() as u64, initial_bytes, &path);

@@ -1,6 +1,6 @@
 //! Files that are replaced as a whole, such as snapshots. A thread writes the versions of each.
 
-use super::{DiskError, sync_folder, tried};
+use super::{DiskError, sync_directory, tried};
 use crate::format;
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -187,7 +187,7 @@ fn write_with(
         .and_then(|()| file.sync_all())
         .map_err(tried("cannot write", &fresh))?;
     fs::rename(&fresh, path).map_err(tried("cannot rename", &fresh))?;
-    sync_folder(path.parent().unwrap_or(Path::new(".")))
+    sync_directory(path.parent().unwrap_or(Path::new(".")))
 }
 
 /// Reads a replaced file.

@@ -17,13 +17,13 @@ pub struct SavedMasters {
 }
 
 impl SavedMasters {
-    /// The list in `folder` for the master with this `work_dir`.
+    /// The list in `directory` for the master with this `work_dir`.
     #[must_use]
-    pub fn new(folder: &Path, work_dir: &Path) -> SavedMasters {
+    pub fn new(directory: &Path, work_dir: &Path) -> SavedMasters {
         let place = fs::canonicalize(work_dir).unwrap_or_else(|_| work_dir.to_owned());
         let place = crc32fast::hash(place.as_os_str().as_bytes());
         SavedMasters {
-            path: folder.join(format!("masters-{place:08x}")),
+            path: directory.join(format!("masters-{place:08x}")),
             epoch: None,
             writing: None,
         }
@@ -68,8 +68,8 @@ mod tests {
 
     #[test]
     fn the_last_of_many_quick_changes_is_kept() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut saved = SavedMasters::new(folder.path(), Path::new("work"));
+        let directory = tempfile::tempdir().unwrap();
+        let mut saved = SavedMasters::new(directory.path(), Path::new("work"));
         for epoch in 1..=20 {
             // Older lists are longer, so that they take longer to write.
             let length = (20 - epoch as usize) << 16;
@@ -77,6 +77,6 @@ mod tests {
         }
         saved.writing.take().unwrap().join().unwrap();
         assert_eq!(saved.read().as_deref(), Some("20"));
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
     }
 }

@@ -9,7 +9,7 @@
 
 use super::files::{SPARE, file_path, generations, prepare, write_zeros};
 use super::mark::{Mark, Marks, Reached};
-use super::{DiskError, sync_folder, tried};
+use super::{DiskError, sync_directory, tried};
 use crate::format;
 use crate::histogram::JOURNAL_SYNC;
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -104,17 +104,17 @@ struct Pending {
 }
 
 impl Wal {
-    /// Opens or creates the journal in `folder` and reads it. `initial_bytes` is how much a new
+    /// Opens or creates the journal in `directory` and reads it. `initial_bytes` is how much a new
     /// file holds before it must grow. `progress` is notified when [`Wal::durable`] changes.
     ///
     /// # Errors
     /// When the disk refuses.
     pub fn open(
-        folder: &Path,
+        directory: &Path,
         initial_bytes: u64,
         progress: Arc<Notify>,
     ) -> Result<(Wal, Found), DiskError> {
-        Wal::open_marked(folder, initial_bytes, None, progress)
+        Wal::open_marked(directory, initial_bytes, None, progress)
     }
 
     /// As [`Wal::open`], with a mark elsewhere that shows when the journal's end is lost. Without
@@ -123,15 +123,15 @@ impl Wal {
     /// # Errors
     /// When the journal's own disk refuses.
     pub fn open_marked(
-        folder: &Path,
+        directory: &Path,
         initial_bytes: u64,
         marks: Option<&Marks>,
         progress: Arc<Notify>,
     ) -> Result<(Wal, Found), DiskError> {
-        fs::create_dir_all(folder).map_err(tried("cannot create", folder))?;
-        let (mut writer, mut found) = Writer::open(folder, initial_bytes)?;
+        fs::create_dir_all(directory).map_err(tried("cannot create", directory))?;
+        let (mut writer, mut found) = Writer::open(directory, initial_bytes)?;
         let short = found.short.take();
-        match marks.map(|marks| Mark::open(marks, folder)).transpose() {
+        match marks.map(|marks| Mark::open(marks, directory)).transpose() {
             Ok(mark) => {
                 // After a power cut the mark may be older than the journal. So a mark that fits
                 // does not prove that an unreadable last record was never acknowledged.
@@ -153,8 +153,8 @@ impl Wal {
                 tracing::warn!(
                     %error,
                     "a journal that loses its end, or is replaced by an older copy, will go \
-                     unnoticed: choose a folder outside of --work_dir that can be written with \
-                     --state_dir"
+                     unnoticed: choose a directory outside of --work_dir that can be written \
+                     with --state_dir"
                 );
             }
         }
@@ -170,7 +170,7 @@ impl Wal {
         let thread = thread::Builder::new()
             .name(String::from("journal"))
             .spawn(move || theirs.commit_until_closed(writer))
-            .map_err(tried("cannot start a thread for", folder))?;
+            .map_err(tried("cannot start a thread for", directory))?;
         let wal = Wal {
             shared,
             thread: Some(thread),
@@ -284,7 +284,7 @@ impl Shared {
 /// The file and where its next record goes.
 #[derive(Debug)]
 struct Writer {
-    folder: PathBuf,
+    directory: PathBuf,
     initial_bytes: u64,
     generation: u64,
     file: File,
@@ -299,24 +299,24 @@ struct Writer {
 }
 
 impl Writer {
-    fn open(folder: &Path, initial_bytes: u64) -> Result<(Writer, Found), DiskError> {
-        let spare = folder.join(SPARE);
+    fn open(directory: &Path, initial_bytes: u64) -> Result<(Writer, Found), DiskError> {
+        let spare = directory.join(SPARE);
         if spare.exists() {
             fs::remove_file(&spare).map_err(tried("cannot remove", &spare))?;
         }
-        let mut generations = generations(folder)?;
+        let mut generations = generations(directory)?;
         let generation = generations.pop();
         for old in generations {
             // A newer file gets its name only when it is complete, so older ones are not needed.
-            let path = file_path(folder, old);
+            let path = file_path(directory, old);
             fs::remove_file(&path).map_err(tried("cannot remove", &path))?;
         }
         match generation {
-            Some(generation) => Writer::reopen(folder, initial_bytes, generation),
+            Some(generation) => Writer::reopen(directory, initial_bytes, generation),
             None => {
-                let file = prepare(folder, initial_bytes)?;
+                let file = prepare(directory, initial_bytes)?;
                 let mut writer = Writer {
-                    folder: folder.to_owned(),
+                    directory: directory.to_owned(),
                     initial_bytes,
                     generation: 1,
                     path: spare,
@@ -335,11 +335,11 @@ impl Writer {
     }
 
     fn reopen(
-        folder: &Path,
+        directory: &Path,
         initial_bytes: u64,
         generation: u64,
     ) -> Result<(Writer, Found), DiskError> {
-        let path = file_path(folder, generation);
+        let path = file_path(directory, generation);
         let bytes = fs::read(&path).map_err(tried("cannot read", &path))?;
         let file = OpenOptions::new()
             .write(true)
@@ -366,7 +366,7 @@ impl Writer {
         // page cache.
         file.sync_all().map_err(tried("cannot sync", &path))?;
         let mut writer = Writer {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             initial_bytes,
             generation,
             file,
@@ -412,9 +412,9 @@ impl Writer {
             Some(Ok(Ok(file))) => file,
             // The prepared file contained no data, so creating it again does not repeat a failed
             // write.
-            _ => prepare(&self.folder, self.initial_bytes)?,
+            _ => prepare(&self.directory, self.initial_bytes)?,
         };
-        let old = std::mem::replace(&mut self.path, self.folder.join(SPARE));
+        let old = std::mem::replace(&mut self.path, self.directory.join(SPARE));
         self.file = file;
         self.length = self.initial_bytes;
         self.offset = 0;
@@ -453,17 +453,17 @@ impl Writer {
 
     /// Gives the file the name of its generation. All of it must be on disk.
     fn name_file(&mut self) -> Result<(), DiskError> {
-        let path = file_path(&self.folder, self.generation);
+        let path = file_path(&self.directory, self.generation);
         fs::rename(&self.path, &path).map_err(tried("cannot rename", &self.path))?;
         self.path = path;
-        sync_folder(&self.folder)
+        sync_directory(&self.directory)
     }
 
     fn prepare_spare(&mut self) {
-        let (folder, bytes) = (self.folder.clone(), self.initial_bytes);
+        let (directory, bytes) = (self.directory.clone(), self.initial_bytes);
         let thread = thread::Builder::new().name(String::from("journal-spare"));
         // If no thread can be started, the next file is created when it is needed.
-        self.spare = thread.spawn(move || prepare(&folder, bytes)).ok();
+        self.spare = thread.spawn(move || prepare(&directory, bytes)).ok();
     }
 }
 

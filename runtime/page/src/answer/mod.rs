@@ -55,7 +55,7 @@ impl From<Response> for Answer {
 /// Answers a request. Reads and writes nothing but its arguments.
 #[must_use]
 pub fn answer(cluster: &Cluster, request: &Request<'_>) -> Answer {
-    if let Some(asset) = request.path.strip_prefix(assets::FOLDER) {
+    if let Some(asset) = request.path.strip_prefix(assets::DIRECTORY) {
         return Answer::Done(assets::answer(asset));
     }
     let context = Context::new(cluster, request);

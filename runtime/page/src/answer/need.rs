@@ -9,8 +9,8 @@ pub enum Need {
     /// Send the stream of events. `after` is the last id that the client received. This is the
     /// whole answer: there is no second call.
     Stream { after: Option<String> },
-    /// List a folder of a sandbox: [`Given::Folder`].
-    Folder(Place),
+    /// List a directory of a sandbox: [`Given::Directory`].
+    Directory(Place),
     /// Read a part of a file: [`Given::Part`].
     Part { file: Place, part: Part },
     /// Send a whole file as a download. This is the whole answer: there is no second call.
@@ -32,7 +32,7 @@ pub enum Need {
 /// The result of a [`Need`].
 #[derive(Clone, Debug)]
 pub enum Given {
-    Folder(Result<Vec<Entry>, String>),
+    Directory(Result<Vec<Entry>, String>),
     Part(Result<Text, String>),
     /// How many tasks were added.
     Recalled(usize),
@@ -52,7 +52,7 @@ pub struct Sought {
     pub framework_id: Option<String>,
 }
 
-/// A file or folder in the sandbox of an executor's newest run.
+/// A file or directory in the sandbox of an executor's newest run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     pub agent_id: String,
@@ -79,11 +79,12 @@ pub enum Part {
     },
 }
 
-/// An entry of a folder.
+/// An entry of a directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Entry {
     pub name: String,
-    pub is_folder: bool,
+    #[serde(rename = "is_folder")]
+    pub is_directory: bool,
     pub size: u64,
     pub changed_at: crate::time::Moment,
 }

@@ -53,11 +53,11 @@ impl FilesPage<'_> {
     fn entry(&self, entry: &Entry) -> Safe<String> {
         let path = match self.path {
             "" => entry.name.clone(),
-            folder => format!("{folder}/{}", entry.name),
+            directory => format!("{directory}/{}", entry.name),
         };
         address(
             self.task,
-            if entry.is_folder { "files" } else { "log" },
+            if entry.is_directory { "files" } else { "log" },
             &path,
         )
     }
@@ -150,17 +150,17 @@ pub fn log(context: &Context<'_>) -> Result<Answer, Refusal> {
     })
 }
 
-/// A folder.
-pub fn folder(context: &Context<'_>) -> Result<Answer, Refusal> {
+/// A directory.
+pub fn directory(context: &Context<'_>) -> Result<Answer, Refusal> {
     if let Some(search) = search_first(context) {
         return Ok(search);
     }
     let (task, place) = place(context)?;
     let path = place.path.clone();
     let entries = match context.request.given {
-        Some(Given::Folder(Ok(entries))) => entries,
-        Some(Given::Folder(Err(error))) => return Err(Refusal::Failed(error.clone())),
-        _ => return Ok(Answer::Needs(Need::Folder(place))),
+        Some(Given::Directory(Ok(entries))) => entries,
+        Some(Given::Directory(Err(error))) => return Err(Refusal::Failed(error.clone())),
+        _ => return Ok(Answer::Needs(Need::Directory(place))),
     };
     let title = if path.is_empty() { "Files" } else { &path };
     context.show(entries, || FilesPage {

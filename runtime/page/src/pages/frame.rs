@@ -65,7 +65,7 @@ impl<'a> Frame<'a> {
             crumbs: Vec::new(),
             json: plain(json),
             path: plain(format!("{}{query}{}", request.path, request.query)),
-            assets: assets::folder(),
+            assets: assets::directory(),
             masters: cluster
                 .masters
                 .iter()

@@ -27,9 +27,9 @@ pub struct Calendar {
 #[serde(default)]
 pub struct CalendarRow {
     pub name: String,
-    /// The due times that are still to come.
+    /// The scheduled times that are still to come.
     pub due: Vec<Moment>,
-    /// Whether further due times follow the last of `due`.
+    /// Whether further scheduled times follow the last of `due`.
     pub more: bool,
     /// The runs that are open.
     pub runs: Vec<Run>,

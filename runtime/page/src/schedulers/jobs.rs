@@ -70,7 +70,7 @@ impl Job {
             (state, _) if state.ends_with("running") => "running",
             ("queued", _) => "queued",
             _ if self.disabled => "disabled",
-            // Chronos' status ignores due times without a run.
+            // Chronos' status ignores scheduled times without a run.
             _ if last == Some("missed") => "missed",
             _ if last == Some("skipped") => "skipped",
             (_, "success") => "succeeded",
@@ -113,7 +113,7 @@ impl Job {
         Some(text.trim_end_matches([':', ' ']).to_string())
     }
 
-    /// Why an open run does not go on. Waiting for the next due time is no reason.
+    /// Why an open run does not go on. Waiting for the next scheduled time is no reason.
     #[must_use]
     pub fn obstacle(&self) -> Option<&str> {
         let usual = ["disabled", "usedUp", "request", "dueTime", "parents"];
@@ -166,7 +166,7 @@ pub struct Run {
     pub status: String,
     /// Why it was missed or skipped.
     pub why: Option<String>,
-    /// How many due times in a row were missed or skipped.
+    /// How many scheduled times in a row were missed or skipped.
     pub count: u64,
     pub attempts: Vec<Attempt>,
 }
@@ -199,7 +199,7 @@ impl Run {
         let notes = [
             self.why.clone(),
             message.filter(|text| !text.is_empty()).or_else(exit),
-            (self.count > 1).then(|| format!("{} due times", self.count)),
+            (self.count > 1).then(|| format!("{} scheduled times", self.count)),
             (attempts > 1).then(|| format!("{attempts} attempts")),
         ];
         notes.into_iter().flatten().collect::<Vec<_>>().join("; ")
@@ -345,7 +345,7 @@ pub(crate) fn job(to: &mut Connection<'_>, name: &str) -> Result<JobDetail, Stop
     find(to, name)?.ok_or_else(unknown)
 }
 
-/// The next due times of a schedule. Fails if it is invalid.
+/// The next scheduled times of a schedule. Fails if it is invalid.
 pub(super) fn due(
     to: &mut Connection<'_>,
     schedule: &str,

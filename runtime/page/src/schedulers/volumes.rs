@@ -47,7 +47,7 @@ pub struct Volume {
     pub paths: Vec<VolumePath>,
 }
 
-/// One folder of a [`Volume`].
+/// One directory of a [`Volume`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct VolumePath {

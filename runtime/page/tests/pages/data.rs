@@ -167,7 +167,7 @@ fn unknown_things_are_404_and_say_what_to_do() {
 #[test]
 fn scripts_load_only_what_is_there() {
     let cluster = sample::cluster(Size::Empty);
-    let folder = tepui_page::assets::folder();
+    let directory = tepui_page::assets::directory();
     for script in [
         "main.js",
         "live.js",
@@ -177,7 +177,7 @@ fn scripts_load_only_what_is_there() {
         "map.js",
         "tail.js",
     ] {
-        let response = Asked::get(&format!("{folder}/{script}")).answer(&cluster);
+        let response = Asked::get(&format!("{directory}/{script}")).answer(&cluster);
         assert_eq!(response.status, 200, "{script}");
         assert!(
             response
@@ -187,7 +187,7 @@ fn scripts_load_only_what_is_there() {
         );
         for part in text(&response).split("\"./").skip(1) {
             let name = part.split('"').next().unwrap();
-            let response = Asked::get(&format!("{folder}/{name}")).answer(&cluster);
+            let response = Asked::get(&format!("{directory}/{name}")).answer(&cluster);
             assert_eq!(response.status, 200, "{script} loads {name}");
         }
     }

@@ -100,9 +100,9 @@ fn given(need: &Need) -> Option<Given> {
     let hostile = "<script>alert(1)</script>\u{202e}\0".to_string();
     Some(match need {
         Need::Stream { .. } | Need::Download(_) | Need::Calls(_) => return None,
-        Need::Folder(_) => Given::Folder(Ok(vec![Entry {
+        Need::Directory(_) => Given::Directory(Ok(vec![Entry {
             name: hostile,
-            is_folder: false,
+            is_directory: false,
             size: u64::MAX,
             changed_at: Moment(u64::MAX),
         }])),

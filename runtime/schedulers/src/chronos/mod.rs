@@ -117,8 +117,8 @@ pub fn check(job: &Value) -> Result<(), String> {
     post.job.validate().map_err(|error| error.to_string())
 }
 
-/// The first due time of a job, if it is too late to run that. A job that `was_disabled` has
-/// skipped all past due times. A new one still runs those within its epsilon.
+/// The first scheduled time of a job, if it is too late to run that. A job that `was_disabled` has
+/// skipped all past scheduled times. A new one still runs those within its epsilon.
 #[must_use]
 pub fn skipped_start(job: &Value, was_disabled: bool) -> Option<String> {
     let now = changes::now();

@@ -161,7 +161,7 @@ impl Note<'_> {
                     (
                         job,
                         "was missed",
-                        format!("{count} due time(s) from {due} on: {why}"),
+                        format!("{count} scheduled time(s) from {due} on: {why}"),
                     )
                 }
                 _ => return None,

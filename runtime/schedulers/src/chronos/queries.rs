@@ -187,7 +187,7 @@ async fn calendar(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
     .await
 }
 
-/// The next due times of a schedule that is not posted yet.
+/// The next scheduled times of a schedule that is not posted yet.
 fn preview(asked: &Parameters) -> Result<Response, Refusal> {
     let text = |key| asked.get(key).unwrap_or_default();
     let schedule = Schedule::parse(text("schedule"), text("zone"));

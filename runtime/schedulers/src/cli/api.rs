@@ -82,8 +82,8 @@ pub(super) fn served<L: Hosted>(
         .route("/ui", page)
         .merge(debug.map(|debug| instance.forwarding(debug, refuse).reset_fallback()))
         .map(|router| router.fallback_service(api));
-    if let Some(folder) = recorded {
-        router = router.merge(tepui_recorder::http::router(folder));
+    if let Some(directory) = recorded {
+        router = router.merge(tepui_recorder::http::router(directory));
     }
     if let Some(credentials) = flags.http_credentials.clone() {
         router = router.map(|router| credentials.require(router, refuse));
@@ -155,7 +155,7 @@ fn connections_max() -> usize {
     (files / 3).min(CONNECTIONS_MAX) as usize
 }
 
-/// Serves connections for ever.
+/// Serves connections forever.
 pub(super) async fn accept(listener: tokio::net::TcpListener, served: Served) {
     loop {
         // Further clients wait in the kernel's queue, so that a burst is slow but loses no request.

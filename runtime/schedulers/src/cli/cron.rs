@@ -28,7 +28,7 @@ pub struct Flags {
     #[arg(long = "mesos_task_disk", env = "TEPUI_MESOS_TASK_DISK", value_parser = amount,
           default_value_t = Defaults::default().disk)]
     task_disk: f64,
-    /// How many seconds after its due time a run may still start, if its job has no epsilon.
+    /// How many seconds after its scheduled time a run may still start, if its job has no epsilon.
     #[arg(long, env = "TEPUI_TASK_EPSILON", default_value_t = 60)]
     task_epsilon: u32,
     /// The milliseconds between two attempts of a run, if its job has no retryDelay.

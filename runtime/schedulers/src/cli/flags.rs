@@ -76,7 +76,7 @@ pub struct InstanceFlags {
     #[arg(long, env = "TEPUI_FAILOVER_TIMEOUT", default_value_t = 604_800,
           value_parser = clap::value_parser!(u32).range(10..))]
     pub(super) failover_timeout: u32,
-    /// A folder for the audit log of a secure cluster. Without it, the latest lines are kept in
+    /// A directory for the audit log of a secure cluster. Without it, the latest lines are kept in
     /// memory. The scheduler's state is stored by the masters.
     #[arg(long, value_name = "DIR")]
     pub(super) work_dir: Option<std::path::PathBuf>,
@@ -177,7 +177,7 @@ impl InstanceFlags {
         }
     }
 
-    /// Each task names its user, because the masters keep that of the framework for ever.
+    /// Each task names its user, because the masters keep that of the framework forever.
     pub(super) fn default_user(&self) -> Result<DefaultUser, Failure> {
         Ok(match self.user()? {
             user if user == "root" && self.mesos_user.is_none() => {

@@ -61,11 +61,11 @@ fn run<L: HostedRecordable>(
 ) -> Result<ExitCode, Failure> {
     logging::start(&flags.logging, kind.command)?;
     let failed = |error: std::io::Error| Failure::run(format!("cannot serve the API: {error}"));
-    if let Some(folder) = &flags.work_dir {
-        std::fs::create_dir_all(folder).map_err(|error| {
+    if let Some(directory) = &flags.work_dir {
+        std::fs::create_dir_all(directory).map_err(|error| {
             Failure::run(format!(
                 "cannot create --work_dir={}: {error}",
-                folder.display()
+                directory.display()
             ))
         })?;
     }
@@ -87,7 +87,7 @@ fn run<L: HostedRecordable>(
         let (instance, owner) = Instance::new(address);
         {
             let _entered = serving.enter();
-            let recorded = recording.as_ref().map(|one| one.folder.clone());
+            let recorded = recording.as_ref().map(|one| one.directory.clone());
             let gate = security.gate();
             let api = (router(instance.clone(), gate.audit_log()), gate, recorded);
             let served = api::served(flags, kind, &instance, api, refuse);

@@ -50,7 +50,10 @@ const UNNEEDED: [(&[&str], &str); 5] = [
         ],
         "the scheduler decides itself when it uses offers and asks about tasks",
     ),
-    (&["schedule_horizon"], "each run starts at its due time"),
+    (
+        &["schedule_horizon"],
+        "each run starts at its scheduled time",
+    ),
 ];
 
 /// The flags without an effect that were given, with the reasons.

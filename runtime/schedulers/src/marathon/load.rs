@@ -121,7 +121,7 @@ fn between(before: &Sample, now: &Sample) -> Option<u64> {
         seconds(now)? - seconds(before)?,
         now.timestamp? - before.timestamp?,
     );
-    // Without control groups, the time falls when a process of the task ends.
+    // Without cgroups, the time falls when a process of the task ends.
     let is_valid = used >= 0.0 && (1.0..=SPAN_SECONDS_MAX).contains(&span);
     // An agent's numbers are not trusted, and their sum must not overflow.
     is_valid.then(|| (1000.0 * used / span).round().min(1e9) as u64)

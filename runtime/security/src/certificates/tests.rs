@@ -151,10 +151,10 @@ fn former_authorities_and_their_pins_verify_the_newest_one() {
     );
 }
 
-fn openssl(folder: &Path, line: &str) {
+fn openssl(directory: &Path, line: &str) {
     let output = Command::new("openssl")
         .args(line.split(' '))
-        .current_dir(folder)
+        .current_dir(directory)
         .output();
     let output = output.expect("openssl is installed");
     assert!(
@@ -172,8 +172,8 @@ fn has_openssl() -> bool {
     has
 }
 
-fn load(folder: &Path, certificates: &[&str], key: &str, now: u64) -> Result<Authority, String> {
-    let read = |name: &str| std::fs::read_to_string(folder.join(name)).unwrap();
+fn load(directory: &Path, certificates: &[&str], key: &str, now: u64) -> Result<Authority, String> {
+    let read = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap();
     let certificates: String = certificates.iter().map(|name| read(name)).collect();
     Authority::from_pem(&certificates, &read(key), now)
 }
@@ -186,18 +186,18 @@ fn own_authorities_issue_what_openssl_accepts_in_its_strict_mode() {
     if !has_openssl() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
-    openssl(folder, "genrsa -traditional -out rsa.key 2048");
-    openssl(folder, EC_KEY);
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    openssl(directory, "genrsa -traditional -out rsa.key 2048");
+    openssl(directory, EC_KEY);
     let new = format!("req -x509 {AS_AUTHORITY} -subj /C=DE/O=Example/CN");
-    openssl(folder, &format!("{new}=Root -key rsa.key -out root.crt"));
+    openssl(directory, &format!("{new}=Root -key rsa.key -out root.crt"));
     openssl(
-        folder,
+        directory,
         &format!("{new}=Below -key ec.key -CA root.crt -CAkey rsa.key -out below.crt"),
     );
-    let root = load(folder, &["root.crt"], "rsa.key", now()).unwrap();
-    let below = load(folder, &["root.crt", "below.crt"], "ec.key", now()).unwrap();
+    let root = load(directory, &["root.crt"], "rsa.key", now()).unwrap();
+    let below = load(directory, &["root.crt", "below.crt"], "ec.key", now()).unwrap();
     let ours = Authority::new(now()).unwrap();
     let stored = Authority::from_der(below.certificate(), &below.key().to_der()).unwrap();
     assert_fails(
@@ -216,11 +216,15 @@ fn own_authorities_issue_what_openssl_accepts_in_its_strict_mode() {
     ] {
         let sent = after_rotations(&history, now());
         assert_eq!(trusting(trusted).verify(&sent, now()), Ok(MASTER));
-        std::fs::write(folder.join("trusted.crt"), to_pem(&[trusted.certificate()])).unwrap();
-        std::fs::write(folder.join("sent.crt"), to_pem(&sent)).unwrap();
+        std::fs::write(
+            directory.join("trusted.crt"),
+            to_pem(&[trusted.certificate()]),
+        )
+        .unwrap();
+        std::fs::write(directory.join("sent.crt"), to_pem(&sent)).unwrap();
         let checks = "-x509_strict -purpose sslserver -verify_ip ::1 -verify_hostname one.example";
         openssl(
-            folder,
+            directory,
             &format!("verify {checks} -CAfile trusted.crt -untrusted sent.crt sent.crt"),
         );
     }
@@ -231,15 +235,15 @@ fn an_own_authority_that_cannot_be_used_is_rejected_with_the_cure() {
     if !has_openssl() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
-    openssl(folder, EC_KEY);
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    openssl(directory, EC_KEY);
     openssl(
-        folder,
+        directory,
         "pkey -in ec.key -aes128 -passout pass:test -out locked.key",
     );
-    openssl(folder, "genpkey -algorithm ed25519 -out ed.key");
-    openssl(folder, "ecparam -genkey -name prime256v1 -out other.key");
+    openssl(directory, "genpkey -algorithm ed25519 -out ed.key");
+    openssl(directory, "ecparam -genkey -name prime256v1 -out other.key");
     for (more, key, time, why) in [
         ("", "locked.key", 0, "has a password"),
         ("", "ed.key", 0, "use EC with P-256"),
@@ -267,13 +271,13 @@ fn an_own_authority_that_cannot_be_used_is_rejected_with_the_cure() {
         ("/DC=example/DC=org", "ec.key", 0, "intermediate"),
     ] {
         openssl(
-            folder,
+            directory,
             &format!("req -x509 -days 30 -key ec.key -out own.crt -subj /CN=Own{more}"),
         );
-        assert_fails(load(folder, &["own.crt"], key, now() + time), &[why]);
+        assert_fails(load(directory, &["own.crt"], key, now() + time), &[why]);
     }
     assert_fails(
-        load(folder, &["ec.key"], "ec.key", now()),
+        load(directory, &["ec.key"], "ec.key", now()),
         &["no valid certificate"],
     );
 }

@@ -100,9 +100,9 @@ impl Written {
 }
 
 impl NodeConfig {
-    /// Reads the file in `folder`; `None` if there is none.
-    pub(super) fn read(folder: &Path) -> Result<Option<NodeConfig>, Failure> {
-        let path = folder.join(FILE);
+    /// Reads the file in `directory`; `None` if there is none.
+    pub(super) fn read(directory: &Path) -> Result<Option<NodeConfig>, Failure> {
+        let path = directory.join(FILE);
         let failed = |why: String| Failure::usage(format!("{}{why}", path.display()));
         match std::fs::read(&path) {
             Ok(bytes) => decoded(&bytes)
@@ -144,8 +144,8 @@ impl NodeConfig {
         text
     }
 
-    pub(super) fn write(&self, folder: &Path) -> Result<(), Failure> {
-        tepui_node::disk::replaced::write(&folder.join(FILE), self.text().as_bytes())
+    pub(super) fn write(&self, directory: &Path) -> Result<(), Failure> {
+        tepui_node::disk::replaced::write(&directory.join(FILE), self.text().as_bytes())
             .map_err(|error| Failure::run(error.to_string()))
     }
 

@@ -14,7 +14,10 @@ const HAPROXY_OUTPUT: &str = "/var/lib/tepui/haproxy/haproxy.cfg";
 
 /// Runs a master that may not be a member yet, with a thread that adds it to the others.
 pub(super) fn new_master(host: Host) -> Result<ExitCode, Failure> {
-    let (settings, file) = (host.settings(Role::Master), host.folder.join(config::FILE));
+    let (settings, file) = (
+        host.settings(Role::Master),
+        host.directory.join(config::FILE),
+    );
     std::thread::spawn(move || {
         process::block_on(1, async {
             running::until_member(&host).await;

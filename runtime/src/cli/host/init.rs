@@ -13,7 +13,7 @@ use std::process::ExitCode;
 use tepui_node::cli::{Failure, process, report};
 use tepui_security::api::{self, Issued, Login, NewToken, OwnAuthority, Purpose};
 use tepui_security::certificates::LIFETIME;
-use tepui_security::folder::{self, Folder};
+use tepui_security::directory::{self, Directory};
 
 /// Flags of `tepui init`.
 #[derive(Clone, Debug, Args)]
@@ -36,19 +36,19 @@ pub struct Flags {
 /// its units.
 ///
 /// # Errors
-/// When a flag is wrong, the folder belongs to another cluster, or a part cannot start.
+/// When a flag is wrong, the directory belongs to another cluster, or a part cannot start.
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
-    let (folder, start) = (flags.setup.place.folder()?, flags.setup.start_command());
-    let (_lock, stored) = setup::open(&folder)?;
+    let (directory, start) = (flags.setup.place.directory()?, flags.setup.start_command());
+    let (_lock, stored) = setup::open(&directory)?;
     if stored.is_none() {
-        found(flags, &folder)?;
+        found(flags, &directory)?;
     }
-    let host = Host::open(&folder)?;
+    let host = Host::open(&directory)?;
     if host.id != Some(1) {
         return Err(Failure::usage(format!(
             "{} belongs to a host that has joined a cluster: '{start}' runs it. To begin a new \
              cluster, choose another --work_dir",
-            folder.display()
+            directory.display()
         )));
     }
     flags.setup.agree(flags.ip, &host.config)?;
@@ -73,7 +73,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
 }
 
 /// Each step can be repeated after an interruption.
-fn found(flags: &Flags, folder: &Path) -> Result<(), Failure> {
+fn found(flags: &Flags, directory: &Path) -> Result<(), Failure> {
     let ip = flags.ip.ok_or_else(|| {
         Failure::usage(
             "add --ip=ADDRESS, the address at which other hosts reach this one: 'ip address' \
@@ -91,8 +91,8 @@ fn found(flags: &Flags, folder: &Path) -> Result<(), Failure> {
     });
     let lifetime = config.parts[&Role::Master].get("certificate_lifetime");
     let lifetime = lifetime.and_then(|text| tepui_mesos::duration::parse(text).ok());
-    let (security, address) = (Folder::new(folder.join(SECURITY)), address(&config));
-    let token = folder::found(
+    let (security, address) = (Directory::new(directory.join(SECURITY)), address(&config));
+    let token = directory::found(
         &security,
         &address,
         &flags.setup.names(&config),
@@ -100,7 +100,7 @@ fn found(flags: &Flags, folder: &Path) -> Result<(), Failure> {
         lifetime.unwrap_or(LIFETIME),
     );
     let token = token.map_err(Failure::usage)?;
-    let saved = tepui_commands::credentials::save(&token, &address, &folder.join(MASTERS));
+    let saved = tepui_commands::credentials::save(&token, &address, &directory.join(MASTERS));
     if let Err(Failure { message, .. }) = saved {
         report(format_args!(
             "cannot save your credential: {message}. Then run 'tepui login {address} \
@@ -108,7 +108,7 @@ fn found(flags: &Flags, folder: &Path) -> Result<(), Failure> {
             security.path().display()
         ));
     }
-    config.write(folder)
+    config.write(directory)
 }
 
 fn address(config: &NodeConfig) -> String {
@@ -146,7 +146,7 @@ Browsers and curl verify the cluster with {}/{}.
 {}
 ",
         host.security.path().display(),
-        folder::AUTHORITY,
+        directory::AUTHORITY,
         backup(host)
     ))
 }

@@ -15,7 +15,7 @@ use tepui_node::http::secure::Name;
 use tepui_node::net::address;
 use tepui_security::api::{Identity, Purpose};
 use tepui_security::certificates;
-use tepui_security::folder::{self, Folder, Refused};
+use tepui_security::directory::{self, Directory, Refused};
 use tepui_security::token::{self, Token};
 
 /// Flags of `tepui join`. Address and token are read later: clap's errors would repeat a token.
@@ -86,18 +86,18 @@ impl Flags {
 /// units.
 ///
 /// # Errors
-/// When a flag is wrong, the masters refuse, or the folder belongs to another cluster.
+/// When a flag is wrong, the masters refuse, or the directory belongs to another cluster.
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     let (master, token) = (flags.master()?, flags.token()?);
-    let folder = flags.setup.place.folder()?;
-    let (lock, stored) = setup::open(&folder)?;
-    let security = Folder::new(folder.join(SECURITY));
+    let directory = flags.setup.place.directory()?;
+    let (lock, stored) = setup::open(&directory)?;
+    let security = Directory::new(directory.join(SECURITY));
     if let (Some(identity), Some(token)) = (security.identity().map_err(Failure::run)?, &token) {
-        fits(&identity, token, &folder).map_err(Failure::usage)?;
+        fits(&identity, token, &directory).map_err(Failure::usage)?;
         // Without a configuration, the join below does this.
         if stored.is_some() {
             let masters = Vec::from_iter(master.clone().into_iter().chain(identity.addresses()));
-            wait(folder::confirm(&security, identity, &masters))?;
+            wait(directory::confirm(&security, identity, &masters))?;
         }
     }
     match (stored, master, token) {
@@ -113,11 +113,11 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
             let mut config = flags.setup.config(ip, roles)?;
             let own = config.advertised(roles[0]).unwrap_or_default();
             let (masters, names) = ([master], flags.setup.names(&config));
-            wait(folder::join(&security, &masters, &token, &own, &names))?;
+            wait(directory::join(&security, &masters, &token, &own, &names))?;
             if is_master {
                 copy_settings(flags, &security, &masters[0], &mut config)?;
             }
-            config.write(&folder)?;
+            config.write(&directory)?;
         }
         (None, ..) => return Err(Failure::usage(format!("this host has not joined: {USAGE}"))),
     }
@@ -127,12 +127,15 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         return Ok(ExitCode::SUCCESS);
     }
     let arguments = match flags.setup.uses_units() {
-        true if flags.token.is_none() => return units::run(&Host::open(&folder)?, async || ()),
+        true if flags.token.is_none() => return units::run(&Host::open(&directory)?, async || ()),
         true => ["join".into()]
             .into_iter()
             .chain(flags.ip.map(|ip| format!("--ip={ip}")))
             .collect(),
-        false => vec!["start".into(), format!("--work_dir={}", folder.display())],
+        false => vec![
+            "start".into(),
+            format!("--work_dir={}", directory.display()),
+        ],
     };
     drop(lock);
     // All users of a host can read command lines, so the one with the token must not stay.
@@ -149,7 +152,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
 /// Gives a new master's host the settings of the cluster that it has joined.
 fn copy_settings(
     flags: &Flags,
-    security: &Folder,
+    security: &Directory,
     master: &str,
     config: &mut NodeConfig,
 ) -> Result<ExitCode, Failure> {
@@ -179,14 +182,14 @@ fn wait(joining: impl Future<Output = Result<Identity, Refused>>) -> Result<Exit
     })
 }
 
-/// Checks that the host in `folder` is what `token` would make of it.
-fn fits(identity: &Identity, token: &Token, folder: &Path) -> Result<(), String> {
+/// Checks that the host in `directory` is what `token` would make of it.
+fn fits(identity: &Identity, token: &Token, directory: &Path) -> Result<(), String> {
     // The chain has the former authorities too, which old tokens name.
     let known = certificates::from_pem(&format!("{}{}", identity.chain, identity.authorities))?;
     let is_pinned = |one: &Vec<u8>| certificates::pin(one) == Ok(token.pin);
     let what = match identity.name()? {
         _ if !known.iter().any(is_pinned) => {
-            "a host of another cluster, unless the token has a typing error"
+            "a host of another cluster, unless the token has a typo"
         }
         Name::Agent { .. } if token.purpose == Purpose::Master => {
             "a host that has joined as an agent"
@@ -195,8 +198,8 @@ fn fits(identity: &Identity, token: &Token, folder: &Path) -> Result<(), String>
     };
     Err(format!(
         "{} belongs to {what}. When its tasks have ended, {}",
-        folder.display(),
-        Host::how_to_join_anew(folder)
+        directory.display(),
+        Host::how_to_join_anew(directory)
     ))
 }
 

@@ -23,11 +23,11 @@ use tepui_node::cli::report;
 
 /// The `ExecCondition=` of a part: it fails if the host does not run that part. Errors are left to
 /// the part, because systemd would skip it, and show no failure.
-pub(super) fn prepare(folder: &Path, role: Role) -> ExitCode {
-    let roles = match NodeConfig::read(folder) {
+pub(super) fn prepare(directory: &Path, role: Role) -> ExitCode {
+    let roles = match NodeConfig::read(directory) {
         Ok(Some(config)) if config.parts.contains_key(&role) => config.parts.into_keys().collect(),
         Ok(_) => {
-            let (name, file) = (role.name(), folder.join(config::FILE));
+            let (name, file) = (role.name(), directory.join(config::FILE));
             report(format_args!(
                 "not started: there is no [{name}] in {}, which 'tepui init' or 'join' writes",
                 file.display()
@@ -36,57 +36,64 @@ pub(super) fn prepare(folder: &Path, role: Role) -> ExitCode {
         }
         Err(_) => Vec::new(),
     };
-    if let Err(error) = set(folder, role, &roles) {
-        let shown = folder.display();
+    if let Err(error) = set(directory, role, &roles) {
+        let shown = directory.display();
         report(format_args!("cannot set the owners in {shown}: {error}"));
     }
     ExitCode::SUCCESS
 }
 
-fn set(folder: &Path, role: Role, roles: &[Role]) -> io::Result<()> {
+fn set(directory: &Path, role: Role, roles: &[Role]) -> io::Result<()> {
     let missing = || io::Error::other("there is no user tepui: run 'systemd-sysusers'");
     let user = User::from_name(USERS[0])?.ok_or_else(missing)?;
     let set_mode = |path: &Path, mode| fs::set_permissions(path, PermissionsExt::from_mode(mode));
-    let above = folder.parent().unwrap_or(folder);
+    let above = directory.parent().unwrap_or(directory);
     set_mode(above, above.metadata()?.mode() | 0o011)?;
-    let file = folder.join(config::FILE);
+    let file = directory.join(config::FILE);
     for (path, group, mode) in [
-        (folder, 0, 0o711),
+        (directory, 0, 0o711),
         (file.as_path(), user.gid.as_raw(), 0o640),
     ] {
         chown(path, Some(0), Some(group))?;
         set_mode(path, mode)?;
     }
     // The file is missing until the agent has registered.
-    let _ = set_mode(&folder.join(MASTERS), 0o644);
+    let _ = set_mode(&directory.join(MASTERS), 0o644);
     if role == Role::Agent {
         // By this time, `tepui join` sees whether the new process has registered.
-        let list = File::open(folder.join(MASTERS));
+        let list = File::open(directory.join(MASTERS));
         let _ = list.and_then(|list| list.set_modified(SystemTime::UNIX_EPOCH));
     }
     if roles.iter().all(|role| *role == Role::Agent) {
         return Ok(());
     }
-    // A renewal takes this lock too, and gives its files to the folder's owner.
-    let security = File::open(folder.join(SECURITY))?;
+    // A renewal takes this lock too, and gives its files to the directory's owner.
+    let security = File::open(directory.join(SECURITY))?;
     security.lock()?;
-    give(&folder.join(SECURITY), &user)?;
+    give(&directory.join(SECURITY), &user)?;
     if role == Role::Master {
         give(&above.join("marks"), &user)?;
     }
     if role != Role::Agent {
-        give(&folder.join(role.name()), &user)?;
+        give(&directory.join(role.name()), &user)?;
     }
     Ok(())
 }
 
-/// Creates a folder, and gives it to `user` with all that is in it.
-fn give(folder: &Path, user: &User) -> io::Result<()> {
+/// Creates a directory, and gives it to `user` with all that is in it.
+fn give(directory: &Path, user: &User) -> io::Result<()> {
     let mut builder = DirBuilder::new();
-    builder.recursive(true).mode(0o700).create(folder)?;
-    // Root may have linked the folder to another disk. Links within it are not followed.
-    let (owner, folder) = (format!("{}:{}", user.uid, user.gid), folder.canonicalize()?);
-    let changed = units::call(Command::new("chown").args(["-R", "-P", &owner]).arg(folder));
+    builder.recursive(true).mode(0o700).create(directory)?;
+    // Root may have linked the directory to another disk. Links within it are not followed.
+    let (owner, directory) = (
+        format!("{}:{}", user.uid, user.gid),
+        directory.canonicalize()?,
+    );
+    let changed = units::call(
+        Command::new("chown")
+            .args(["-R", "-P", &owner])
+            .arg(directory),
+    );
     changed
         .map(drop)
         .map_err(|why| io::Error::other(why.message))

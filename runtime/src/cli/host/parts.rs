@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 use tepui_master::cli::member;
 use tepui_node::cli::Failure;
 use tepui_node::http::secure::Name;
-use tepui_security::folder::Folder;
+use tepui_security::directory::Directory;
 
 /// The file with the list of masters, in the work directory.
 pub(super) const MASTERS: &str = "masters";
 
 pub(super) struct Host {
-    pub(super) folder: PathBuf,
-    pub(super) security: Folder,
+    pub(super) directory: PathBuf,
+    pub(super) security: Directory,
     pub(super) config: NodeConfig,
     /// The number of its master, if its certificate is a master's.
     pub(super) id: Option<u32>,
@@ -25,21 +25,21 @@ pub(super) struct Host {
 }
 
 impl Host {
-    pub(super) fn open(folder: &Path) -> Result<Host, Failure> {
-        let shown = folder.display();
-        let config = NodeConfig::read(folder)?.ok_or_else(|| {
+    pub(super) fn open(directory: &Path) -> Result<Host, Failure> {
+        let shown = directory.display();
+        let config = NodeConfig::read(directory)?.ok_or_else(|| {
             Failure::usage(format!(
                 "{shown} has no {}: begin a cluster with 'tepui init', join one with 'tepui \
                  join', or name another --work_dir",
                 config::FILE
             ))
         })?;
-        let security = Folder::new(folder.join(SECURITY));
+        let security = Directory::new(directory.join(SECURITY));
         // Without an identity, the parts would run open to everybody.
         let identity = security.identity().map_err(Failure::run)?.ok_or_else(|| {
             Failure::run(format!(
-                "{shown}/{SECURITY} has no identity: restore that folder, or join again with an \
-                 empty --work_dir"
+                "{shown}/{SECURITY} has no identity: restore that directory, or join again with \
+                 an empty --work_dir"
             ))
         })?;
         let id = match identity.name().map_err(Failure::run)? {
@@ -56,7 +56,7 @@ impl Host {
             )));
         }
         Ok(Host {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             security,
             config,
             id,
@@ -65,18 +65,18 @@ impl Host {
     }
 
     /// The cure for a host whose identity is of no further use.
-    pub(super) fn how_to_join_anew(folder: &Path) -> String {
-        let stop = match units::exist_for(folder) {
+    pub(super) fn how_to_join_anew(directory: &Path) -> String {
+        let stop = match units::exist_for(directory) {
             true => "run 'systemctl stop tepui.target'",
             false => "stop the host",
         };
-        let folder = folder.display();
-        format!("{stop}, move {folder} away, and run 'tepui join ADDRESS TOKEN'")
+        let directory = directory.display();
+        format!("{stop}, move {directory} away, and run 'tepui join ADDRESS TOKEN'")
     }
 
     /// The file in which the agent keeps the leader's list of masters.
     pub(super) fn masters_file(&self) -> PathBuf {
-        self.folder.join(MASTERS)
+        self.directory.join(MASTERS)
     }
 
     fn last_seen(&self) -> Option<BTreeMap<u32, String>> {
@@ -116,7 +116,7 @@ impl Host {
     /// The flags that follow from the host's files. The configuration can replace some of them.
     fn usual(&self, role: Role) -> Settings {
         let path = |path: &Path| path.display().to_string();
-        let (ip, own) = (self.config.ip.to_string(), self.folder.join(role.name()));
+        let (ip, own) = (self.config.ip.to_string(), self.directory.join(role.name()));
         let mut flags = vec![
             ("security_dir", path(self.security.path())),
             ("work_dir", path(&own)),
@@ -154,7 +154,7 @@ impl Host {
 
     /// How to run a part that the configuration has, with the masters as they are now.
     pub(super) fn part(&self, role: Role) -> Part {
-        let file = self.folder.join(config::FILE).display().to_string();
+        let file = self.directory.join(config::FILE).display().to_string();
         let mut part = Part {
             variables: vec![(config::VARIABLE.to_owned(), file)],
             name: role.name().to_owned(),
@@ -173,11 +173,11 @@ impl Host {
         }
         if role == Role::Agent {
             // Tasks must read neither the master's files nor the operator's credentials.
-            let settings = tepui_commands::daily::settings().filter(|folder| folder.is_dir());
-            let hidden = [&self.folder].into_iter().chain(&settings);
-            let flags = hidden.map(|folder| format!("--hidden_paths={}", folder.display()));
+            let settings = tepui_commands::daily::settings().filter(|directory| directory.is_dir());
+            let hidden = [&self.directory].into_iter().chain(&settings);
+            let flags = hidden.map(|directory| format!("--hidden_paths={}", directory.display()));
             part.arguments.extend(flags);
-            if units::exist_for(&self.folder) {
+            if units::exist_for(&self.directory) {
                 let users = units::USERS.join(",");
                 part.arguments.push(format!("--denied_users={users}"));
             }

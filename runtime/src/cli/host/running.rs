@@ -22,15 +22,15 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// The pause between two checks after that. The cluster may be down for hours.
 const SLOW_PAUSE: Duration = Duration::from_millis(500);
 
-/// The pause between two starts of a part that ends again and again.
+/// The pause between two starts of a part that ends repeatedly.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// Runs all parts until a signal stops them. Tasks go on. Calls `greet` when the host is ready.
 pub(super) async fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCode, Failure> {
-    super::units::check_stopped(&host.folder)?;
+    super::units::check_stopped(&host.directory)?;
     let signals = StopSignals::listen()?;
     let log = |role: Role| {
-        let log = host.folder.join(format!("logs/{}.log", role.name()));
+        let log = host.directory.join(format!("logs/{}.log", role.name()));
         let last = supervisor::last_line(&log);
         format!("{} ends with: {last}", log.display())
     };
@@ -38,7 +38,10 @@ pub(super) async fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCo
     let announce = async {
         until_ready(host, was_written, log).await;
         is_ready.set(true);
-        report(format_args!("logs are in {}/logs", host.folder.display()));
+        report(format_args!(
+            "logs are in {}/logs",
+            host.directory.display()
+        ));
         if !rustix::process::geteuid().is_root() && host.config.parts.contains_key(&Role::Agent) {
             report(
                 "you are not root: tasks run as your user and can read this host's keys, and have \
@@ -57,7 +60,7 @@ pub(super) async fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCo
             failure = until_revoked(host, &is_ready) => failure,
         }
     };
-    let result = Supervisor::new(&host.folder).run(signals, live).await;
+    let result = Supervisor::new(&host.directory).run(signals, live).await;
     if result.is_ok() && host.config.parts.contains_key(&Role::Agent) {
         report(
             "stopped; tasks go on, and end after the agent's recovery_timeout without a new start",
@@ -93,7 +96,7 @@ async fn watch(
             ended.part = host.part(role.expect("only roles are started"));
             if !ended.revive()? {
                 report(format_args!(
-                    "{} ends again and again: it is started every {} s",
+                    "{} ends repeatedly: it is started every {} s",
                     ended.part.name,
                     RETRY_PAUSE.as_secs()
                 ));
@@ -117,7 +120,7 @@ pub(super) async fn check_not_revoked(host: &Host) -> Result<(), Failure> {
     match tokio::time::timeout(PATIENCE, leader(host)).await {
         Ok(Err(why)) if why.contains(" was revoked") => Err(Failure::run(format!(
             "this host was revoked. To bring it back, {}",
-            Host::how_to_join_anew(&host.folder)
+            Host::how_to_join_anew(&host.directory)
         ))),
         _ => Ok(()),
     }

@@ -15,7 +15,7 @@ use tepui_node::cli::process::WorkDirLock;
 use tepui_node::cli::{Failure, report};
 use tepui_node::net::address;
 
-/// The folder with the host's identity, in the work directory.
+/// The directory with the host's identity, in the work directory.
 pub(super) const SECURITY: &str = "security";
 
 /// What a work directory can have before its configuration is written.
@@ -68,7 +68,7 @@ impl SetupFlags {
     /// Whether systemd runs this host.
     pub(super) fn uses_units(&self) -> bool {
         let is_usual = !self.foreground && self.place.work_dir.is_none();
-        is_usual && self.place.folder().is_ok_and(|it| units::exist_for(&it))
+        is_usual && self.place.directory().is_ok_and(|it| units::exist_for(&it))
     }
 
     /// The command that starts this host, for messages.
@@ -179,7 +179,7 @@ impl SetupFlags {
         };
         Err(Failure::usage(format!(
             "this host is set up already, with another {other}: change it in {}, and run '{start}'",
-            self.place.folder()?.join(config::FILE).display(),
+            self.place.directory()?.join(config::FILE).display(),
         )))
     }
 
@@ -258,11 +258,11 @@ fn choose_port(ip: IpAddr, role: Role, settings: &mut Settings) -> Result<TcpLis
 }
 
 /// Locks the work directory, and reads its configuration if the host is set up.
-pub(super) fn open(folder: &Path) -> Result<(WorkDirLock, Option<NodeConfig>), Failure> {
-    let shown = folder.display();
-    let names = fs::read_dir(folder).into_iter().flatten().flatten();
+pub(super) fn open(directory: &Path) -> Result<(WorkDirLock, Option<NodeConfig>), Failure> {
+    let shown = directory.display();
+    let names = fs::read_dir(directory).into_iter().flatten().flatten();
     let mut names = names.map(|entry| entry.file_name());
-    if !folder.join(config::FILE).exists()
+    if !directory.join(config::FILE).exists()
         && let Some(name) = names.find(|name| !EARLY_FILES.iter().any(|early| name == early))
     {
         return Err(Failure::usage(format!(
@@ -271,13 +271,13 @@ pub(super) fn open(folder: &Path) -> Result<(WorkDirLock, Option<NodeConfig>), F
             name.display()
         )));
     }
-    let lock = WorkDirLock::take(folder)?;
+    let lock = WorkDirLock::take(directory)?;
     if rustix::process::geteuid().is_root() {
-        // Tasks run as other users, and pass through this folder to their sandboxes.
-        fs::set_permissions(folder, PermissionsExt::from_mode(0o711))
+        // Tasks run as other users, and pass through this directory to their sandboxes.
+        fs::set_permissions(directory, PermissionsExt::from_mode(0o711))
             .map_err(|error| Failure::run(format!("cannot use {shown}: {error}")))?;
     }
-    Ok((lock, NodeConfig::read(folder)?))
+    Ok((lock, NodeConfig::read(directory)?))
 }
 
 /// Reads the file of a flag.

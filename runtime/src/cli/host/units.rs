@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 use tepui_node::cli::{Failure, process, report};
 
 /// The work directory of the units.
-const FOLDER: &str = "/var/lib/tepui/node";
+const DIRECTORY: &str = "/var/lib/tepui/node";
 
 const TARGET: &str = "tepui.target";
 
@@ -26,10 +26,10 @@ const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// The pause between two checks for a failed unit. It is shorter than the units' `RestartSec`.
 const CHECK_PAUSE: Duration = Duration::from_millis(500);
 
-/// Whether this process is root on a host whose systemd has units for `folder`.
-pub(super) fn exist_for(folder: &Path) -> bool {
+/// Whether this process is root on a host whose systemd has units for `directory`.
+pub(super) fn exist_for(directory: &Path) -> bool {
     let has_target = |top: &&str| Path::new(top).join("systemd/system").join(TARGET).exists();
-    folder == Path::new(FOLDER)
+    directory == Path::new(DIRECTORY)
         && rustix::process::geteuid().is_root()
         && Path::new("/run/systemd/system").is_dir()
         && ["/usr/lib", "/lib", "/usr/local/lib", "/etc"]
@@ -57,9 +57,9 @@ fn is_active(role: Role) -> bool {
     call(Command::new("systemctl").args(["is-active", &unit(role)])).is_ok()
 }
 
-/// Fails if a unit runs in `folder`. The units do not take the lock of that folder.
-pub(super) fn check_stopped(folder: &Path) -> Result<(), Failure> {
-    match exist_for(folder) && Role::ALL.into_iter().any(is_active) {
+/// Fails if a unit runs in `directory`. The units do not take the lock of that directory.
+pub(super) fn check_stopped(directory: &Path) -> Result<(), Failure> {
+    match exist_for(directory) && Role::ALL.into_iter().any(is_active) {
         true => Err(Failure::usage(format!(
             "systemd runs this host: stop it first, with 'systemctl stop {TARGET}'"
         ))),

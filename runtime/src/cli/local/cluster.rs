@@ -1,7 +1,7 @@
 //! The processes of a local cluster: their flags, and when they are ready.
 
 use super::ports::Ports;
-use super::{Flags, folder};
+use super::{Flags, directory};
 use crate::cli::supervisor::{Part, READY_PAUSE, Supervisor, WATCH_PAUSE};
 use std::path::Path;
 use tepui_node::cli::{Failure, report};
@@ -26,7 +26,7 @@ impl Cluster<'_> {
         &mut self,
         flags: &Flags,
         ports: &Ports,
-        folder: &Path,
+        directory: &Path,
     ) -> Result<(), Failure> {
         let host = &self.host;
         let list = |with_ids: bool| {
@@ -47,19 +47,19 @@ impl Cluster<'_> {
             ];
             arguments.extend(flags.zk());
             if flags.work_dir.is_none() {
-                // The masters' state goes into the temporary folder too, so that it is deleted at
-                // the end.
-                let state = folder.join("state");
+                // The masters' state goes into the temporary directory too, so that it is deleted
+                // at the end.
+                let state = directory.join("state");
                 arguments.push(format!("--state_dir={}", state.display()));
             }
             if let Some(order) = flags.agent_order {
                 arguments.push(format!("--agent_order={order}"));
             }
-            if let Some(folder) = &flags.webui_dir {
-                arguments.push(format!("--webui_dir={}", folder.display()));
+            if let Some(directory) = &flags.webui_dir {
+                arguments.push(format!("--webui_dir={}", directory.display()));
             }
             let name = format!("master-{}", n + 1);
-            self.spawn(flags, ports, folder, name, &arguments)?;
+            self.spawn(flags, ports, directory, name, &arguments)?;
         }
         for (n, port) in ports.agents.iter().enumerate() {
             let name = format!("agent-{}", n + 1);
@@ -68,8 +68,8 @@ impl Cluster<'_> {
                 format!("--master={masters}"),
                 format!("--port={port}"),
             ];
-            arguments.extend(agent_flags(folder, &name, &flags.resources(n as u16)));
-            self.spawn(flags, ports, folder, name, &arguments)?;
+            arguments.extend(agent_flags(directory, &name, &flags.resources(n as u16)));
+            self.spawn(flags, ports, directory, name, &arguments)?;
         }
         for api in &ports.apis {
             let command = api.kind.command;
@@ -82,7 +82,7 @@ impl Cluster<'_> {
             if let Some(cron) = cron.filter(|_| api.kind != CRON) {
                 arguments.push(format!("--cron={}:{}", self.host, cron.port));
             }
-            self.spawn(flags, ports, folder, command.into(), &arguments)?;
+            self.spawn(flags, ports, directory, command.into(), &arguments)?;
         }
         Ok(())
     }
@@ -91,7 +91,7 @@ impl Cluster<'_> {
         &mut self,
         flags: &Flags,
         ports: &Ports,
-        folder: &Path,
+        directory: &Path,
         name: String,
         arguments: &[String],
     ) -> Result<(), Failure> {
@@ -101,7 +101,7 @@ impl Cluster<'_> {
         let listener =
             listener.map_err(|error| Failure::run(format!("cannot start {name}: {error}")))?;
         if api.is_none() {
-            arguments.push(format!("--work_dir={}", folder.join(&name).display()));
+            arguments.push(format!("--work_dir={}", directory.join(&name).display()));
         }
         arguments.extend([
             format!("--ip={}", flags.ip),
@@ -122,7 +122,7 @@ impl Cluster<'_> {
         &mut self,
         flags: &Flags,
         ports: &Ports,
-        folder: &Path,
+        directory: &Path,
     ) -> Result<(), Failure> {
         loop {
             if let Some(ended) = self.supervisor.ended() {
@@ -137,7 +137,7 @@ impl Cluster<'_> {
                 let mut agents = 0..flags.agents;
                 return agents.try_for_each(|n| {
                     let name = format!("agent-{}", n + 1);
-                    folder::note_resources(folder, &name, &flags.resources(n))
+                    directory::note_resources(directory, &name, &flags.resources(n))
                 });
             }
             tokio::time::sleep(READY_PAUSE).await;
@@ -179,7 +179,7 @@ impl Cluster<'_> {
                 match ended.revive() {
                     Ok(true) => {}
                     Ok(false) => report(format_args!(
-                        "{} ends again and again: it is not started any more",
+                        "{} ends repeatedly: it is not started any more",
                         ended.part.name
                     )),
                     Err(failure) => return failure,
@@ -195,7 +195,7 @@ impl Cluster<'_> {
 }
 
 /// The last flags of the agent `name`.
-fn agent_flags(folder: &Path, name: &str, resources: &str) -> Vec<String> {
+fn agent_flags(directory: &Path, name: &str, resources: &str) -> Vec<String> {
     let mut arguments = vec![
         format!("--resources={resources}"),
         String::from("--kill_on_exit"),
@@ -205,7 +205,7 @@ fn agent_flags(folder: &Path, name: &str, resources: &str) -> Vec<String> {
         // If an agent ends and is not started again, its tasks must end soon too.
         String::from("--recovery_timeout=30secs"),
     ];
-    if folder::has_other_resources(folder, name, resources) {
+    if directory::has_other_resources(directory, name, resources) {
         report(format_args!(
             "{name} has other resources now: it becomes a new agent"
         ));

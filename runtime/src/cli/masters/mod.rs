@@ -99,7 +99,7 @@ enum Command {
         asked: Asked,
     },
     /// Make the first master of a new cluster, when a majority of the old cluster's masters is lost
-    /// for ever. Its work directory is made from a saved registry, or from the work directory of an
+    /// forever. Its work directory is made from a saved registry, or from the work directory of an
     /// old master that is left.
     Rescue {
         /// A file made by `tepui masters save`, or the work directory of a master that is left.
@@ -333,7 +333,7 @@ impl Cluster<'_> {
             Ok(Some(Ok(answer))) => answer,
             _ => Err(Failure::run(format!(
                 "no leader answered within {:?}; the last thing tried: {}. Name the masters that \
-                 run with --master=HOST:PORT,HOST:PORT. If a majority of them is lost for ever, \
+                 run with --master=HOST:PORT,HOST:PORT. If a majority of them is lost forever, \
                  see 'tepui masters rescue --help'",
                 self.asked.timeout,
                 last.lock().why

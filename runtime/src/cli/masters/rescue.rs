@@ -89,7 +89,7 @@ pub(super) fn rescue(from: &Path, to: &Path, master: &Member) -> Result<ExitCode
     let used = fs::read_dir(to).is_ok_and(|mut entries| entries.next().is_some());
     if used {
         return Err(Failure::usage(format!(
-            "--work_dir={} is not empty: name a new folder; nothing is overwritten",
+            "--work_dir={} is not empty: name a new directory; nothing is overwritten",
             to.display()
         )));
     }
@@ -107,11 +107,12 @@ pub(super) fn rescue(from: &Path, to: &Path, master: &Member) -> Result<ExitCode
         .map_err(|error| Failure::run(error.to_string()))?;
     let _lock = WorkDirLock::take(to)?;
     owner::check(to, master.id)?;
-    let folder = to.join("log");
-    fs::create_dir_all(&folder)
-        .map_err(|error| Failure::run(format!("cannot create {}: {error}", folder.display())))?;
-    replaced::write(&folder.join("snapshot"), &replaced::encode(&snapshot)).map_err(disk)?;
-    let (mut wal, _) = Wal::open(&folder, JOURNAL_BYTES, Arc::new(Notify::new())).map_err(disk)?;
+    let directory = to.join("log");
+    fs::create_dir_all(&directory)
+        .map_err(|error| Failure::run(format!("cannot create {}: {error}", directory.display())))?;
+    replaced::write(&directory.join("snapshot"), &replaced::encode(&snapshot)).map_err(disk)?;
+    let (mut wal, _) =
+        Wal::open(&directory, JOURNAL_BYTES, Arc::new(Notify::new())).map_err(disk)?;
     wal.append(WriteSequence(1), &journal, true);
     wal.flush();
     wal.close().map_err(disk)?;
@@ -144,7 +145,7 @@ fn say_how_to_start(master: &Member, to: &Path, rescued: &Rescued) {
     if let Some(key) = rescued.registry.access().key {
         say::line(format_args!(
             "The registry is sealed with cluster-{key:016x}.key. Add --security_dir with that \
-             master's former folder, or with a new one that has the saved cluster-*.key files."
+             master's former directory, or with a new one that has the saved cluster-*.key files."
         ));
     }
 }
@@ -201,19 +202,19 @@ fn read_saved(content: Content, path: &Path) -> Result<Snapshot, Failure> {
 
 /// Reads a master's files without changing them.
 fn read_work_dir(work_dir: &Path) -> Result<Recovered, Failure> {
-    let folder = work_dir.join("log");
-    if !folder.is_dir() {
+    let directory = work_dir.join("log");
+    if !directory.is_dir() {
         return Err(Failure::usage(format!(
-            "{} is not the --work_dir of a master: it has no folder 'log'",
+            "{} is not the --work_dir of a master: it has no directory 'log'",
             work_dir.display()
         )));
     }
     let _lock = WorkDirLock::take_to_read(work_dir)?;
-    let found = peek::read(&folder, JOURNAL_BYTES).map_err(disk)?;
+    let found = peek::read(&directory, JOURNAL_BYTES).map_err(disk)?;
     let mut recovered = records(&found)?;
     let damage = found.damage.or(found.cut.map(|why| (0, why)));
     recovered.damage = damage.map(|(at_bytes, why)| Damage { at_bytes, why });
-    let path = folder.join("snapshot");
+    let path = directory.join("snapshot");
     match replaced::read(&path).map_err(disk)? {
         Content::Missing => {}
         content => recovered.snapshot = Some(read_saved(content, &path)?),

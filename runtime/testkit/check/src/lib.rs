@@ -35,21 +35,21 @@ pub fn skip(reason: impl Display) {
     written.expect("a skip that is not reported would count as a pass");
 }
 
-/// A folder of test data that is not part of the repository: `name` in `TEPUI_SHARED`, or in
-/// `../shared`. Calls [`skip`] and returns `None` if the folder is missing.
+/// A directory of test data that is not part of the repository: `name` in `TEPUI_SHARED`, or in
+/// `../shared`. Calls [`skip`] and returns `None` if the directory is missing.
 #[must_use]
 #[track_caller]
 pub fn shared(name: &str) -> Option<PathBuf> {
     let beside = || workspace().with_file_name("shared");
     let root = env::var_os("TEPUI_SHARED").map_or_else(beside, PathBuf::from);
-    let folder = root.join(name);
-    if !folder.is_dir() {
+    let directory = root.join(name);
+    if !directory.is_dir() {
         skip(format!(
             "needs ../shared/{name}: TEPUI_SHARED can name another place"
         ));
         return None;
     }
-    Some(folder)
+    Some(directory)
 }
 
 /// The lines of a list in `.ci`, without comments and empty lines.
@@ -59,6 +59,8 @@ pub fn entries(list: &str) -> impl Iterator<Item = &str> {
 }
 
 fn workspace() -> &'static Path {
-    let mut folders = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
-    folders.nth(3).expect("this package is three levels deep")
+    let mut directories = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
+    directories
+        .nth(3)
+        .expect("this package is three levels deep")
 }

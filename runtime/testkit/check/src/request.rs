@@ -32,16 +32,16 @@ pub enum Needs {
 }
 
 impl Needs {
-    /// The needs of a test program, by its package's folder in the workspace and by its name.
-    pub fn of(folder: &Path, program: &str) -> Needs {
+    /// The needs of a test program, by its package's directory in the workspace and by its name.
+    pub fn of(directory: &Path, program: &str) -> Needs {
         let is_in = |parent: &str, names: &[&str]| {
-            let below = folder.strip_prefix(parent);
+            let below = directory.strip_prefix(parent);
             below.is_ok_and(|below| names.iter().any(|name| below.starts_with(name)))
         };
-        if !folder.starts_with("runtime") || is_in("runtime", &["commands", "mesos", "page"]) {
+        if !directory.starts_with("runtime") || is_in("runtime", &["commands", "mesos", "page"]) {
             Needs::Nothing
         } else if is_in("runtime/agent", &["docker", "images", "isolation"])
-            || folder == Path::new("runtime") && program == "host"
+            || directory == Path::new("runtime") && program == "host"
         {
             Needs::Root
         } else {
@@ -120,8 +120,8 @@ mod tests {
     }
 
     #[test]
-    fn the_folder_decides_what_a_program_needs() {
-        for (folder, program, needs) in [
+    fn the_directory_decides_what_a_program_needs() {
+        for (directory, program, needs) in [
             ("core/jobs", "host", Needs::Nothing),
             ("runtime/page", "pages", Needs::Nothing),
             ("runtime/agent", "tepui_agent", Needs::Processes),
@@ -129,7 +129,11 @@ mod tests {
             ("runtime", "host", Needs::Root),
             ("runtime/agent/images", "pulls", Needs::Root),
         ] {
-            assert_eq!(Needs::of(Path::new(folder), program), needs, "{folder}");
+            assert_eq!(
+                Needs::of(Path::new(directory), program),
+                needs,
+                "{directory}"
+            );
         }
     }
 }

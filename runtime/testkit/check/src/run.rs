@@ -167,13 +167,13 @@ impl Lane {
     }
 }
 
-/// Runs all tests. `folder` keeps the output of those that fail, and the times for the next run.
+/// Runs all tests. `directory` keeps the output of those that fail, and the times for the next run.
 pub fn all(
     mut tests: Vec<Test>,
     jobs: Option<NonZero<usize>>,
-    folder: &Path,
+    directory: &Path,
 ) -> Result<Vec<Outcome>, String> {
-    let kept = fs::read_to_string(folder.join("times")).unwrap_or_default();
+    let kept = fs::read_to_string(directory.join("times")).unwrap_or_default();
     let kept = kept.lines().filter_map(|line| line.split_once(' '));
     let mut times: BTreeMap<&str, u64> = kept
         .filter_map(|(seconds, name)| Some((name, seconds.parse().ok()?)))
@@ -192,20 +192,20 @@ pub fn all(
     let failed = |error| {
         format!(
             "cannot run tests with output in {}: {error}",
-            folder.display()
+            directory.display()
         )
     };
-    let outcomes = drive(lanes, folder).map_err(failed)?;
+    let outcomes = drive(lanes, directory).map_err(failed)?;
 
     times.extend(outcomes.iter().map(|one| (&*one.name, one.time.as_secs())));
     let slow = times.iter().filter(|(_, seconds)| **seconds > 0);
     let lines = slow.map(|(name, seconds)| format!("{seconds} {name}\n"));
-    fs::write(folder.join("times"), lines.collect::<String>()).map_err(failed)?;
+    fs::write(directory.join("times"), lines.collect::<String>()).map_err(failed)?;
     Ok(outcomes)
 }
 
-fn drive(mut lanes: [Lane; 2], folder: &Path) -> io::Result<Vec<Outcome>> {
-    fs::create_dir_all(folder)?;
+fn drive(mut lanes: [Lane; 2], directory: &Path) -> io::Result<Vec<Outcome>> {
+    fs::create_dir_all(directory)?;
     let total = lanes.iter().map(|lane| lane.waiting.len()).sum();
     println!("Running {total} tests");
     let is_terminal = io::stderr().is_terminal();
@@ -222,7 +222,7 @@ fn drive(mut lanes: [Lane; 2], folder: &Path) -> io::Result<Vec<Outcome>> {
             while let Some(test) = lane.next() {
                 // The process id keeps two runs in one checkout apart.
                 number += 1;
-                let log = folder.join(format!("{}-{number}.log", std::process::id()));
+                let log = directory.join(format!("{}-{number}.log", std::process::id()));
                 lane.started.push(Started::new(test, log)?);
             }
         }

@@ -18,7 +18,7 @@ const COMPILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/compile");
 
 pub struct Package {
     name: String,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 pub struct Workspace {
@@ -29,33 +29,33 @@ pub struct Workspace {
 /// A test program that was built.
 pub struct Program {
     package: String,
-    folder: PathBuf,
+    directory: PathBuf,
     path: PathBuf,
     pub kind: Needs,
     is_unit: bool,
 }
 
 impl Workspace {
-    /// The workspace of the current folder.
+    /// The workspace of the current directory.
     pub fn find() -> Result<Workspace, String> {
         let manifest = output(&mut cargo(
             0,
             "locate-project --workspace --message-format plain",
         ))?;
         let members = output(&mut cargo(0, "tree --workspace --depth 0 --prefix none"))?;
-        // Each line is `name v0.1.0 (folder)`.
+        // Each line is `name v0.1.0 (directory)`.
         let package = |line: &str| {
             let (name, rest) = line.split_once(' ')?;
-            let folder = rest[rest.find("(/")? + 1..].strip_suffix(')')?;
+            let directory = rest[rest.find("(/")? + 1..].strip_suffix(')')?;
             Some(Package {
                 name: name.to_owned(),
-                folder: folder.into(),
+                directory: directory.into(),
             })
         };
         let lines = members.lines().filter(|line| !line.is_empty());
         let packages = lines.map(|line| package(line).ok_or(format!("not a package: {line}")));
         Ok(Workspace {
-            root: folder_of(manifest.trim_end()).to_owned(),
+            root: directory_of(manifest.trim_end()).to_owned(),
             packages: packages.collect::<Result<_, _>>()?,
         })
     }
@@ -87,8 +87,8 @@ impl Workspace {
     }
 
     fn needs(&self, package: &Package, program: &str) -> Needs {
-        let folder = package.folder.strip_prefix(&self.root);
-        Needs::of(folder.unwrap_or(&package.folder), program)
+        let directory = package.directory.strip_prefix(&self.root);
+        Needs::of(directory.unwrap_or(&package.directory), program)
     }
 
     /// Cargo with these words, for these packages.
@@ -124,11 +124,14 @@ impl Workspace {
 
     fn program(&self, message: &str) -> Option<Program> {
         let manifest = text_after(message, r#""manifest_path":""#)?;
-        let folder = folder_of(&manifest);
-        let package = self.packages.iter().find(|known| known.folder == folder)?;
+        let directory = directory_of(&manifest);
+        let package = self
+            .packages
+            .iter()
+            .find(|known| known.directory == directory)?;
         Some(Program {
             package: package.name.clone(),
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             path: text_after(message, r#""executable":""#)?.into(),
             kind: self.needs(package, &text_after(message, r#""name":""#)?),
             is_unit: !message.contains(r#""kind":["test"]"#),
@@ -139,8 +142,8 @@ impl Workspace {
     pub fn doc_tests(&self, packages: &[&Package], request: &Request) -> Vec<Test> {
         let is_wanted = |package: &&&Package| {
             request.includes(self.needs(package, ""))
-                && package.folder.join("src/lib.rs").exists()
-                && has_examples(&package.folder.join("src"))
+                && package.directory.join("src/lib.rs").exists()
+                && has_examples(&package.directory.join("src"))
         };
         let test = |package: &&Package| Test {
             name: format!("{} (documentation)", package.name),
@@ -167,8 +170,8 @@ impl Program {
             let niceness = if is_pure { Test::PURE_NICENESS } else { 0 };
             let mut command = command(niceness, &self.path);
             command.args(["--exact", name, "--nocapture"]);
-            command.current_dir(&self.folder);
-            command.env("CARGO_MANIFEST_DIR", &self.folder);
+            command.current_dir(&self.directory);
+            command.env("CARGO_MANIFEST_DIR", &self.directory);
             tests.push(Test {
                 name: format!("{} {name}", self.package),
                 command,
@@ -179,13 +182,13 @@ impl Program {
         Ok(ignored.len())
     }
 
-    /// A path in the folder of the build, such as `target/debug`.
+    /// A path in the directory of the build, such as `target/debug`.
     pub fn beside(&self, name: &str) -> PathBuf {
-        folder_of(&self.path).with_file_name(name)
+        directory_of(&self.path).with_file_name(name)
     }
 }
 
-fn folder_of<P: AsRef<Path> + ?Sized>(file: &P) -> &Path {
+fn directory_of<P: AsRef<Path> + ?Sized>(file: &P) -> &Path {
     file.as_ref().parent().unwrap_or(Path::new(""))
 }
 
@@ -232,7 +235,8 @@ fn text_after(message: &str, start: &str) -> Option<String> {
     }
 }
 
-/// Whether a source in this folder can have a doc test. What cannot be read counts as having one.
+/// Whether a source in this directory can have a doc test. What cannot be read counts as having
+/// one.
 fn has_examples(path: &Path) -> bool {
     if let Ok(mut entries) = fs::read_dir(path) {
         return entries.any(|entry| entry.map_or(true, |entry| has_examples(&entry.path())));

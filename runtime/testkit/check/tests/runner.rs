@@ -26,7 +26,7 @@ bin = [{ name = 'features', path = 'src/main.rs', test = false }]
 ";
 
 fn sample(name: &str, library: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("runner-{name}"));
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("runner-{name}"));
     let manifest = format!(
         "[workspace]\nmembers = ['features']\n[package]\nname = 'sample'\nedition = '2024'\n\
          [dev-dependencies]\ntepui-check = {{ path = {:?} }}\n",
@@ -40,20 +40,20 @@ fn sample(name: &str, library: &str) -> PathBuf {
         ("features/Cargo.toml", FEATURES),
         ("features/src/main.rs", "compile_error!(\"it was built\");"),
     ] {
-        let path = folder.join(file);
+        let path = directory.join(file);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, text).unwrap();
     }
-    folder
+    directory
 }
 
 /// Checks the exit status and parts of the output.
 #[track_caller]
-fn run(folder: &Path, words: &str, require_all: &str, status: i32, parts: &[&str]) {
+fn run(directory: &Path, words: &str, require_all: &str, status: i32, parts: &[&str]) {
     let ran = Command::new(env!("CARGO_BIN_EXE_tests"))
         .args(words.split_whitespace())
-        .current_dir(folder)
-        .env("CARGO_TARGET_DIR", folder.join("target"))
+        .current_dir(directory)
+        .env("CARGO_TARGET_DIR", directory.join("target"))
         .env("TEPUI_REQUIRE_ALL", require_all)
         .output()
         .unwrap();
@@ -68,7 +68,7 @@ fn run(folder: &Path, words: &str, require_all: &str, status: i32, parts: &[&str
 
 #[test]
 fn failures_and_skips_are_reported_at_the_end() {
-    let folder = sample("mixed", LIBRARY);
+    let directory = sample("mixed", LIBRARY);
     let all = [
         "the cause",
         "sample b_exits: it ended without a result",
@@ -77,21 +77,21 @@ fn failures_and_skips_are_reported_at_the_end() {
         "sudo apt-get install prometheus\n",
         "2 passed, 2 failed, 2 skipped, 1 ignored",
     ];
-    run(&folder, "", "", 1, &all);
+    run(&directory, "", "", 1, &all);
     let skipped = ["0 passed, 0 failed, 2 skipped"];
-    run(&folder, "pure -p sample skips", "", 0, &skipped);
-    // The missing folder is on the list of allowed skips.
+    run(&directory, "pure -p sample skips", "", 0, &skipped);
+    // The missing directory is on the list of allowed skips.
     let required = ["TEPUI_REQUIRE_ALL is set: promtool", "1 failed, 1 skipped"];
-    run(&folder, "skips", "1", 1, &required);
-    run(&folder, "no_such_test", "", 2, &["no test is selected"]);
-    run(&folder, "root", "", 2, &["tests of this kind"]);
-    run(&folder, "-p other", "", 2, &["'other', only sample"]);
+    run(&directory, "skips", "1", 1, &required);
+    run(&directory, "no_such_test", "", 2, &["no test is selected"]);
+    run(&directory, "root", "", 2, &["tests of this kind"]);
+    run(&directory, "-p other", "", 2, &["'other', only sample"]);
 }
 
 #[test]
 fn a_build_that_fails_is_an_error() {
-    let folder = sample("broken", "#[test] fn a() { missing(); }");
-    run(&folder, "", "", 2, &["cannot find function `missing`"]);
+    let directory = sample("broken", "#[test] fn a() { missing(); }");
+    run(&directory, "", "", 2, &["cannot find function `missing`"]);
 }
 
 #[test]

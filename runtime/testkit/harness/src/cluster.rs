@@ -34,8 +34,9 @@ const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Plan {
     /// The binary.
     pub binary: PathBuf,
-    /// The folder that contains all nodes' work directories and logs, and the schedulers' ledgers.
-    pub folder: PathBuf,
+    /// The directory that contains all nodes' work directories and logs, and the schedulers'
+    /// ledgers.
+    pub directory: PathBuf,
     /// How many masters.
     pub masters: usize,
     /// How many agents.
@@ -46,7 +47,7 @@ pub struct Plan {
     pub master_flags: Vec<String>,
     /// More flags for the agents.
     pub agent_flags: Vec<String>,
-    /// How long the certificates of a secure cluster last; `None` for an open cluster.
+    /// How long the certificates of a secure cluster last; `None` for an insecure cluster.
     pub secure: Option<Duration>,
 }
 
@@ -121,7 +122,7 @@ impl Cluster {
         let index = self.nodes.len();
         let name = format!("scheduler-{}", index + 1 - self.agents().end);
         let address = self.network.as_mut().map(Network::add).transpose()?;
-        let ledger = self.plan.folder.join(name);
+        let ledger = self.plan.directory.join(name);
         let mut process = self::command(&self.plan, "measure");
         process.arg("scheduler").args([
             format!("--master={}", self.masters().join(",")),
@@ -294,7 +295,7 @@ impl Cluster {
         self.nodes[index].pid()
     }
 
-    /// A node's name, such as `master-1`. Its folder and its log have this name too.
+    /// A node's name, such as `master-1`. Its directory and its log have this name too.
     #[must_use]
     pub fn name(&self, index: usize) -> &str {
         let name = self.nodes[index].work_dir.file_name();
@@ -389,9 +390,9 @@ fn nodes(plan: &Plan, addresses: &[String]) -> Vec<Node> {
         master.args(&plan.master_flags).args([
             format!("--id={id}"),
             format!("--masters={}", members.join(",")),
-            format!("--state_dir={}", plan.folder.join("state").display()),
+            format!("--state_dir={}", plan.directory.join("state").display()),
         ]);
-        let work_dir = plan.folder.join(format!("master-{id}"));
+        let work_dir = plan.directory.join(format!("master-{id}"));
         nodes.push(Node::daemon(master, address, &work_dir));
     }
     for (id, address) in (1..).zip(agents) {
@@ -402,7 +403,7 @@ fn nodes(plan: &Plan, addresses: &[String]) -> Vec<Node> {
         agent
             .args(["--kill_on_exit", "--task_users=root"])
             .args(&plan.agent_flags);
-        let work_dir = plan.folder.join(format!("agent-{id}"));
+        let work_dir = plan.directory.join(format!("agent-{id}"));
         nodes.push(Node::daemon(agent, address, &work_dir));
     }
     nodes

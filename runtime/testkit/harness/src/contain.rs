@@ -20,8 +20,8 @@ use tokio::signal::unix::{SignalKind, signal};
 /// first one does not have it.
 const STAGE: &str = "TEPUI_FAULTS_STAGE";
 
-/// This environment variable has the folder of [`contain_with_folder`].
-const FOLDER: &str = "TEPUI_FAULTS_FOLDER";
+/// This environment variable has the directory of [`contain_with_directory`].
+const DIRECTORY: &str = "TEPUI_FAULTS_FOLDER";
 
 /// Which process continues.
 #[derive(Debug)]
@@ -42,28 +42,28 @@ pub fn contain() -> io::Result<Contained> {
 }
 
 /// As [`contain`], for a program that handles no signals. The process that does the work gets a
-/// temporary folder, which is removed after the last process has ended, however it ended.
+/// temporary directory, which is removed after the last process has ended, however it ended.
 ///
 /// # Errors
-/// When the host does not allow it, or the folder cannot be created.
-pub fn contain_with_folder() -> io::Result<(Contained, PathBuf)> {
-    if let (Some(_), Some(folder)) = (env::var_os(STAGE), env::var_os(FOLDER)) {
-        let folder = PathBuf::from(folder);
-        return Ok((next_stage(Some(&folder))?, folder));
+/// When the host does not allow it, or the directory cannot be created.
+pub fn contain_with_directory() -> io::Result<(Contained, PathBuf)> {
+    if let (Some(_), Some(directory)) = (env::var_os(STAGE), env::var_os(DIRECTORY)) {
+        let directory = PathBuf::from(directory);
+        return Ok((next_stage(Some(&directory))?, directory));
     }
     let temporary = tempfile::Builder::new().prefix("tepui-").tempdir()?;
-    let folder = temporary.path().canonicalize()?;
-    Ok((next_stage(Some(&folder))?, folder))
+    let directory = temporary.path().canonicalize()?;
+    Ok((next_stage(Some(&directory))?, directory))
 }
 
-fn next_stage(folder: Option<&Path>) -> io::Result<Contained> {
+fn next_stage(directory: Option<&Path>) -> io::Result<Contained> {
     match env::var(STAGE).as_deref() {
         Ok("inside") => Ok(Contained::Go),
         Ok("first") => {
             set_pdeathsig(Signal::SIGKILL)?;
             let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
             mount(Some("proc"), "/proc", Some("proc"), flags, None::<&str>)?;
-            run_and_wait("inside", folder).map(Contained::Over)
+            run_and_wait("inside", directory).map(Contained::Over)
         }
         _ => {
             if !getuid().is_root() {
@@ -72,7 +72,7 @@ fn next_stage(folder: Option<&Path>) -> io::Result<Contained> {
             unshare(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWPID)?;
             let flags = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
             mount(None::<&str>, "/", None::<&str>, flags, None::<&str>)?;
-            run_and_wait("first", folder).map(Contained::Over)
+            run_and_wait("first", directory).map(Contained::Over)
         }
     }
 }
@@ -87,7 +87,7 @@ fn become_root() -> io::Result<()> {
 }
 
 /// Runs this program again as the next stage, and returns its exit code.
-fn run_and_wait(stage: &str, folder: Option<&Path>) -> io::Result<ExitCode> {
+fn run_and_wait(stage: &str, directory: Option<&Path>) -> io::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -99,16 +99,16 @@ fn run_and_wait(stage: &str, folder: Option<&Path>) -> io::Result<ExitCode> {
         let mut ended = signal(SignalKind::child())?;
         let mut command = Command::new("/proc/self/exe");
         let child = command.args(env::args_os().skip(1)).env(STAGE, stage);
-        child.envs(folder.map(|folder| (FOLDER, folder)));
+        child.envs(directory.map(|directory| (DIRECTORY, directory)));
         let child = Pid::from_raw(child.spawn()?.id().cast_signed());
-        // This process must outlive its terminal to remove the folder. The handlers are installed
-        // after the child's start, so that it still inherits what `nohup` has set.
-        let outlive = |kind| folder.map(|_| signal(kind)).transpose();
+        // This process must outlive its terminal to remove the directory. The handlers are
+        // installed after the child's start, so that it still inherits what `nohup` has set.
+        let outlive = |kind| directory.map(|_| signal(kind)).transpose();
         let _handlers = (outlive(SignalKind::hangup())?, outlive(SignalKind::quit())?);
         loop {
             tokio::select! {
                 // A program that handles signals would take a second one for a second Ctrl-C.
-                _ = interrupt.recv() => if folder.is_some() {
+                _ = interrupt.recv() => if directory.is_some() {
                     let _ = kill(child, Signal::SIGINT);
                 },
                 // An error only means that the child has just ended.

@@ -11,12 +11,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// The hosts of a secure cluster. Their folders are apart from the nodes' work directories, so a
-/// node keeps its identity when its disk is emptied.
+/// The hosts of a secure cluster. Their directories are apart from the nodes' work directories, so
+/// a node keeps its identity when its disk is emptied.
 #[derive(Clone, Debug)]
 pub struct Hosts {
     binary: PathBuf,
-    folder: PathBuf,
+    directory: PathBuf,
     /// The address of the first master.
     first: String,
     /// Has the operator's token.
@@ -24,22 +24,22 @@ pub struct Hosts {
 }
 
 impl Hosts {
-    /// Founds a cluster in `folder`, whose first master, the host 0, will listen at `address`, in
-    /// the namespace `at`. `flags` are more flags of `tepui init`.
+    /// Founds a cluster in `directory`, whose first master, the host 0, will listen at `address`,
+    /// in the namespace `at`. `flags` are more flags of `tepui init`.
     pub fn found(
-        (binary, folder): (&Path, &Path),
+        (binary, directory): (&Path, &Path),
         (address, at): (&str, Option<&Namespace>),
         flags: &[String],
     ) -> io::Result<Hosts> {
         let mut hosts = Hosts {
             binary: binary.to_owned(),
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             first: address.to_owned(),
             client: Client::default(),
         };
         let mut init = hosts.command("init", 0, address, true)?;
         run(init.args(flags), at)?;
-        let token = saved_token(folder)?;
+        let token = saved_token(directory)?;
         std::fs::write(hosts.token_file(), &token)?;
         let authority = std::fs::read_to_string(hosts.authority_file())?;
         hosts.client.identity = Identity::tls(&authority, None)?.bearer(&token);
@@ -92,7 +92,7 @@ impl Hosts {
         command.args([name, "--no_start", "--ip", ip]);
         command.arg("--work_dir").arg(self.work_dir(index));
         command
-            .env("XDG_CONFIG_HOME", &self.folder)
+            .env("XDG_CONFIG_HOME", &self.directory)
             .stdin(Stdio::null());
         match is_master {
             // This agent never runs, but its port is checked.
@@ -108,7 +108,7 @@ impl Hosts {
     }
 
     fn work_dir(&self, index: usize) -> PathBuf {
-        self.folder.join(format!("host-{}", index + 1))
+        self.directory.join(format!("host-{}", index + 1))
     }
 
     /// The `--security_dir` of a host.
@@ -120,7 +120,7 @@ impl Hosts {
     /// The file with the operator's token.
     #[must_use]
     pub fn token_file(&self) -> PathBuf {
-        self.folder.join("operator.token")
+        self.directory.join("operator.token")
     }
 
     /// The file with the authority's certificate.

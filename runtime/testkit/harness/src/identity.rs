@@ -169,9 +169,9 @@ impl Write for Socket {
     }
 }
 
-/// The token that `tepui init` has saved while `XDG_CONFIG_HOME` was `folder`.
-pub fn saved_token(folder: &Path) -> io::Result<String> {
-    let text = std::fs::read_to_string(folder.join("tepui/credentials.toml"))?;
+/// The token that `tepui init` has saved while `XDG_CONFIG_HOME` was `directory`.
+pub fn saved_token(directory: &Path) -> io::Result<String> {
+    let text = std::fs::read_to_string(directory.join("tepui/credentials.toml"))?;
     let token = text.split('"').find(|word| word.starts_with("tepui_user_"));
     Ok(token.ok_or(io::ErrorKind::NotFound)?.to_owned())
 }

@@ -76,9 +76,9 @@ pub struct Node {
     pub command: Command,
     /// The network in which it runs; `None` for that of the calling thread.
     pub namespace: Option<Namespace>,
-    /// Its folder, which need not exist.
+    /// Its directory, which need not exist.
     pub work_dir: PathBuf,
-    /// The log of all its processes. At first it is beside the folder.
+    /// The log of all its processes. At first it is beside the directory.
     pub log: PathBuf,
     /// `None` before the start, and after [`Node::kill`] or [`Node::wait`].
     pub running: Option<Running>,

@@ -2,7 +2,7 @@
 //! the processes that attend them, keepers, the agent and Docker Engine.
 //!
 //! Afterwards each task must have ended in one state that fits what happened to it ([`trial`]), and
-//! nothing may be left: no process, mount, control group, network, firewall rule or file.
+//! nothing may be left: no process, mount, cgroup, network, firewall rule or file.
 
 pub mod plan;
 mod scene;
@@ -30,8 +30,8 @@ const PATIENCE: Duration = Duration::from_secs(90);
 pub struct Options {
     /// The binary under test.
     pub binary: PathBuf,
-    /// The folder for the nodes' folders and logs.
-    pub folder: PathBuf,
+    /// The directory for the nodes' directories and logs.
+    pub directory: PathBuf,
     /// The seed of all containers and kills.
     pub seed: u64,
     /// How many containers to run.
@@ -128,7 +128,7 @@ pub fn run(options: &Options) -> Result<Outcome, String> {
 
 impl Run<'_> {
     fn start(options: &Options) -> Result<Run<'_>, String> {
-        let scene = Scene::start(&options.binary, &options.folder)?;
+        let scene = Scene::start(&options.binary, &options.directory)?;
         let (sender, events) = channel();
         // The tasks of the first one outlive the agent's process.
         let subscribe = |(number, checkpoint)| {

@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// The addresses of containers with a network of their own.
 const SUBNET: &str = "10.98.0.";
 
-/// Where the host's plug-ins for networks are.
+/// Where the host's plugins for networks are.
 const PLUGINS: &str = "/usr/lib/cni";
 
 /// The number of the agent in the cluster.
@@ -38,8 +38,8 @@ pub struct Scene {
     pub left_out: Vec<String>,
     cluster: Option<Cluster>,
     engine: Option<Engine>,
-    folder: PathBuf,
-    /// The folder in the host's control groups.
+    directory: PathBuf,
+    /// The directory in the host's cgroups.
     groups: String,
     _registry: Option<Registry>,
 }
@@ -54,11 +54,11 @@ pub fn separate() -> io::Result<()> {
     let flags = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
     mount(None::<&str>, "/", None::<&str>, flags, None::<&str>)?;
     fs::create_dir_all("/var/lib/cni")?;
-    // Files of the host's firewall and of the plug-ins for networks.
-    for folder in ["/run", "/var/lib/cni"] {
+    // Files of the host's firewall and of the plugins for networks.
+    for directory in ["/run", "/var/lib/cni"] {
         mount(
             Some("tmpfs"),
-            folder,
+            directory,
             Some("tmpfs"),
             MsFlags::empty(),
             None::<&str>,
@@ -78,21 +78,21 @@ impl Scene {
     ///
     /// # Errors
     /// When the master or the agent does not start.
-    pub fn start(binary: &Path, folder: &Path) -> Result<Scene, String> {
+    pub fn start(binary: &Path, directory: &Path) -> Result<Scene, String> {
         // The pid would not distinguish runs: each may have a pid namespace of its own.
-        let name = folder.file_name().unwrap_or_default().display();
+        let name = directory.file_name().unwrap_or_default().display();
         let mut scene = Scene {
             allowed: Allowed::default(),
             left_out: Vec::new(),
             cluster: None,
             engine: None,
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             groups: format!("tepui-containers-{name}"),
             _registry: None,
         };
         scene.add_images();
         scene.add_network().map_err(|error| error.to_string())?;
-        let text = |path: &str| folder.join(path).display().to_string();
+        let text = |path: &str| directory.join(path).display().to_string();
         let mut agent_flags = vec![
             // The sandboxes tell what ran. Keep them on a disk that is nearly full, too.
             String::from("--gc_disk_headroom=0"),
@@ -105,7 +105,7 @@ impl Scene {
         }
         let plan = Plan {
             binary: binary.to_owned(),
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             masters: 1,
             agents: 1,
             resources: String::from("cpus:100;mem:100000;disk:100000"),
@@ -127,7 +127,7 @@ impl Scene {
             return;
         }
         let registry = Registry::start();
-        self.allowed.image = Some(push_image(&registry, &self.folder));
+        self.allowed.image = Some(push_image(&registry, &self.directory));
         self._registry = Some(registry);
         match available(&["dockerd"]).then(|| Engine::start(false)) {
             Some(Ok(engine)) => {
@@ -142,8 +142,8 @@ impl Scene {
     }
 
     fn add_network(&mut self) -> io::Result<()> {
-        let folder = self.folder.join("networks");
-        fs::create_dir_all(&folder)?;
+        let directory = self.directory.join("networks");
+        fs::create_dir_all(&directory)?;
         self.allowed.network =
             Path::new(PLUGINS).join("bridge").exists() && available(&["iptables"]);
         if !self.allowed.network {
@@ -156,7 +156,7 @@ impl Scene {
                 {{"type": "bridge", "bridge": "{NETWORK}0", "isGateway": true, "ipMasq": true,
                   "ipam": {{"type": "host-local", "subnet": "{SUBNET}0/24"}}}}]}}"#
         );
-        fs::write(folder.join("kills.conflist"), config)
+        fs::write(directory.join("kills.conflist"), config)
     }
 
     fn cluster(&mut self) -> io::Result<&mut Cluster> {
@@ -213,7 +213,7 @@ impl Scene {
     /// # Errors
     /// When `/proc` cannot be read.
     pub fn kill_keeper(&self) -> io::Result<bool> {
-        strike::kill_keeper(&self.folder.join("run"))
+        strike::kill_keeper(&self.directory.join("run"))
     }
 
     /// Kills Docker Engine, if it runs. It is started again at once. Returns whether it ran.
@@ -236,18 +236,18 @@ impl Scene {
             "agent-1/slaves/{}/frameworks/{framework}/executors/{}/runs",
             trial.agent, trial.executor
         );
-        let runs = fs::read_dir(self.folder.join(executor))
+        let runs = fs::read_dir(self.directory.join(executor))
             .into_iter()
             .flatten()
             .flatten();
-        // The link to the latest one is not a folder.
+        // The link to the latest one is not a directory.
         let runs = runs.filter(|run| run.file_type().is_ok_and(|kind| kind.is_dir()));
         let outputs = runs.filter_map(|run| {
-            let folder = match id == trial.executor {
+            let directory = match id == trial.executor {
                 true => run.path(),
                 false => run.path().join("tasks").join(id),
             };
-            fs::read_to_string(folder.join(file)).ok()
+            fs::read_to_string(directory.join(file)).ok()
         });
         outputs.collect()
     }
@@ -262,30 +262,31 @@ impl Scene {
         self.cluster = None;
         until_nothing(|| self.left_of_cluster())?;
         for hierarchy in below("/sys/fs/cgroup") {
-            // Not every hierarchy has the folder.
+            // Not every hierarchy has the directory.
             let _ = fs::remove_dir(hierarchy.join(&self.groups));
         }
         Ok(())
     }
 
     fn left_of_containers(&self) -> Vec<String> {
-        let agent = self.folder.join("agent-1/meta");
-        let mut folders = Vec::from(["roots", "networks", "docker"].map(|name| agent.join(name)));
-        folders.extend(below(self.folder.join("run")).map(|agent| agent.join("containers")));
-        folders.extend(below("/sys/fs/cgroup").map(|hierarchy| hierarchy.join(&self.groups)));
-        folders.push(Path::new("/var/lib/cni/networks").join(NETWORK));
+        let agent = self.directory.join("agent-1/meta");
+        let mut directories =
+            Vec::from(["roots", "networks", "docker"].map(|name| agent.join(name)));
+        directories.extend(below(self.directory.join("run")).map(|agent| agent.join("containers")));
+        directories.extend(below("/sys/fs/cgroup").map(|hierarchy| hierarchy.join(&self.groups)));
+        directories.push(Path::new("/var/lib/cni/networks").join(NETWORK));
         let is_subject = |path: &PathBuf| {
             let name = path
                 .file_name()
                 .and_then(|name| name.to_str())
                 .unwrap_or_default();
-            // Groups have files of the kernel. Addresses have files of the plug-in.
+            // Groups have files of the kernel. Addresses have files of the plugin.
             match path.starts_with("/sys") {
                 true => path.is_dir(),
                 false => name != "lock" && !name.starts_with("last_reserved"),
             }
         };
-        let found = folders.iter().flat_map(below).filter(is_subject);
+        let found = directories.iter().flat_map(below).filter(is_subject);
         let mut left: Vec<String> = found.map(|path| path.display().to_string()).collect();
         let rules = Command::new("iptables-save")
             .output()
@@ -297,7 +298,7 @@ impl Scene {
                 .filter(|rule| rule.contains(SUBNET))
                 .map(str::to_owned),
         );
-        let processes = processes_with(&self.folder.display().to_string()).unwrap_or_default();
+        let processes = processes_with(&self.directory.display().to_string()).unwrap_or_default();
         let of_container = |line: &str| line.contains("container-helper");
         left.extend(
             processes
@@ -314,17 +315,17 @@ impl Scene {
     }
 
     fn left_of_cluster(&self) -> Vec<String> {
-        let processes = processes_with(&self.folder.display().to_string()).unwrap_or_default();
+        let processes = processes_with(&self.directory.display().to_string()).unwrap_or_default();
         let mut left: Vec<String> = processes.into_iter().map(|(_, line)| line).collect();
-        left.extend(mounts_below(&self.folder).unwrap_or_default());
-        left.extend(below(self.folder.join("run")).map(|path| path.display().to_string()));
+        left.extend(mounts_below(&self.directory).unwrap_or_default());
+        left.extend(below(self.directory.join("run")).map(|path| path.display().to_string()));
         left
     }
 }
 
-/// The files and folders in a folder, which need not exist.
-fn below(folder: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+/// The files and directories in a directory, which need not exist.
+fn below(directory: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.map(|entry| entry.path())
 }
 
@@ -344,14 +345,14 @@ fn until_nothing(look: impl Fn() -> Vec<String>) -> Result<(), String> {
 }
 
 /// Uploads an image with a shell.
-fn push_image(registry: &Registry, folder: &Path) -> String {
-    let programs = folder.join("bin");
+fn push_image(registry: &Registry, directory: &Path) -> String {
+    let programs = directory.join("bin");
     let made = fs::create_dir_all(&programs)
         .and_then(|()| fs::set_permissions(&programs, fs::Permissions::from_mode(0o755)))
         .and_then(|()| fs::copy("/usr/bin/busybox", programs.join("busybox")));
-    made.expect("the folder is new");
+    made.expect("the directory is new");
     for name in ["sh", "sleep", "setsid"] {
-        symlink("busybox", programs.join(name)).expect("the folder is new");
+        symlink("busybox", programs.join(name)).expect("the directory is new");
     }
     let builder = Builder::new();
     builder.insert(&programs, "/bin");

@@ -30,16 +30,16 @@ fn part(pid: u32) -> Option<Victim> {
     })
 }
 
-/// Kills the process that ends the containers of an agent if the agent is gone. `folder` is its
+/// Kills the process that ends the containers of an agent if the agent is gone. `directory` is its
 /// `--runtime_dir`. False if there is none at the moment.
 ///
 /// # Errors
 /// When `/proc` cannot be read.
-pub fn kill_keeper(folder: &Path) -> io::Result<bool> {
+pub fn kill_keeper(directory: &Path) -> io::Result<bool> {
     let keepers = processes_with("keeper")?.into_iter();
     let mut own = keepers.filter(|(pid, line)| {
         let within = fs::read_link(format!("/proc/{pid}/cwd"));
-        line.starts_with("tepui keeper") && within.is_ok_and(|path| path.starts_with(folder))
+        line.starts_with("tepui keeper") && within.is_ok_and(|path| path.starts_with(directory))
     });
     Ok(own.next().is_some_and(|(pid, _)| end(pid)))
 }

@@ -165,19 +165,22 @@ pub fn replay(
     work_dirs: &[PathBuf],
     answers: &mut Vec<String>,
 ) -> Result<(), Failure> {
-    for folder in work_dirs.iter().map(|one| one.join("recording")) {
-        let mut files = std::fs::read_dir(&folder).into_iter().flatten().flatten();
+    for directory in work_dirs.iter().map(|one| one.join("recording")) {
+        let mut files = std::fs::read_dir(&directory)
+            .into_iter()
+            .flatten()
+            .flatten();
         if !files.any(|file| file.path().extension().is_some_and(|end| end == "segment")) {
             continue;
         }
         let output = Command::new(binary)
             .args(["sim", "replay"])
-            .arg(&folder)
+            .arg(&directory)
             .output();
         let output = output.map_err(Failure::harness)?;
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         if !output.status.success() {
-            let seen = format!("{}: {text}", folder.display());
+            let seen = format!("{}: {text}", directory.display());
             return Err(Failure::new(
                 "a flight recording replays identically",
                 &seen,
@@ -193,13 +196,13 @@ pub fn replay(
 ///
 /// # Errors
 /// What is left.
-pub async fn left_behind(folder: &Path) -> Result<(), Failure> {
+pub async fn left_behind(directory: &Path) -> Result<(), Failure> {
     let promise = "nothing is left of a cluster that has ended";
     let start = Instant::now();
     loop {
-        let processes = left::processes_with(&folder.display().to_string());
+        let processes = left::processes_with(&directory.display().to_string());
         let processes = processes.map_err(Failure::harness)?;
-        let mounts = left::mounts_below(folder).map_err(Failure::harness)?;
+        let mounts = left::mounts_below(directory).map_err(Failure::harness)?;
         if processes.is_empty() && mounts.is_empty() {
             return Ok(());
         }

@@ -29,8 +29,8 @@ use work::Work;
 pub struct Options {
     /// The binary under test.
     pub binary: PathBuf,
-    /// The folder for the nodes' folders and logs.
-    pub folder: PathBuf,
+    /// The directory for the nodes' directories and logs.
+    pub directory: PathBuf,
     /// The seed of all faults.
     pub seed: u64,
     /// The number of the first round to run. The faults of a round depend only on the seed and this
@@ -48,7 +48,7 @@ pub struct Options {
     pub services: usize,
     /// How many operators write to the registry at once.
     pub writers: usize,
-    /// How long the certificates of a secure cluster last; `None` for an open cluster.
+    /// How long the certificates of a secure cluster last; `None` for an insecure cluster.
     pub secure: Option<Duration>,
     /// Set this to end the test early, with the results so far.
     pub stop: Arc<AtomicBool>,
@@ -154,7 +154,7 @@ pub async fn run(options: &Options, tell: &mut dyn FnMut(&Seen)) -> Result<Outco
         outcome.failure = checks::replay(&options.binary, &work_dirs, &mut outcome.replays).err();
     }
     if outcome.failure.is_none() {
-        outcome.failure = checks::left_behind(&options.folder).await.err();
+        outcome.failure = checks::left_behind(&options.directory).await.err();
     }
     outcome.seconds = start.elapsed().as_secs_f64();
     Ok(outcome)

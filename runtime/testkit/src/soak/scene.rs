@@ -36,9 +36,9 @@ pub struct Scene {
     /// The nodes with a small disk, which can be filled. The disks must be dropped after the
     /// cluster, which uses them.
     disks: BTreeMap<usize, SmallDisk>,
-    /// The folder in which each task records its runs.
+    /// The directory in which each task records its runs.
     pub runs: PathBuf,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 /// A fault that has begun.
@@ -55,14 +55,14 @@ impl Scene {
     /// # Errors
     /// When the host refuses.
     pub fn start(options: &Options) -> io::Result<Scene> {
-        let (folder, masters) = (options.folder.as_path(), options.masters);
-        let runs = folder.join("runs");
+        let (directory, masters) = (options.directory.as_path(), options.masters);
+        let runs = directory.join("runs");
         for kind in ["services", "jobs"] {
             fs::create_dir_all(runs.join(kind))?;
         }
         let plan = Plan {
             binary: options.binary.clone(),
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             masters,
             agents: options.agents,
             resources: String::from("cpus:8;mem:4096;disk:4096"),
@@ -70,13 +70,13 @@ impl Scene {
             agent_flags: vec![String::from("--recording_size=512MB")],
             secure: options.secure,
         };
-        let disks = small_disks(folder, masters);
+        let disks = small_disks(directory, masters);
         let small_disks = disks.is_ok();
         let disks = disks.unwrap_or_default();
         let (mut cluster, cuts) = match Cluster::start_apart(plan.clone()) {
             Ok(cluster) => (cluster, true),
             // The namespaces exist, so a secure cluster has failed for another reason.
-            Err(error) if folder.join("host-1").exists() => return Err(error),
+            Err(error) if directory.join("host-1").exists() => return Err(error),
             Err(_) => (Cluster::start(plan)?, false),
         };
         let at = runs.display();
@@ -99,7 +99,7 @@ impl Scene {
             },
             disks,
             runs,
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
         })
     }
 
@@ -110,17 +110,17 @@ impl Scene {
     pub fn tasks_left(&self) -> io::Result<Vec<(u32, String)>> {
         let nodes = (0..self.cluster.nodes()).filter_map(|node| self.cluster.pid(node));
         let nodes: Vec<u32> = nodes.collect();
-        let mut found = processes_with(&self.folder.display().to_string())?;
+        let mut found = processes_with(&self.directory.display().to_string())?;
         found.retain(|(pid, _)| !nodes.contains(pid));
         Ok(found)
     }
 
-    /// Copies the content of small disks to a folder that remains after they are unmounted.
+    /// Copies the content of small disks to a directory that remains after they are unmounted.
     pub fn keep_small_disks(&self) {
         for node in self.disks.keys() {
             let kept = format!("{}-disk", self.cluster.name(*node));
             // Errors do not matter: the logs are still available.
-            let _ = disk::copy(&self.cluster.work_dir(*node), &self.folder.join(kept));
+            let _ = disk::copy(&self.cluster.work_dir(*node), &self.directory.join(kept));
         }
     }
 
@@ -184,7 +184,7 @@ impl Scene {
             Way::FullDisk => self.disks[&node].fill()?,
             Way::OlderDisk => {
                 cluster.kill(node)?;
-                let saved = self.folder.join("older");
+                let saved = self.directory.join("older");
                 disk::copy(&cluster.work_dir(node), &saved)?;
                 cluster.restart(node)?;
             }
@@ -230,7 +230,7 @@ impl Scene {
                 }
                 Way::OlderDisk => {
                     cluster.kill(node)?;
-                    let saved = self.folder.join("older");
+                    let saved = self.directory.join("older");
                     disk::restore(&saved, &cluster.work_dir(node))?;
                     fs::remove_dir_all(&saved)?;
                     cluster.restart(node)?;
@@ -243,9 +243,9 @@ impl Scene {
 }
 
 /// Mounts a small disk for one master and for one agent. The others use the host's disk.
-fn small_disks(folder: &Path, masters: usize) -> io::Result<BTreeMap<usize, SmallDisk>> {
-    let master = SmallDisk::mount(&folder.join("master-1"), SMALL_DISK_MIB)?;
-    let agent = SmallDisk::mount(&folder.join("agent-1"), SMALL_DISK_MIB)?;
+fn small_disks(directory: &Path, masters: usize) -> io::Result<BTreeMap<usize, SmallDisk>> {
+    let master = SmallDisk::mount(&directory.join("master-1"), SMALL_DISK_MIB)?;
+    let agent = SmallDisk::mount(&directory.join("agent-1"), SMALL_DISK_MIB)?;
     Ok(BTreeMap::from([(0, master), (masters, agent)]))
 }
 

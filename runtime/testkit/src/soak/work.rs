@@ -161,15 +161,15 @@ impl Work {
                 return Err(Failure::new("a task has one end, and keeps it", wrong));
             }
         }
-        for (launched, folder, whole) in [
+        for (launched, directory, whole) in [
             (&self.services, "services", "run\n"),
             (&self.jobs, "jobs", "run\nend\n"),
         ] {
             for (id, task) in &launched.tasks.all {
-                let wrote = fs::read_to_string(runs.join(folder).join(id)).unwrap_or_default();
+                let wrote = fs::read_to_string(runs.join(directory).join(id)).unwrap_or_default();
                 let fine = match task.end.as_deref() {
                     // A service never finishes.
-                    Some("TASK_FINISHED") => folder == "jobs" && wrote == whole,
+                    Some("TASK_FINISHED") => directory == "jobs" && wrote == whole,
                     // According to the master, the launch was lost. So the task must never have
                     // run, because the scheduler may launch it again.
                     Some("TASK_DROPPED" | "TASK_GONE" | "TASK_LOST" | "TASK_UNKNOWN") => {
@@ -180,7 +180,10 @@ impl Work {
                 };
                 if !fine {
                     let at = &task.agent;
-                    let seen = format!("{folder}/{id} wrote {wrote:?} on {at}: {:?}", task.states);
+                    let seen = format!(
+                        "{directory}/{id} wrote {wrote:?} on {at}: {:?}",
+                        task.states
+                    );
                     let promise = "a task runs once, to its own end, or never";
                     return Err(Failure::new(promise, &seen));
                 }

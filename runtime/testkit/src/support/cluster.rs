@@ -1,6 +1,6 @@
 //! The cluster of a test: masters, agents and schedulers, each a process that the test can kill.
 
-use super::{Folder, Running, free_ports, free_stretch, http_json, tepui, until};
+use super::{Directory, Running, free_ports, free_stretch, http_json, tepui, until};
 use crate::network::{Namespace, Network};
 use crate::node::Node;
 use serde_json::Value;
@@ -11,7 +11,7 @@ use std::process::{Command, Output, Stdio};
 /// How many ports an agent offers, unless the test names its resources.
 const AGENT_PORTS: u16 = 50;
 
-/// A cluster in a folder of its own. The work directories in it are `master`, `master-2`, ..,
+/// A cluster in a directory of its own. The work directories in it are `master`, `master-2`, ..,
 /// `agent`, `agent-2`, .., each with a log beside it. Declare other processes after the cluster, so
 /// that they are dropped first.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub struct Cluster {
     /// If there is one, each node has a namespace, and the test must run in the network's hub.
     pub network: Option<Network>,
     /// Dropped last: it ends the tasks, too.
-    folder: Folder,
+    directory: Directory,
 }
 
 impl Cluster {
@@ -59,7 +59,7 @@ impl Cluster {
             masters: Vec::new(),
             master_flags: Vec::new(),
             network,
-            folder: Folder::new(),
+            directory: Directory::new(),
         };
         for index in 0..masters {
             let (address, namespace) = cluster.add_host();
@@ -289,7 +289,7 @@ impl Cluster {
         let mut command = tepui();
         command.env("TEPUI_MASTER", self.address(master));
         command.env("USER", "ana").env_remove("SUDO_USER");
-        command.env("XDG_CONFIG_HOME", self.folder());
+        command.env("XDG_CONFIG_HOME", self.directory());
         command.args(arguments).output().unwrap()
     }
 
@@ -301,14 +301,14 @@ impl Cluster {
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// The folder with the work directories. A test can keep its own files there too.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    /// The directory with the work directories. A test can keep its own files there too.
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
-    /// A path in [`Cluster::folder`].
+    /// A path in [`Cluster::directory`].
     pub fn path(&self, name: impl AsRef<Path>) -> PathBuf {
-        self.folder().join(name)
+        self.directory().join(name)
     }
 }
 
@@ -336,15 +336,15 @@ pub fn leader_of(instances: &[Node]) -> usize {
     until("an instance leads", || instances.iter().position(leads))
 }
 
-/// Starts `tepui local` with its temporary folder in `folder`, and waits until it is ready. Also
-/// returns the addresses of its masters.
-pub fn local(folder: &Path, masters: u16, flags: &[&str]) -> (Running, Vec<String>) {
+/// Starts `tepui local` with its temporary directory in `directory`, and waits until it is ready.
+/// Also returns the addresses of its masters.
+pub fn local(directory: &Path, masters: u16, flags: &[&str]) -> (Running, Vec<String>) {
     // The agents take the ports that follow those of the masters.
     let first = free_stretch(masters + 8);
     let mut command = tepui();
-    command.arg("local").args(flags).env("TMPDIR", folder);
+    command.arg("local").args(flags).env("TMPDIR", directory);
     command.args([format!("--masters={masters}"), format!("--port={first}")]);
-    let mut running = Running::start(command.stdout(Stdio::piped()), &folder.join("local.log"));
+    let mut running = Running::start(command.stdout(Stdio::piped()), &directory.join("local.log"));
     let mut lines = BufReader::new(running.child.stdout.take().unwrap()).lines();
     let ready = lines.next().expect("it becomes ready").unwrap();
     assert_eq!(ready, format!("ready http://127.0.0.1:{first}"));

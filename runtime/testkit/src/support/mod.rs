@@ -36,7 +36,7 @@ pub fn binary() -> PathBuf {
     std::env::var_os("CARGO_BIN_EXE_tepui").map_or_else(beside, PathBuf::from)
 }
 
-/// The folder that masters and agents of tests use in place of the host's own.
+/// The directory that masters and agents of tests use in place of the host's own.
 pub fn state_dir() -> PathBuf {
     binary().with_file_name("state")
 }
@@ -59,17 +59,17 @@ pub fn tepui() -> Command {
     command
 }
 
-/// A folder for one test. Everything that still runs in it ends with the test.
+/// A directory for one test. Everything that still runs in it ends with the test.
 #[derive(Debug)]
-pub struct Folder(tempfile::TempDir);
+pub struct Directory(tempfile::TempDir);
 
-impl Folder {
-    /// An empty folder. Waits while another test runs [`alone`].
-    #[expect(clippy::new_without_default, reason = "it creates a folder")]
-    pub fn new() -> Folder {
+impl Directory {
+    /// An empty directory. Waits while another test runs [`alone`].
+    #[expect(clippy::new_without_default, reason = "it creates a directory")]
+    pub fn new() -> Directory {
         neighbours::share_host();
         neighbours::reset_signals();
-        Folder(tempfile::tempdir().unwrap())
+        Directory(tempfile::tempdir().unwrap())
     }
 
     /// Its path.
@@ -84,7 +84,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for Directory {
     fn drop(&mut self) {
         kill_processes_with(self.path());
     }

@@ -22,7 +22,8 @@ pub fn is_root() -> bool {
 #[must_use]
 pub fn available(programs: &[&str]) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let has = |name: &str| std::env::split_paths(&path).any(|folder| folder.join(name).is_file());
+    let has =
+        |name: &str| std::env::split_paths(&path).any(|directory| directory.join(name).is_file());
     let missing = programs.iter().find(|name| !has(name));
     if let Some(name) = missing {
         skip(format!("needs the program {name}: .ci/tools installs it"));
@@ -31,12 +32,12 @@ pub fn available(programs: &[&str]) -> bool {
 }
 
 /// A Python that can import `module`, from `TEPUI_ACCEPT_VENV` or from `accept-venv` in the build's
-/// target folder.
+/// target directory.
 pub fn python_with(module: &str) -> Option<Command> {
     let beside = || binary().ancestors().nth(2).unwrap().join("accept-venv");
-    let folder = std::env::var_os("TEPUI_ACCEPT_VENV").map_or_else(beside, PathBuf::from);
+    let directory = std::env::var_os("TEPUI_ACCEPT_VENV").map_or_else(beside, PathBuf::from);
     let python = || {
-        let mut command = Command::new(folder.join("bin/python"));
+        let mut command = Command::new(directory.join("bin/python"));
         command.env("no_proxy", "*").stdin(Stdio::null());
         command
     };

@@ -40,14 +40,14 @@ pub fn free_stretch(count: u16) -> u16 {
     firsts.find_map(claim).expect("a stretch of ports is free")
 }
 
-/// Waits until other tests with a [`Folder`](super::Folder) have ended, and holds new ones back
-/// until the result is dropped. It is for loads that would starve other tests, or be starved by
-/// them. The process may then open as many files as the host allows.
+/// Waits until other tests with a [`Directory`](super::Directory) have ended, and holds new ones
+/// back until the result is dropped. It is for loads that would starve other tests, or be starved
+/// by them. The process may then open as many files as the host allows.
 #[must_use]
 pub fn alone() -> [File; 2] {
     let (_, most) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     setrlimit(Resource::RLIMIT_NOFILE, most, most).unwrap();
-    // A file without a lock, so that the folders of this test do not wait for the test itself.
+    // A file without a lock, so that the directories of this test do not wait for the test itself.
     SHARE.set(File::open("/dev/null").ok());
     lock(File::try_lock)
 }
@@ -63,7 +63,8 @@ pub(super) fn share_host() {
 }
 
 /// Locks the gate, so that later tests cannot overtake this one, and then the host. All test
-/// programs of a build are in one folder, so that folder and its parent serve as the two locks.
+/// programs of a build are in one directory, so that directory and its parent serve as the two
+/// locks.
 fn lock(take_host: fn(&File) -> Result<(), TryLockError>) -> [File; 2] {
     let (program, start) = (std::env::current_exe().unwrap(), Instant::now());
     [(1, File::try_lock as fn(&File) -> _), (2, take_host)].map(|(up, take)| {
@@ -111,7 +112,7 @@ fn signal_set(process: &str, name: &str) -> u64 {
 mod tests {
     use super::*;
     use crate::support::needs::again;
-    use crate::support::{Folder, Running};
+    use crate::support::{Directory, Running};
     use std::process::Command;
     use std::sync::mpsc::channel;
 
@@ -126,8 +127,8 @@ mod tests {
         ) {
             assert_eq!(signal_set("self", "SigIgn:") & HUP_INT_QUIT, HUP_INT_QUIT);
             SigSet::from(Signal::SIGTERM).thread_block().unwrap();
-            let folder = Folder::new();
-            let log = folder.path().join("log");
+            let directory = Directory::new();
+            let log = directory.path().join("log");
             let sleep = Running::start(Command::new("sleep").arg("100"), &log);
             let pid = sleep.child.id().to_string();
             assert_eq!(signal_set(&pid, "SigIgn:") & HUP_INT_QUIT, 0);
@@ -138,12 +139,12 @@ mod tests {
     }
 
     #[test]
-    fn no_folder_is_created_while_another_test_is_alone() {
+    fn no_directory_is_created_while_another_test_is_alone() {
         let (locks, (other, steps)) = (alone(), channel());
-        let _own = Folder::new();
+        let _own = Directory::new();
         let other = std::thread::spawn(move || {
             other.send("started").unwrap();
-            drop(Folder::new());
+            drop(Directory::new());
             other.send("created").unwrap();
         });
         assert_eq!(steps.recv(), Ok("started"));

@@ -1,6 +1,6 @@
 //! A secure cluster of a test, made by real `tepui init` and `tepui join`.
 
-use super::{Folder, Running, free_ports, free_stretch, processes_with, tepui, until};
+use super::{Directory, Running, free_ports, free_stretch, processes_with, tepui, until};
 use crate::identity::Identity;
 use crate::network::Network;
 use crate::node::Node;
@@ -113,7 +113,7 @@ pub struct SecureCluster {
     /// If there is one, each host has a namespace, and the test must run in the network's hub.
     pub network: Option<Network>,
     /// Dropped last: it ends the tasks, too.
-    folder: Folder,
+    directory: Directory,
 }
 
 impl SecureCluster {
@@ -130,7 +130,7 @@ impl SecureCluster {
             hosts: Vec::new(),
             token: String::new(),
             network,
-            folder: Folder::new(),
+            directory: Directory::new(),
         }
     }
 
@@ -139,7 +139,7 @@ impl SecureCluster {
         let index = self.add_host();
         self.launch(index, &self.arguments(index, &["init"], flags));
         self.hosts[index].until_ready();
-        self.token = crate::identity::saved_token(self.folder()).unwrap();
+        self.token = crate::identity::saved_token(self.directory()).unwrap();
     }
 
     /// Runs `tepui join` on a new host, as `agent` or `master`, and waits until it is ready.
@@ -158,7 +158,7 @@ impl SecureCluster {
         index
     }
 
-    /// Chooses the addresses and the folder of a new host, and returns its index.
+    /// Chooses the addresses and the directory of a new host, and returns its index.
     pub fn add_host(&mut self) -> usize {
         let index = self.hosts.len();
         let (ip, ports) = match &mut self.network {
@@ -322,7 +322,7 @@ impl SecureCluster {
     /// The binary, with the operator's saved credential and context.
     pub fn command(&self) -> Command {
         let mut command = tepui();
-        command.env("XDG_CONFIG_HOME", self.folder());
+        command.env("XDG_CONFIG_HOME", self.directory());
         command.env("USER", "ana").env_remove("SUDO_USER");
         command.env_remove("TEPUI_TASK_USERS");
         command
@@ -341,14 +341,14 @@ impl SecureCluster {
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// The folder with the hosts' work directories, and with the operator's settings in `tepui`.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    /// The directory with the hosts' work directories, and with the operator's settings in `tepui`.
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
-    /// A path in [`SecureCluster::folder`].
+    /// A path in [`SecureCluster::directory`].
     pub fn path(&self, name: impl AsRef<Path>) -> PathBuf {
-        self.folder().join(name)
+        self.directory().join(name)
     }
 }
 

@@ -15,7 +15,7 @@ use tepui_check::skip;
 
 const SCRIPT: &str = include_str!("host.sh");
 
-/// The hierarchies of control groups that systemd uses.
+/// The hierarchies of cgroups that systemd uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layout {
     /// Version 2.
@@ -33,7 +33,7 @@ pub struct SystemdHost {
     script: Child,
     /// Starts the script.
     command: Command,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl SystemdHost {
@@ -55,13 +55,13 @@ impl SystemdHost {
             skip("needs root and /sys/fs/cgroup/systemd");
             return None;
         }
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name: &str| folder.path().join(name);
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
         fs::write(path("host.sh"), SCRIPT).unwrap();
         let log = File::create(path("log")).unwrap();
         let mut command = Command::new("sh");
         let script = command
-            .args([&path("host.sh"), &root, folder.path()])
+            .args([&path("host.sh"), &root, directory.path()])
             .args([name, &format!("{layout:?}").to_lowercase()])
             // Ctrl-C ends this program, but not the script, which removes what the host has left.
             .process_group(0)
@@ -73,7 +73,7 @@ impl SystemdHost {
         let mut host = SystemdHost {
             script,
             command,
-            folder,
+            directory,
         };
         host.until_booted();
         Some(host)
@@ -81,9 +81,9 @@ impl SystemdHost {
 
     fn until_booted(&mut self) {
         until("systemd runs", || {
-            let log = || fs::read_to_string(self.folder.path().join("log")).unwrap();
+            let log = || fs::read_to_string(self.directory.path().join("log")).unwrap();
             assert!(self.script.try_wait().unwrap().is_none(), "{}", log());
-            self.folder.path().join("enter").exists().then_some(())
+            self.directory.path().join("enter").exists().then_some(())
         });
         self.run("systemctl is-system-running --wait || { systemctl --failed; false; }");
     }
@@ -92,7 +92,7 @@ impl SystemdHost {
     /// the calling thread.
     pub fn reboot(&mut self) {
         // The shutdown stops all processes of the host, so `enter` could hang.
-        let pid = fs::read_to_string(self.folder.path().join("pid")).unwrap();
+        let pid = fs::read_to_string(self.directory.path().join("pid")).unwrap();
         let mut power_off = Command::new("sh");
         power_off.args(["-c", &format!("kill -s RTMIN+4 {pid}")]);
         assert!(power_off.status().unwrap().success());
@@ -108,7 +108,7 @@ impl SystemdHost {
     #[must_use]
     pub fn shell(&self, lines: &str) -> Command {
         let mut command = Command::new("sh");
-        command.arg(self.folder.path().join("enter"));
+        command.arg(self.directory.path().join("enter"));
         command.args(["sh", "-ec", lines]).stdin(Stdio::null());
         command
     }
@@ -121,7 +121,7 @@ impl SystemdHost {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// Writes a file on the host, and creates its folder.
+    /// Writes a file on the host, and creates its directory.
     pub fn write(&self, path: &str, text: &str) {
         let mut command = self.shell(&format!("install -D -m 644 /dev/stdin '{path}'"));
         let mut child = command.stdin(Stdio::piped()).spawn().unwrap();

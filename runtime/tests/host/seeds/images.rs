@@ -23,7 +23,7 @@ const SERVERS: [(&str, &str); 3] = [
     ),
 ];
 
-/// Uploads all images. `seeds` is the folder of the definitions.
+/// Uploads all images. `seeds` is the directory of the definitions.
 pub fn push(registry: &Registry, seeds: &Path) {
     let builder = Builder::new();
     builder

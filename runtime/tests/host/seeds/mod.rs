@@ -79,10 +79,10 @@ fn definitions_that_users_post_first_run() {
     let read = |name: String| fs::read_to_string(seeds.join(name)).unwrap();
     let registry = Registry::start();
     images::push(&registry, &seeds);
-    let folder = tempfile::tempdir().unwrap();
-    let files = FileServer::start(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let files = FileServer::start(directory.path());
     let engine = Engine::start(true).unwrap();
-    let host = start_agent(&engine, folder.path());
+    let host = start_agent(&engine, directory.path());
     let mut framework = host.framework(true);
     let offer = framework.offer();
     let mut place = Place::of(&offer);
@@ -206,23 +206,23 @@ exec busybox httpd -f -p "${4#--httpPort=}" -h .
 "#;
 
 impl FileServer {
-    fn start(folder: &Path) -> FileServer {
-        let files: PathBuf = folder.join("files");
+    fn start(directory: &Path) -> FileServer {
+        let files: PathBuf = directory.join("files");
         fs::create_dir_all(files.join("jenkins-on-mesos")).unwrap();
         fs::write(files.join("jenkins-on-mesos/jenkins.war"), "").unwrap();
-        let archive = folder.join("files/jenkins-on-mesos.tgz");
+        let archive = directory.join("files/jenkins-on-mesos.tgz");
         let (archive, of) = (archive.to_str().unwrap(), files.to_str().unwrap());
         run("tar", &["-czf", archive, "-C", of, "jenkins-on-mesos"]);
-        let java = folder.join("java");
+        let java = directory.join("java");
         fs::write(&java, JAVA).unwrap();
         run(
             "chmod",
-            &["755", java.to_str().unwrap(), folder.to_str().unwrap()],
+            &["755", java.to_str().unwrap(), directory.to_str().unwrap()],
         );
         let port = free_ports(1)[0];
         let mut server = Command::new("busybox");
         server.args(["httpd", "-f", "-p", &format!("127.0.0.1:{port}"), "-h", of]);
-        let process = Running::start(server.stdin(Stdio::null()), &folder.join("server.log"));
+        let process = Running::start(server.stdin(Stdio::null()), &directory.join("server.log"));
         until("the files are served", || {
             http_get(&format!("127.0.0.1:{port}"), "/jenkins-on-mesos.tgz")
         });

@@ -77,7 +77,7 @@ fn server() -> (u16, Arc<AtomicU16>) {
 fn a_task_whose_health_check_fails_is_killed() {
     let cluster = super::start();
     let mut framework = super::subscribe(&cluster);
-    let flag = cluster.folder().join("well");
+    let flag = cluster.directory().join("well");
     fs::write(&flag, "").unwrap();
     let line = format!("test -e {}", flag.display());
     let mut runner = task("t", "sleep 1000", &little());
@@ -132,7 +132,7 @@ fn checks_tell_what_they_see() {
     let cluster = super::start();
     let mut framework = super::subscribe(&cluster);
     let (port, _) = server();
-    let flag = cluster.folder().join("code");
+    let flag = cluster.directory().join("code");
     fs::write(&flag, "7").unwrap();
     let line = format!("exit $(cat {})", flag.display());
     let mut runner = task("c", "sleep 1000", &little());
@@ -180,7 +180,7 @@ fn a_group_ends_with_its_first_failure_and_knows_its_health() {
     let cluster = super::start();
     let mut framework = super::subscribe(&cluster);
     let executor = default_executor("default");
-    let flag = cluster.folder().join("fail");
+    let flag = cluster.directory().join("fail");
     let line = format!(
         "while [ ! -e {} ]; do sleep 0.05; done; exit 3",
         flag.display()
@@ -214,7 +214,7 @@ fn a_group_ends_with_its_first_failure_and_knows_its_health() {
 fn a_kill_policy_says_how_long_a_task_may_take() {
     let cluster = super::start();
     let mut framework = super::subscribe(&cluster);
-    let deaf = cluster.folder().join("deaf");
+    let deaf = cluster.directory().join("deaf");
     let stubborn = format!(
         "trap '' TERM; touch {}; while true; do sleep 0.05; done",
         deaf.display()

@@ -92,7 +92,7 @@ fn files(sandbox: &str) -> Vec<Step> {
         json!({ "type": "READ_FILE", "read_file": part })
     };
     let stdout = format!("{sandbox}/stdout");
-    let folder = "Cannot read a directory.";
+    let directory = "Cannot read a directory.";
     vec![
         step("a sandbox", &list(sandbox).to_string(), 200, &["/stdout"]),
         step("not there", &list("/nosuch").to_string(), 404, &[]),
@@ -121,7 +121,12 @@ fn files(sandbox: &str) -> Vec<Step> {
             200,
             &["size"],
         ),
-        step("a folder", &read(sandbox, 0).to_string(), 400, &[folder]),
+        step(
+            "a directory",
+            &read(sandbox, 0).to_string(),
+            400,
+            &[directory],
+        ),
         step("not there", &read("/nosuch", 0).to_string(), 404, &[]),
         step(
             "without its part",

@@ -14,7 +14,8 @@ fn library() -> PathBuf {
     binary().with_file_name("deps").join("libmesos.so")
 }
 
-/// A file or folder that `installer` puts among the tools. If it is missing, the test is skipped.
+/// A file or directory that `installer` puts among the tools. If it is missing, the test is
+/// skipped.
 fn tool(name: &str, installer: &str) -> Option<PathBuf> {
     let beside = || binary().ancestors().nth(2).unwrap().join("tools");
     let tools = std::env::var_os("TEPUI_TOOLS").map_or_else(beside, PathBuf::from);
@@ -26,7 +27,7 @@ fn tool(name: &str, installer: &str) -> Option<PathBuf> {
     Some(path)
 }
 
-/// Spark's home folder, which has Mesos' Java binding in `jars`.
+/// Spark's home directory, which has Mesos' Java binding in `jars`.
 fn spark_home() -> Option<PathBuf> {
     tool("spark/home", ".ci/tools")
 }

@@ -15,7 +15,7 @@ use tepui_testkit::http::Response;
 
 /// All captures of agents, and what was found.
 struct Comparison {
-    folder: PathBuf,
+    directory: PathBuf,
     used: BTreeSet<usize>,
     unlisted: Vec<String>,
     compared: usize,
@@ -54,7 +54,7 @@ impl Comparison {
     }
 
     fn one(&mut self, cluster: &Cluster, name: &str) {
-        if let Some(capture) = Capture::read(&self.folder, name) {
+        if let Some(capture) = Capture::read(&self.directory, name) {
             let answer = ask(cluster.agent(), &capture.request);
             self.compare(&capture, &answer);
         }
@@ -62,7 +62,7 @@ impl Comparison {
 
     /// Sends a captured request to the master, with the id of our agent.
     fn replay(&self, cluster: &Cluster, name: &str) {
-        let capture = Capture::read(&self.folder, name).expect("a capture is missing");
+        let capture = Capture::read(&self.directory, name).expect("a capture is missing");
         let slaves = http_json(cluster.master(), "/slaves").unwrap();
         let id = slaves["slaves"][0]["id"].as_str().unwrap();
         let mut request = capture.request;
@@ -146,8 +146,8 @@ fn run_commands(cluster: &Cluster) -> Framework {
     framework.until("runner", "TASK_RUNNING");
     until("it has said something", || {
         let state = http_json(cluster.agent(), "/state")?;
-        let folder = &state["frameworks"][0]["executors"][0]["directory"];
-        let written = fs::read_to_string(Path::new(folder.as_str()?).join("stdout"));
+        let directory = &state["frameworks"][0]["executors"][0]["directory"];
+        let written = fs::read_to_string(Path::new(directory.as_str()?).join("stdout"));
         written.ok().filter(|text| !text.is_empty())
     });
     framework
@@ -173,7 +173,7 @@ fn commands(comparison: &mut Comparison) {
     let cluster = super::start(&[]);
     let _framework = run_commands(&cluster);
     let sandbox = super::sandbox(&cluster);
-    let mut captures = captures(&comparison.folder);
+    let mut captures = captures(&comparison.directory);
     let of_agent = |name: &str| name.starts_with("agent.") || name.starts_with("err.agent");
     captures.retain(|capture| of_agent(&capture.name));
     for capture in &captures {
@@ -300,11 +300,11 @@ fn reservations(comparison: &mut Comparison) {
 
 #[test]
 fn agents_answer_in_the_shape_of_mesos_own() {
-    let Some(folder) = shared("golden") else {
+    let Some(directory) = shared("golden") else {
         return;
     };
     let mut comparison = Comparison {
-        folder,
+        directory,
         used: BTreeSet::new(),
         unlisted: Vec::new(),
         compared: 0,

@@ -33,7 +33,7 @@ const PAGES: [&str; 14] = [
 
 /// All captures of masters, and what was found.
 pub struct Comparison {
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     used: BTreeSet<usize>,
     unlisted: Vec<String>,
     pub compared: BTreeSet<String>,
@@ -58,7 +58,7 @@ impl Comparison {
     fn scene(&mut self, cluster: &Cluster, scene: &str) {
         for page in PAGES {
             let name = format!("ext.{scene}.master.{page}");
-            if let Some(capture) = Capture::read(&self.folder, &name) {
+            if let Some(capture) = Capture::read(&self.directory, &name) {
                 self.compare(&capture, &ask(cluster.master(), &capture.request));
             }
         }
@@ -67,7 +67,7 @@ impl Comparison {
     /// Sends a captured request to the master, with the id of our agent.
     fn replay(&mut self, cluster: &Cluster, name: &str) {
         let name = format!("ext.op.{name}");
-        let mut capture = Capture::read(&self.folder, &name).expect("a capture is missing");
+        let mut capture = Capture::read(&self.directory, &name).expect("a capture is missing");
         let body = String::from_utf8(capture.request.body).unwrap();
         let at = body.find("-S0").expect("it names an agent") - 36;
         let (theirs, ours) = (&body[at..at + 39], cluster.agent_id());
@@ -82,7 +82,7 @@ impl Comparison {
 
     /// Captures of masters, and of sessions, that were not compared although no reason is listed.
     fn forgotten(&self) -> Vec<String> {
-        let files = fs::read_dir(&self.folder).unwrap().flatten();
+        let files = fs::read_dir(&self.directory).unwrap().flatten();
         let names = files.filter_map(|file| file.file_name().into_string().ok());
         let captures = names.filter_map(|name| {
             let ends = [".meta.json", ".raw", ".out"];
@@ -187,7 +187,7 @@ fn commands(comparison: &mut Comparison) {
         "filters": { "refuse_seconds": 1000 },
     });
     assert_eq!(framework.call("DECLINE", decline), 202);
-    let mut captures = captures(&comparison.folder);
+    let mut captures = captures(&comparison.directory);
     captures.retain(|capture| !is_of_agent(&capture.name));
     for capture in &captures {
         comparison.compare(capture, &ask(cluster.master(), &capture.request));
@@ -258,7 +258,7 @@ fn groups(comparison: &mut Comparison) {
     comparison.scene(&cluster, "taskgroup");
     // The scene was captured before the agent had reacted. A long grace period preserves that state
     // here.
-    let mut capture = Capture::read(&comparison.folder, "ext.op.DRAIN_AGENT").unwrap();
+    let mut capture = Capture::read(&comparison.directory, "ext.op.DRAIN_AGENT").unwrap();
     let call = json!({
         "type": "DRAIN_AGENT",
         "drain_agent": {
@@ -293,7 +293,7 @@ fn losses(comparison: &mut Comparison) {
         (state["unreachable_slaves"] == 1.0).then_some(())
     });
     comparison.scene(&cluster, "agent_unreachable");
-    let mut capture = Capture::read(&comparison.folder, "ext.op.MARK_GONE").unwrap();
+    let mut capture = Capture::read(&comparison.directory, "ext.op.MARK_GONE").unwrap();
     let call = json!({
         "type": "MARK_AGENT_GONE",
         "mark_agent_gone": { "agent_id": { "value": id } },
@@ -308,11 +308,11 @@ fn losses(comparison: &mut Comparison) {
 
 #[test]
 fn masters_answer_in_the_shape_of_mesos_own() {
-    let Some(folder) = shared("golden") else {
+    let Some(directory) = shared("golden") else {
         return;
     };
     let mut comparison = Comparison {
-        folder,
+        directory,
         used: BTreeSet::new(),
         unlisted: Vec::new(),
         compared: BTreeSet::new(),

@@ -34,8 +34,8 @@ struct Capture {
 }
 
 impl Capture {
-    fn read(folder: &Path, name: &str) -> Option<Capture> {
-        let text = fs::read_to_string(folder.join(format!("{name}.meta.json"))).ok()?;
+    fn read(directory: &Path, name: &str) -> Option<Capture> {
+        let text = fs::read_to_string(directory.join(format!("{name}.meta.json"))).ok()?;
         let meta: Value = serde_json::from_str(&text).unwrap();
         let asked = &meta["request"];
         let header = |name: &str| {
@@ -43,7 +43,7 @@ impl Capture {
             let mut found = headers.filter(|pair| pair[0] == name);
             Some(found.next()?[1].as_str()?.to_owned())
         };
-        let file = folder.join(format!("{name}.json"));
+        let file = directory.join(format!("{name}.json"));
         let body = fs::read_to_string(file).ok();
         let headers = asked["headers"].as_object().into_iter().flatten();
         Some(Capture {
@@ -172,13 +172,13 @@ fn compare(capture: &Capture, ours: &Response) -> BTreeSet<(Kind, String)> {
     found
 }
 
-fn captures(folder: &Path) -> Vec<Capture> {
-    let index = fs::read_to_string(folder.join("INDEX.http.json")).unwrap();
+fn captures(directory: &Path) -> Vec<Capture> {
+    let index = fs::read_to_string(directory.join("INDEX.http.json")).unwrap();
     let index: Vec<Value> = serde_json::from_str(&index).unwrap();
     let names = index.iter().map(|entry| entry[0].as_str().unwrap());
-    // Some names of the index have no file in the folder.
+    // Some names of the index have no file in the directory.
     names
-        .filter_map(|name| Capture::read(folder, name))
+        .filter_map(|name| Capture::read(directory, name))
         .collect()
 }
 

@@ -70,7 +70,7 @@ impl Stream {
 
 /// The events of a captured stream: records in chunks, after the head of a response.
 fn captured(comparison: &Comparison, name: &str) -> Vec<Value> {
-    let bytes = fs::read(comparison.folder.join(format!("{name}.raw"))).unwrap();
+    let bytes = fs::read(comparison.directory.join(format!("{name}.raw"))).unwrap();
     let head = bytes.windows(4).position(|four| four == b"\r\n\r\n");
     let mut rest = &bytes[head.map_or(0, |at| at + 4)..];
     std::iter::from_fn(|| event(&mut rest)).collect()
@@ -241,7 +241,7 @@ pub fn of_schedulers(comparison: &mut Comparison) {
     // Suppress the offers of this framework, so that the compared framework receives all offers.
     let runner = run_commands(&cluster);
     assert_eq!(runner.call("SUPPRESS", Value::Null), 202);
-    let file = comparison.folder.join("scheduler.calls.json");
+    let file = comparison.directory.join("scheduler.calls.json");
     let calls: Vec<Value> = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
     let mut first = subscribe(&cluster, None);
     let subscribed = first.until("SUBSCRIBED", |event| event["type"] == "SUBSCRIBED");

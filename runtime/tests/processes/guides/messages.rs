@@ -1,6 +1,6 @@
 //! Messages advise only flags that `--help` lists.
 
-use crate::support::{Folder, tepui};
+use crate::support::{Directory, tepui};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -46,8 +46,8 @@ fn search(path: &Path, listed: &BTreeSet<String>, unknown: &mut Vec<String>) {
 
 #[test]
 fn every_flag_that_a_message_names_is_in_the_manual() {
-    let folder = Folder::new();
-    let manual = folder.path().join("manual");
+    let directory = Directory::new();
+    let manual = directory.path().join("manual");
     assert!(tepui().arg("man").arg(&manual).status().unwrap().success());
     let mut listed = BTreeSet::new();
     for page in fs::read_dir(manual).unwrap() {

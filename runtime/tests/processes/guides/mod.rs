@@ -1,6 +1,6 @@
 //! Runs the guides as their readers do.
 //!
-//! In `docs/tutorial.md`, each `sh` block is a script. All of them run in order, in one folder.
+//! In `docs/tutorial.md`, each `sh` block is a script. All of them run in order, in one directory.
 //! - A script that begins with [`STAYS`] keeps running beside those after it.
 //! - A `text` block directly below a script shows its output. The test repeats the script until it
 //!   succeeds and its output has the same words, because a reader who looks too early looks again.
@@ -10,7 +10,7 @@ mod messages;
 mod recipes;
 
 use crate::support::needs::available;
-use crate::support::{Folder, Running, tepui, until};
+use crate::support::{Directory, Running, tepui, until};
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
 use std::net::TcpListener;
@@ -61,17 +61,17 @@ fn the_tutorial_runs_as_it_is_written() {
     if !available(&["python3", "curl", "ss"]) {
         return;
     }
-    let folder = Folder::new();
+    let directory = Directory::new();
     let guide = with_own_addresses(TUTORIAL);
 
     let mut running = Vec::new();
     for (place, (script, expected)) in scripts(&guide).into_iter().enumerate() {
-        let file = folder.path().join(format!("{place}.sh"));
-        let log = folder.path().join(format!("{place}.log"));
+        let file = directory.path().join(format!("{place}.sh"));
+        let log = directory.path().join(format!("{place}.log"));
         fs::write(&file, script).unwrap();
         let start = || {
             let _ = fs::remove_file(&log);
-            Running::start(&mut shell(folder.path(), &file, &log), &log)
+            Running::start(&mut shell(directory.path(), &file, &log), &log)
         };
         let stays = script.starts_with(STAYS);
         if stays {
@@ -117,7 +117,7 @@ fn commands_and_flags_in_the_guides_exist() {
 }
 
 /// Runs a script of a guide, with its output in `log`.
-fn shell(folder: &Path, file: &Path, log: &Path) -> Command {
+fn shell(directory: &Path, file: &Path, log: &Path) -> Command {
     let binary = Path::new(env!("CARGO_BIN_EXE_tepui")).parent().unwrap();
     let path = std::env::var("PATH").unwrap();
     let output = OpenOptions::new().create(true).append(true).open(log);
@@ -125,12 +125,12 @@ fn shell(folder: &Path, file: &Path, log: &Path) -> Command {
     command
         .arg("-e")
         .arg(file)
-        .current_dir(folder)
+        .current_dir(directory)
         .env_clear()
         .env("PATH", format!("{}:{path}", binary.display()))
-        .env("HOME", folder)
-        .env("TMPDIR", folder)
-        .env("TEPUI_STATE_DIR", folder.join("state"))
+        .env("HOME", directory)
+        .env("TMPDIR", directory)
+        .env("TEPUI_STATE_DIR", directory.join("state"))
         .env("TEPUI_GC_DISK_HEADROOM", "0")
         .stdin(Stdio::null())
         .stdout(output.unwrap());

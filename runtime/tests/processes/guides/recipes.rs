@@ -1,7 +1,7 @@
 //! Every way of installing gives a new cluster the settings that `tepui init` writes.
 
 use crate::support::needs::available;
-use crate::support::{Folder, free_ports, tepui};
+use crate::support::{Directory, free_ports, tepui};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -89,8 +89,8 @@ fn each_recipe_runs_init_or_has_a_test_of_its_own() {
 
 #[test]
 fn compose_and_the_example_for_the_image_keep_volumes_as_init_does() {
-    let folder = Folder::new();
-    let settings = init(&folder.path().join("node"));
+    let directory = Directory::new();
+    let settings = init(&directory.path().join("node"));
     for (file, start) in [
         ("image/compose.yaml", "    command: service "),
         ("README.md", "docker run --network=host IMAGE service "),
@@ -112,8 +112,8 @@ fn ansible_keeps_the_settings_of_init_and_adds_none_to_an_older_host() {
     if !available(&["ansible-playbook"]) {
         return;
     }
-    let folder = Folder::new();
-    let path = |name: &str| folder.path().join(name);
+    let directory = Directory::new();
+    let path = |name: &str| directory.path().join(name);
     let expected = init(&path("new"));
     fs::create_dir(path("old")).unwrap();
     let old = "ip = \"127.0.0.1\"\n\n[service]\nmesos_role = \"services\"\n";
@@ -131,8 +131,10 @@ fn ansible_keeps_the_settings_of_init_and_adds_none_to_an_older_host() {
     ansible.args(["--connection=local", "--inventory=inventory", "site.yml"]);
     ansible.arg(format!("--extra-vars={variables}"));
     ansible.env("ANSIBLE_ROLES_PATH", deploy().join("ansible/roles"));
-    ansible.env("HOME", folder.path()).env("LC_ALL", "C.UTF-8");
-    ansible.current_dir(folder.path()).stdin(Stdio::null());
+    ansible
+        .env("HOME", directory.path())
+        .env("LC_ALL", "C.UTF-8");
+    ansible.current_dir(directory.path()).stdin(Stdio::null());
     let output = ansible.output().unwrap();
     assert!(output.status.success(), "{output:?}");
 

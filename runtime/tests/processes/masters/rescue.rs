@@ -97,10 +97,10 @@ fn agents_follow_a_rescued_cluster() {
     until("the agent is registered", || {
         (registrations(&masters) == 1).then_some(())
     });
-    // As in the guide: a file name without a folder.
+    // As in the guide: a file name without a directory.
     let mut save = tepui();
     save.args(["masters", "save", "backup.tepui", &masters.asked()]);
-    let saved = save.current_dir(masters.0.folder()).output().unwrap();
+    let saved = save.current_dir(masters.0.directory()).output().unwrap();
     assert!(saved.status.success(), "{}", text(&saved.stderr));
     for times in 2..4 {
         masters.kill(1);

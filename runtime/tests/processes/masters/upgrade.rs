@@ -90,8 +90,8 @@ fn a_cluster_is_upgraded_and_goes_back_while_its_tasks_run() {
         (cluster.active_agents()? == 2).then_some(())
     });
 
-    let folder = cluster.0.folder().to_owned();
-    let (runs, go) = (folder.join("runs"), folder.join("go"));
+    let directory = cluster.0.directory().to_owned();
+    let (runs, go) = (directory.join("runs"), directory.join("go"));
     let line = format!(
         "echo run >> {}; while [ ! -e {} ]; do sleep 0.05; done",
         runs.display(),
@@ -103,7 +103,7 @@ fn a_cluster_is_upgraded_and_goes_back_while_its_tasks_run() {
         .arg(cluster.asked())
         .arg(format!("--command={line}"))
         .args(flags(true));
-    let mut scheduler = Running::start(&mut command, &folder.join("execute.log"));
+    let mut scheduler = Running::start(&mut command, &directory.join("execute.log"));
     let begun = || {
         fs::read_to_string(&runs)
             .unwrap_or_default()
@@ -129,7 +129,7 @@ fn a_cluster_is_upgraded_and_goes_back_while_its_tasks_run() {
     assert_eq!(begun(), 2, "no task was started again");
     fs::write(&go, "").unwrap();
     assert_eq!(scheduler.wait(), 0, "{}", scheduler.log_text());
-    for entry in fs::read_dir(&folder).unwrap() {
+    for entry in fs::read_dir(&directory).unwrap() {
         let path = entry.unwrap().path();
         let log = match path.extension() {
             Some(extension) if extension == "log" => fs::read_to_string(&path).unwrap(),

@@ -12,8 +12,10 @@ fn run(cluster: &Cluster, line: &str) -> Output {
     command
         .env_remove("TEPUI_MASTER")
         .env_remove("MESOS_MASTER");
-    command.env("XDG_CONFIG_HOME", cluster.folder());
-    let command = command.current_dir(cluster.folder()).args(line.split(' '));
+    command.env("XDG_CONFIG_HOME", cluster.directory());
+    let command = command
+        .current_dir(cluster.directory())
+        .args(line.split(' '));
     command.output().unwrap()
 }
 

@@ -180,15 +180,15 @@ fn nagios_runs_the_check() {
         secure.says(&["principal", "add", "nagios", "--may", "view"]),
     )
     .unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let place = folder.path().to_str().unwrap();
-    let owner = fs::metadata(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let place = directory.path().to_str().unwrap();
+    let owner = fs::metadata(directory.path()).unwrap();
     let owner = format!(
         "nagios_user={}\nnagios_group={}\n",
         owner.uid(),
         owner.gid()
     );
-    let settings = folder.path().join("nagios.cfg");
+    let settings = directory.path().join("nagios.cfg");
     fs::write(&settings, SETTINGS.replace("DIR", place) + &owner).unwrap();
     let with_token = format!(
         "--master={} --token_file={}",
@@ -203,13 +203,13 @@ fn nagios_runs_the_check() {
     ];
     // The file's intervals are minutes, and the test's are seconds.
     let objects = objects.concat().replace("interval        1", "interval 5");
-    fs::write(folder.path().join("objects.cfg"), objects).unwrap();
+    fs::write(directory.path().join("objects.cfg"), objects).unwrap();
     let mut nagios = Command::new("nagios4");
     nagios.arg(&settings).stdout(std::process::Stdio::null());
-    let _running = Running::start(&mut nagios, &folder.path().join("errors"));
+    let _running = Running::start(&mut nagios, &directory.path().join("errors"));
     let until_shown = |text: &str, times: usize| {
         until(&format!("Nagios shows {text} {times} times"), || {
-            let status = fs::read_to_string(folder.path().join("status")).ok()?;
+            let status = fs::read_to_string(directory.path().join("status")).ok()?;
             (status.matches(text).count() == times).then_some(())
         });
     };

@@ -6,7 +6,7 @@ mod simulated;
 
 use crate::support::cluster::Cluster;
 use crate::support::secure::SecureCluster;
-use crate::support::{Folder, tepui, until};
+use crate::support::{Directory, tepui, until};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
@@ -74,9 +74,9 @@ fn assert_hidden(files: &[PathBuf], values: &[&str]) {
     }
 }
 
-fn segments(folder: &Path) -> Vec<PathBuf> {
-    let all = list(folder).unwrap_or_default().into_iter();
-    all.map(|one| Listed::path(folder, one.number)).collect()
+fn segments(directory: &Path) -> Vec<PathBuf> {
+    let all = list(directory).unwrap_or_default().into_iter();
+    all.map(|one| Listed::path(directory, one.number)).collect()
 }
 
 /// Deploys, runs a job, and changes an app until the leader has dropped its first segment.
@@ -127,10 +127,10 @@ fn work(cluster: &Cluster, service: &Api, cron: &Api) {
     }
     large["fetch"] = json!([{ "uri": format!("http://127.0.0.1:1/?token={PLANTED}") }]);
     service.post("/v2/apps", &large).expect(201);
-    let folder = cluster
+    let directory = cluster
         .work_dir("master", cluster.leader())
         .join("recording");
-    let (first, mut version) = (segments(&folder)[0].clone(), 0);
+    let (first, mut version) = (segments(&directory)[0].clone(), 0);
     until("the first segment is dropped", || {
         for _ in 0..10 {
             version += 1;
@@ -151,7 +151,7 @@ fn a_cluster_replays_after_a_failover_and_from_later_segments_and_shows_no_value
     let old = cluster.leader();
     cluster.masters[old].kill();
     cluster.until_agents();
-    a_folder_stands_for_a_dead_master(&cluster, old);
+    a_directory_stands_for_a_dead_master(&cluster, old);
     cluster.masters[old].start();
     cluster.until_replicated();
 
@@ -190,10 +190,10 @@ fn a_cluster_replays_after_a_failover_and_from_later_segments_and_shows_no_value
     }
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
 
-    let mut folders = vec![cluster.path("service"), cluster.path("cron")];
-    folders.push(cluster.work_dir("agent", 0).join("recording"));
-    folders.extend((0..3).map(|index| cluster.work_dir("master", index).join("recording")));
-    let mut files: Vec<PathBuf> = folders.iter().flat_map(|one| segments(one)).collect();
+    let mut directories = vec![cluster.path("service"), cluster.path("cron")];
+    directories.push(cluster.work_dir("agent", 0).join("recording"));
+    directories.extend((0..3).map(|index| cluster.work_dir("master", index).join("recording")));
+    let mut files: Vec<PathBuf> = directories.iter().flat_map(|one| segments(one)).collect();
     files.extend([file.clone(), page]);
     assert_hidden(&files, &[PLANTED]);
     // The name beside the value is found, so the search can read these files.
@@ -201,16 +201,16 @@ fn a_cluster_replays_after_a_failover_and_from_later_segments_and_shows_no_value
     refusals(&fs::read(&file).unwrap(), &cluster.path("changed"));
 }
 
-fn a_folder_stands_for_a_dead_master(cluster: &Cluster, dead: usize) {
-    let folder = cluster.work_dir("master", dead).join("recording");
-    let folder = format!("--folder={}", folder.display());
+fn a_directory_stands_for_a_dead_master(cluster: &Cluster, dead: usize) {
+    let directory = cluster.work_dir("master", dead).join("recording");
+    let directory = format!("--folder={}", directory.display());
     let (master, file) = (cluster.master_flag(), cluster.path("with-folder"));
     let text = until("nothing is missing", || {
         let _ = fs::remove_file(&file);
-        let (status, text) = sim(tepui(), &["gather", &master, &folder], &file);
+        let (status, text) = sim(tepui(), &["gather", &master, &directory], &file);
         (status == 0).then_some(text)
     });
-    assert!(text.contains("from its folder"), "{text}");
+    assert!(text.contains("from its directory"), "{text}");
     let (status, text) = sim(tepui(), &["gather", &master], &cluster.path("without"));
     assert!(status == 1 && text.contains("Missing: "), "{text}");
 }
@@ -323,8 +323,8 @@ fn the_recording_of_another_release_has_a_page_and_names_that_release() {
         (b'N', "new"),
         (b'P', stretch),
     ];
-    let folder = Folder::new();
-    let (file, page) = (folder.path().join("file"), folder.path().join("page"));
+    let directory = Directory::new();
+    let (file, page) = (directory.path().join("file"), directory.path().join("page"));
     fs::write(
         &file,
         frames
@@ -342,7 +342,7 @@ fn the_recording_of_another_release_has_a_page_and_names_that_release() {
     assert!(page.contains("No leader of `tepui service`"), "{page}");
     replay(&[&html, "--from=5s", "--until=end"], &file, 3, &["Wrote"]);
     assert!(
-        !fs::read_to_string(folder.path().join("page"))
+        !fs::read_to_string(directory.path().join("page"))
             .unwrap()
             .contains("elected")
     );

@@ -1,7 +1,7 @@
 //! The simulator's faults for the recorder: its masters and agents are recorded in many short
 //! segments. A field that a state loses makes a later decision differ.
 
-use crate::support::Folder;
+use crate::support::Directory;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -28,13 +28,18 @@ impl<M: Machine> Ports<M> for Nowhere {
 }
 
 /// Passes the inputs to a node, and returns how many there were.
-fn record<M>(mut machine: M, inputs: &[(Now, Vec<u8>)], role: &'static str, folder: &Path) -> usize
+fn record<M>(
+    mut machine: M,
+    inputs: &[(Now, Vec<u8>)],
+    role: &'static str,
+    directory: &Path,
+) -> usize
 where
     M: Recorded<Input: DeserializeOwned> + Driven,
 {
     for part in inputs.chunks(SEGMENT_INPUTS) {
         let recording = Recording {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             size: 1 << 30,
             role,
             node: String::from(role),
@@ -73,14 +78,14 @@ fn replays(scenario: &Path) {
             Entry::Effect { .. } => {}
         }
     }
-    let (folder, mut count) = (Folder::new(), 0);
+    let (directory, mut count) = (Directory::new(), 0);
     for (rng, now, start, inputs) in lives {
         count += match start {
             Start::Master { config, recovered } => {
                 let fx = &mut Outbox::new(MasterNode::EFFECTS_MAX);
                 let mut master = MasterNode::recover(config, &rng, now, recovered, fx);
                 read_through_tape(&mut master);
-                record(master, &inputs, "master", folder.path())
+                record(master, &inputs, "master", directory.path())
             }
             Start::Agent {
                 config,
@@ -88,14 +93,14 @@ fn replays(scenario: &Path) {
                 recovered,
             } => {
                 let agent = AgentNode::recover(config, rng, info, now, recovered);
-                record(agent, &inputs, "agent", folder.path())
+                record(agent, &inputs, "agent", directory.path())
             }
             Start::Executor { .. } | Start::Framework { .. } => 0,
         };
     }
     println!("{}: {count} inputs", scenario.display());
     assert!(count > 0);
-    super::replay(&[], folder.path(), 0, &["Identical"]);
+    super::replay(&[], directory.path(), 0, &["Identical"]);
 }
 
 #[test]

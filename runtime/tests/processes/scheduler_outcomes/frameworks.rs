@@ -110,7 +110,7 @@ pub fn strangers(place: &Place) -> Vec<Row> {
             with(plain.clone(), "role", json!("a b")),
         ),
         bad(
-            "a time-out beyond counting",
+            "a timeout beyond counting",
             with(plain, "failover_timeout", json!(1e10)),
         ),
         refused(

@@ -1,7 +1,7 @@
 //! Who can use the APIs, and at which ports and paths.
 
 use crate::support::cluster::{Cluster, local};
-use crate::support::{Folder, Running, free_stretch, tepui, until};
+use crate::support::{Directory, Running, free_stretch, tepui, until};
 use nix::sys::signal::Signal;
 use serde_json::json;
 use std::io::{BufRead, BufReader};
@@ -51,9 +51,9 @@ fn foreign_pages_and_clients_without_credentials_are_refused() {
 fn a_local_cluster_serves_both_apis_also_if_the_usual_ports_are_taken() {
     // If this fails, another program has the port, which serves as well.
     let _taken = [8080, 4400].map(|port| std::net::TcpListener::bind(("127.0.0.1", port)));
-    let folder = Folder::new();
+    let directory = Directory::new();
     let flags = ["--agents=1", "--resources=cpus:2;mem:512;disk:512"];
-    let (mut local, masters) = local(folder.path(), 1, &flags);
+    let (mut local, masters) = local(directory.path(), 1, &flags);
     let [service, cron] = ["service", "cron"].map(|name| {
         let text = local.log_text();
         let (_, rest) = text
@@ -125,7 +125,7 @@ fn the_scheduler_of_jobs_runs_as_an_application() {
 
 #[test]
 fn a_local_cluster_restarts_with_other_resources_and_runs_its_apps_again() {
-    let (folder, port) = (Folder::new(), free_stretch(3));
+    let (directory, port) = (Directory::new(), free_stretch(3));
     let service = Api(format!("127.0.0.1:{}", port + 2));
     let mut tasks = Vec::new();
     for resources in ["cpus:1;mem:512;disk:512", "cpus:2;mem:256;disk:512"] {
@@ -141,8 +141,10 @@ fn a_local_cluster_restarts_with_other_resources_and_runs_its_apps_again() {
             format!("--port={port}"),
             format!("--service_port={}", port + 2),
         ]);
-        command.arg("--work_dir").arg(folder.path().join("cluster"));
-        let log = folder.path().join("local.log");
+        command
+            .arg("--work_dir")
+            .arg(directory.path().join("cluster"));
+        let log = directory.path().join("local.log");
         let mut local = Running::start(command.stdout(Stdio::piped()), &log);
         let mut lines = BufReader::new(local.child.stdout.take().unwrap()).lines();
         assert!(lines.next().is_some(), "{}", local.log_text());

@@ -72,7 +72,10 @@ fn the_jobs_that_users_post_first_run() {
     let start = from_now(0);
     for name in ["hello-form", "script-now", "script-repeating"] {
         let definition = read(&format!("chronos-job-{name}.json"))
-            .replace("/usr/local/mesos/chronos", site.folder().to_str().unwrap())
+            .replace(
+                "/usr/local/mesos/chronos",
+                site.directory().to_str().unwrap(),
+            )
             .replace("2016-05-22T08:50:41Z", &start)
             .replace("2016-05-23T09:30:00.000Z/PT5M", &format!("{start}/PT1S"));
         post_with_curl(&service.api, &definition);

@@ -24,11 +24,11 @@ use tepui_testkit::http::Response;
 
 /// A file in the sandbox of a task, such as `stdout`. Empty if there is none yet.
 fn sandbox_file(cluster: &Cluster, task: &str, file: &str) -> String {
-    let children = |folder: PathBuf| {
-        let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let children = |directory: PathBuf| {
+        let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
         entries.map(|entry| entry.path())
     };
-    let frameworks = children(cluster.folder().to_owned())
+    let frameworks = children(cluster.directory().to_owned())
         .flat_map(|work_dir| children(work_dir.join("slaves")))
         .flat_map(|agent| children(agent.join("frameworks")));
     let mut files = frameworks.map(|framework| {

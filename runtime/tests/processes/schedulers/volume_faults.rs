@@ -26,8 +26,8 @@ impl Site {
         let mut all = listed.lines().map(|line| line.parse::<Value>().unwrap());
         let own = all.find(|one| one["kept_until"].is_null()).unwrap();
         let id = own["id"].as_str().unwrap();
-        let folder = self.0.path(format!("agent/volumes/roles/services/{id}.0"));
-        (id.to_owned(), folder)
+        let directory = self.0.path(format!("agent/volumes/roles/services/{id}.0"));
+        (id.to_owned(), directory)
     }
 
     fn until_starts(&self, count: usize) {
@@ -84,8 +84,8 @@ fn an_app_waits_for_a_disk_that_is_not_mounted() {
     let mut site = Site(Cluster::pair(&[], &[]));
     let service = site.0.service(&SERVICE);
     let saved = site.with_stopped_app();
-    let (archive, (id, folder)) = (fs::read(&saved).unwrap(), site.volume());
-    let problem = format!("{} does not exist", folder.display());
+    let (archive, (id, directory)) = (fs::read(&saved).unwrap(), site.volume());
+    let problem = format!("{} does not exist", directory.display());
     site.0.agents[0].kill();
     site.unmount();
     site.0.agents[0].start();
@@ -137,7 +137,7 @@ fn an_app_waits_for_a_disk_that_is_not_mounted() {
             .contains(&format!("deleted volume {id}.0"))
             .then_some(())
     });
-    assert!(!folder.exists());
+    assert!(!directory.exists());
 }
 
 #[test]
@@ -155,8 +155,8 @@ fn a_restore_or_a_wipe_ends_the_wait_for_lost_data() {
     site.until_starts(2);
 
     says(&site.0, &["scale", "db", "0", "--yes"]);
-    let (id, folder) = site.volume();
-    fs::remove_dir_all(folder).unwrap();
+    let (id, directory) = site.volume();
+    fs::remove_dir_all(directory).unwrap();
     site.until_status(true);
     says(&site.0, &["volumes", "wipe", &id, "--yes"]);
     says(&site.0, &["scale", "db", "1", "--yes"]);

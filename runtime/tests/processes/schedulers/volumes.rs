@@ -36,7 +36,7 @@ fn endpoint(volume: &Value) -> String {
 /// A database in a secure cluster.
 struct Database {
     site: SecureCluster,
-    /// The folder with PostgreSQL's programs.
+    /// The directory with PostgreSQL's programs.
     programs: String,
 }
 
@@ -207,8 +207,8 @@ fn postgresql_keeps_its_rows() {
     db.until_reserved([0.0, 0.0]);
 }
 
-fn is_empty(folder: &Path) -> bool {
-    fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_none())
+fn is_empty(directory: &Path) -> bool {
+    fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_none())
 }
 
 /// Restarts the agent while it fills a spare, and returns that.
@@ -250,19 +250,22 @@ fn begin_a_save(site: &Cluster, path: &str) -> Option<(Connection, Response)> {
 
 /// Ctrl-C leaves no file.
 fn interrupt_a_save(site: &Cluster, volume: &Value) {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     // The save waits while the agent makes as many transfers as it can.
     let live = format!("{}&live=true", endpoint(volume));
     let _stalled = [(); 4].map(|()| until("a transfer begins", || begin_a_save(site, &live)));
     let mut save = tepui();
     save.args(["volumes", &site.master_flag(), "save", "notes", "--live"]);
-    let mut save = save.arg(folder.path().join("notes.tar")).spawn().unwrap();
+    let mut save = save
+        .arg(directory.path().join("notes.tar"))
+        .spawn()
+        .unwrap();
     until("the file is begun", || {
-        (!is_empty(folder.path())).then_some(())
+        (!is_empty(directory.path())).then_some(())
     });
     kill(Pid::from_raw(save.id().cast_signed()), Signal::SIGINT).unwrap();
     assert_eq!(save.wait().unwrap().code(), Some(130));
-    assert!(is_empty(folder.path()));
+    assert!(is_empty(directory.path()));
 }
 
 #[test]
@@ -277,12 +280,12 @@ fn interrupted_transfers_leave_the_data_whole() {
     says(&site, &["run", &file(&site, &app)]);
     let listed = |site: &Cluster, state| in_state(&says(site, &["volumes", "--json"]), state);
     let (old, volumes) = (listed(&site, "used").remove(0), site.path("agent/volumes"));
-    let folder = |id: &Value| volumes.join(format!("roles/services/{}.0", id.as_str().unwrap()));
+    let directory = |id: &Value| volumes.join(format!("roles/services/{}.0", id.as_str().unwrap()));
     until("the task writes", || {
-        folder(&old["id"]).join("nobody").metadata().ok()
+        directory(&old["id"]).join("nobody").metadata().ok()
     });
     // More than the buffers of a connection take.
-    fs::write(folder(&old["id"]).join("large"), vec![7; 40 << 20]).unwrap();
+    fs::write(directory(&old["id"]).join("large"), vec![7; 40 << 20]).unwrap();
 
     let saved = site.path("notes.tar").display().to_string();
     let (code, _, errors) = run(&site, &["volumes", "save", "notes", &saved]);
@@ -313,15 +316,15 @@ fn interrupted_transfers_leave_the_data_whole() {
     assert_eq!(says(&site, &["volumes", "--json"]).lines().count(), 1);
 
     let spare = kill_during_a_fill(&mut site, &service.api, &archive);
-    assert!(!folder(&spare["id"]).exists());
+    assert!(!directory(&spare["id"]).exists());
     assert_eq!(listed(&site, "used")[0]["id"], old["id"]);
 
-    // The command goes through now, and a task of another user gets the restored folder.
+    // The command goes through now, and a task of another user gets the restored directory.
     site.until_agents();
     says(&site, &["volumes", "restore", "notes", &saved, "--yes"]);
     app["user"] = json!("daemon");
     says(&site, &["run", &file(&site, &app), "--yes"]);
-    let new = folder(&listed(&site, "used")[0]["id"]);
+    let new = directory(&listed(&site, "used")[0]["id"]);
     let written = until("the task writes", || new.join("daemon").metadata().ok());
     assert_eq!(written.uid(), new.metadata().unwrap().uid());
     assert_eq!(fs::read(new.join("large")).unwrap(), vec![7; 40 << 20]);

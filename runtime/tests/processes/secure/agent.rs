@@ -247,8 +247,8 @@ fn a_principal_views_and_enters_only_its_own_tasks() {
     let [moved, unknown] = ["moved", "unknown"].map(|name| bank.sandbox.with_file_name(name));
     fs::rename(&bank.sandbox, &moved).unwrap();
     fs::create_dir(&unknown).unwrap();
-    let statuses = [moved, unknown].map(|folder| {
-        let path = format!("/files/browse?path={}", folder.display());
+    let statuses = [moved, unknown].map(|directory| {
+        let path = format!("/files/browse?path={}", directory.display());
         [&viewer, &banker, &cluster.operator()].map(|who| who.get(agent, &path).status)
     });
     assert_eq!(statuses, [[403, 200, 200], [403, 403, 200]]);
@@ -259,7 +259,7 @@ fn reads_only_its_own_files(agent: &str, viewer: &Identity, shop: &Puppet, bank:
         task.run("echo private > file");
         let absolute = task.sandbox.display().to_string();
         let short = &absolute[absolute.find("/frameworks/").unwrap()..];
-        for folder in [
+        for directory in [
             &absolute,
             short,
             &absolute[absolute.find("slaves/").unwrap()..],
@@ -268,18 +268,18 @@ fn reads_only_its_own_files(agent: &str, viewer: &Identity, shop: &Puppet, bank:
         ] {
             for route in ["browse", "browse.json"] {
                 viewer
-                    .get(agent, &format!("/files/{route}?path={folder}"))
+                    .get(agent, &format!("/files/{route}?path={directory}"))
                     .expect(status);
             }
             for route in ["read", "download"] {
                 for name in ["file", "stdout"] {
-                    let path = format!("/files/{route}?path={folder}/{name}&offset=0");
+                    let path = format!("/files/{route}?path={directory}/{name}&offset=0");
                     viewer.get(agent, &path).expect(status);
                 }
             }
-            let file = json!({ "path": format!("{folder}/file"), "offset": 0 });
+            let file = json!({ "path": format!("{directory}/file"), "offset": 0 });
             let calls = [
-                ("LIST_FILES", json!({ "path": folder })),
+                ("LIST_FILES", json!({ "path": directory })),
                 ("READ_FILE", file),
             ];
             for (kind, part) in calls {

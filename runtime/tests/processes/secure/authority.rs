@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use tepui_security::api;
 use tepui_security::certificates;
-use tepui_security::folder::{self, Folder};
+use tepui_security::directory::{self, Directory};
 use tepui_testkit::http::Response;
 use tepui_testkit::identity::Identity;
 use tepui_testkit::node::Node;
@@ -21,31 +21,34 @@ fn refused(response: Response, status: u16, part: &str) {
 }
 
 pub(super) fn join(
-    folder: &Path,
+    directory: &Path,
     master: &str,
     token: &str,
     names: &[&str],
 ) -> Result<api::Identity, String> {
-    let (folder, masters) = (Folder::new(folder), [master.to_owned()]);
+    let (directory, masters) = (Directory::new(directory), [master.to_owned()]);
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
     let token = token.parse()?;
-    let joining = folder::join(&folder, &masters, &token, "127.0.0.9:5050", &names);
+    let joining = directory::join(&directory, &masters, &token, "127.0.0.9:5050", &names);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(joining).map_err(|refused| refused.why)
 }
 
-fn stored(folder: &Path) -> api::Identity {
-    Folder::new(folder).identity().unwrap().unwrap()
+fn stored(directory: &Path) -> api::Identity {
+    Directory::new(directory).identity().unwrap().unwrap()
 }
 
-/// A client with the present certificate in `folder`.
-fn as_host(folder: &Path) -> Identity {
-    let (own, key) = (stored(folder), Folder::new(folder).key().unwrap().to_pem());
+/// A client with the present certificate in `directory`.
+fn as_host(directory: &Path) -> Identity {
+    let (own, key) = (
+        stored(directory),
+        Directory::new(directory).key().unwrap().to_pem(),
+    );
     Identity::tls(&own.authorities, Some((&own.chain, &key))).unwrap()
 }
 
-fn until_expired(folder: &Path) {
-    let end = || stored(folder).validity().unwrap().until;
+fn until_expired(directory: &Path) {
+    let end = || stored(directory).validity().unwrap().until;
     until("the certificate has expired", || {
         (certificates::now() > end()).then_some(())
     });
@@ -73,7 +76,7 @@ fn each_token_that_cannot_be_used_is_refused_with_its_own_cause() {
         (mode(&first), mode(&first.join("host.key"))),
         (0o700, 0o600)
     );
-    assert_eq!(Folder::new(&first).cluster_key_count(), 0);
+    assert_eq!(Directory::new(&first).cluster_key_count(), 0);
     assert_eq!(joined.signer, None);
     // The answer was lost.
     fs::remove_file(first.join("identity.json")).unwrap();
@@ -101,10 +104,10 @@ fn each_token_that_cannot_be_used_is_refused_with_its_own_cause() {
     }
 
     // A master's public key gets no cluster key, and no certificate, without its private key.
-    let key = Folder::new(cluster.hosts[0].path("security"))
+    let key = Directory::new(cluster.hosts[0].path("security"))
         .key()
         .unwrap();
-    let public_key = folder::public_key(&key);
+    let public_key = directory::public_key(&key);
     let request = json!({ "token": fresh, "public_key": public_key, "names": [], "address": "" });
     for client in [cluster.anonymous(), as_host(&first)] {
         refused(client.post(master, api::JOIN, &request), 403, "host's key");
@@ -118,10 +121,10 @@ fn each_token_that_cannot_be_used_is_refused_with_its_own_cause() {
 }
 
 fn only_a_host_at_a_masters_address_gets_its_name(cluster: &SecureCluster, for_master: &str) {
-    let (master, folder) = (cluster.master(), cluster.path("master"));
-    let joined = join(&folder, master, for_master, &["127.0.0.9"]).unwrap();
+    let (master, directory) = (cluster.master(), cluster.path("master"));
+    let joined = join(&directory, master, for_master, &["127.0.0.9"]).unwrap();
     assert_eq!(joined.masters[1], (2, String::from("127.0.0.9:5050")));
-    assert_eq!(Folder::new(folder).cluster_key_count(), 1);
+    assert_eq!(Directory::new(directory).cluster_key_count(), 1);
     let token = cluster.new_token(&json!({ "purpose": "agent" }));
     let wanted = ["127.0.0.7", "[::ffff:127.0.0.9]", "127.0.0.9", "127.0.0.1"];
     join(&cluster.path("third"), master, &token, &wanted).unwrap();
@@ -160,8 +163,8 @@ fn a_ticket_is_good_at_one_host_and_a_revoked_host_is_refused() {
 
     cluster.post(api::REVOKE, &json!({ "id": "127.0.0.7" }));
     refused(ask(&own), 401, "was revoked");
-    let key = Folder::new(cluster.path("127.0.0.7")).key().unwrap();
-    let renew = json!({ "public_key": folder::public_key(&key) });
+    let key = Directory::new(cluster.path("127.0.0.7")).key().unwrap();
+    let renew = json!({ "public_key": directory::public_key(&key) });
     refused(own.post(master, api::RENEW, &renew), 403, "was revoked");
     fs::remove_file(cluster.path("127.0.0.7/identity.json")).unwrap();
     let why = join(&cluster.path("127.0.0.7"), master, &token, &[]).unwrap_err();
@@ -247,7 +250,7 @@ fn hosts_renew_while_they_run_and_after_they_have_missed_their_expiry_and_a_rota
         |_| true,
     );
     until_answer("its end", leader, (api::STATUS, None), is_at(2));
-    assert_eq!(Folder::new(&first).cluster_key_count(), 2);
+    assert_eq!(Directory::new(&first).cluster_key_count(), 2);
 
     cluster.hosts[agent].stop();
     until_answer(
@@ -290,8 +293,8 @@ fn enable(cluster: &Cluster) -> String {
             .iter()
             .map(|one| one.work_dir.join("security"));
         let is_done =
-            |one: &Folder| one.identity().unwrap().is_some() && one.cluster_key_count() > 0;
-        all.all(|path| is_done(&Folder::new(path))).then_some(())
+            |one: &Directory| one.identity().unwrap().is_some() && one.cluster_key_count() > 0;
+        all.all(|path| is_done(&Directory::new(path))).then_some(())
     });
     token.as_str().unwrap().to_owned()
 }
@@ -324,8 +327,14 @@ fn a_running_cluster_becomes_secure_and_its_task_keeps_its_process() {
     refused(early, 409, "scheduler at");
 
     let for_agent = post(api::TOKENS, json!({ "purpose": "agent" }))["token"].take();
-    let folder = cluster.agents[0].work_dir.join("security");
-    join(&folder, all[0], for_agent.as_str().unwrap(), &["127.0.0.1"]).unwrap();
+    let directory = cluster.agents[0].work_dir.join("security");
+    join(
+        &directory,
+        all[0],
+        for_agent.as_str().unwrap(),
+        &["127.0.0.1"],
+    )
+    .unwrap();
     let rights = json!({
         "may": ["run"], "schedulers": ["service/marathon"], "roles": ["%"], "users": ["%", "root"]
     });
@@ -374,16 +383,16 @@ fn masters_with_expired_certificates_elect_a_leader_with_one_that_has_missed_a_r
     let mut cluster = Cluster::with_masters(3, &["--certificate_lifetime=6secs"]);
     let (token, all) = (enable(&cluster), addresses(&cluster));
     let all: Vec<&str> = all.iter().map(String::as_str).collect();
-    let folders = [0, 1, 2].map(|index| cluster.masters[index].work_dir.join("security"));
+    let directories = [0, 1, 2].map(|index| cluster.masters[index].work_dir.join("security"));
     // The first authority verifies the later ones.
-    let trusted = stored(&folders[0]).authorities;
+    let trusted = stored(&directories[0]).authorities;
     let operator = || Identity::tls(&trusted, None).unwrap().bearer(&token);
     let leader = (&operator, &all[..]);
     let post = |path, body: Value| until_answer(path, leader, (path, Some(&body)), |_| true);
     post(api::ENFORCE, json!({}));
     until("all are secure", || {
-        let is_secure = |folder: &Path| json!(stored(folder).mode) == "secure";
-        folders.iter().all(|one| is_secure(one)).then_some(())
+        let is_secure = |directory: &Path| json!(stored(directory).mode) == "secure";
+        directories.iter().all(|one| is_secure(one)).then_some(())
     });
     cluster.masters[2].kill();
     post(api::ROTATE, json!({}));
@@ -391,21 +400,23 @@ fn masters_with_expired_certificates_elect_a_leader_with_one_that_has_missed_a_r
     until_answer("two have renewed", leader, (api::STATUS, None), is_left);
     post(api::RETIRE, json!({ "force": true }));
     until("the former authority is refused", || {
-        let trusted = certificates::from_pem(&stored(&folders[1]).authorities).unwrap();
+        let trusted = certificates::from_pem(&stored(&directories[1]).authorities).unwrap();
         (trusted.len() == 1).then_some(())
     });
     cluster.masters.iter_mut().take(2).for_each(Node::kill);
-    folders.iter().for_each(|folder| until_expired(folder));
+    directories
+        .iter()
+        .for_each(|directory| until_expired(directory));
     cluster.masters.iter_mut().skip(1).for_each(Node::start);
     let is_done = |status: &Value| status["behind"] == json!([]);
     until_answer("the last has renewed", leader, (api::STATUS, None), is_done);
     until("it has the new cluster key", || {
-        (Folder::new(&folders[2]).cluster_key_count() == 2).then_some(())
+        (Directory::new(&directories[2]).cluster_key_count() == 2).then_some(())
     });
 }
 
 #[test]
-fn an_agent_with_a_mistyped_folder_or_token_does_not_start() {
+fn an_agent_with_a_mistyped_directory_or_token_does_not_start() {
     let cluster = Cluster::new(1, None);
     let missing = format!("--security_dir={}", cluster.path("missing").display());
     for (flag, cause) in [

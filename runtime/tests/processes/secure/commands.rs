@@ -175,20 +175,20 @@ fn dns_and_haproxy_follow_the_scheduler(cluster: &SecureCluster, viewer: &str) {
 
 fn discovery_works(cluster: &SecureCluster, viewer: &str) {
     let (master, service) = (cluster.master(), cluster.service());
-    let folder = |host: usize| cluster.hosts[host].path("security").display().to_string();
+    let directory = |host: usize| cluster.hosts[host].path("security").display().to_string();
     for source in [
         format!("--master={master}"),
         format!("--marathon={service}"),
     ] {
         let line = format!("haproxy --once {source}");
         let by_token = says(holder(cluster, viewer), &line);
-        let by_folder = format!("{line} --security_dir={}", folder(0));
-        assert_eq!(says(stranger(cluster), &by_folder), by_token);
+        let by_directory = format!("{line} --security_dir={}", directory(0));
+        assert_eq!(says(stranger(cluster), &by_directory), by_token);
         assert!(by_token.contains(&cluster.hosts[1].ip), "{by_token}");
     }
     let port = free_ports(1)[0];
     let dns = format!("dns --ip=127.0.0.1 --port={port} --master={master}");
-    let of_agent = format!("{dns} --security_dir={}", folder(1));
+    let of_agent = format!("{dns} --security_dir={}", directory(1));
     assert!(
         ends(stranger(cluster), &of_agent, 2)
             .1
@@ -248,8 +248,8 @@ fn a_login_is_stored_and_found_by_the_pin_also_after_a_rotation() {
     assert!(says(operator(), "token list").contains(&id));
     says(operator(), &format!("token delete {id}"));
     assert!(ends(stranger(&cluster), "status", 5).1.contains("deleted"));
-    let folder = cluster.hosts[0].path("security");
-    let rescue = format!("login {master} --security_dir={}", folder.display());
+    let directory = cluster.hosts[0].path("security");
+    let rescue = format!("login {master} --security_dir={}", directory.display());
     assert!(says(stranger(&cluster), &rescue).contains("as operator"));
     assert!(says(stranger(&cluster), "hosts").contains("master 1"));
 }
@@ -317,14 +317,14 @@ fn principals_come_from_flags_and_from_the_files_of_mesos() {
 
 #[test]
 fn an_open_master_refuses_the_flags_of_mesos_and_warns_of_their_variables() {
-    let folder = crate::support::Folder::new();
-    let (work_dir, port) = (folder.path().display(), free_ports(1)[0]);
+    let directory = crate::support::Directory::new();
+    let (work_dir, port) = (directory.path().display(), free_ports(1)[0]);
     let line = format!("master --ip=127.0.0.1 --port={port} --work_dir={work_dir}/master");
     let (_, why) = ends(tepui(), &format!("{line} --acls={{}}"), 2);
     assert!(why.contains("tepui security"), "{why}");
     let mut command = tepui();
     command.args(line.split(' ')).env("MESOS_ACLS", "missing");
-    let master = Running::start(&mut command, &folder.path().join("log"));
+    let master = Running::start(&mut command, &directory.path().join("log"));
     until("it serves", || {
         master.log_text().contains("master serves").then_some(())
     });

@@ -201,7 +201,7 @@ fn a_stream_ends_when_its_token_expires(cluster: &SecureCluster) {
         (Response::read_head(&mut stream.reader).ok()?.status == 200)
             .then(|| (stream, viewer.clone()))
     });
-    // Heartbeats would keep a plain read waiting for ever.
+    // Heartbeats would keep a plain read waiting forever.
     let end = until("the stream is cut", || {
         read_record(&mut stream.reader).err()
     });

@@ -41,8 +41,11 @@ fn run_app(cluster: &SecureCluster, app: &Value) {
 /// Runs a command as a host, which must fail, and returns its message.
 #[track_caller]
 fn refusal(cluster: &SecureCluster, host: usize, arguments: &[impl AsRef<str>]) -> String {
-    let folder = format!("--work_dir={}", cluster.hosts[host].node.work_dir.display());
-    let words = arguments.iter().map(AsRef::as_ref).chain([folder.as_str()]);
+    let directory = format!("--work_dir={}", cluster.hosts[host].node.work_dir.display());
+    let words = arguments
+        .iter()
+        .map(AsRef::as_ref)
+        .chain([directory.as_str()]);
     let output = cluster.run(&words.collect::<Vec<_>>());
     assert!(!output.status.success(), "{output:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
@@ -76,7 +79,7 @@ fn three_hosts(cluster: &mut SecureCluster) {
         cluster.launch(index, &words);
         cluster.hosts[index].until_ready();
     }
-    cluster.token = saved_token(cluster.folder()).unwrap();
+    cluster.token = saved_token(cluster.directory()).unwrap();
     let token = join_line(cluster).pop().unwrap();
     assert_eq!(
         processes_with(&token),
@@ -115,13 +118,13 @@ fn a_cluster_grows_to_three_masters_and_survives_the_loss_of_the_first() {
     let mut cluster = SecureCluster::start(&[]);
     let agent = cluster.join("agent", &[]);
     contains(&cluster.says(&["masters"]), "0 of 1 may fail");
-    let token = saved_token(cluster.folder()).unwrap();
+    let token = saved_token(cluster.directory()).unwrap();
     fs::write(cluster.path("token"), token).unwrap();
     let laptop = |cluster: &SecureCluster, arguments: &[&str]| {
         let mut command = cluster.command();
         command.env("XDG_CONFIG_HOME", cluster.path("laptop"));
         let output = command
-            .current_dir(cluster.folder())
+            .current_dir(cluster.directory())
             .args(arguments)
             .output();
         String::from_utf8(output.unwrap().stdout).unwrap()
@@ -315,7 +318,7 @@ fn a_host_starts_again_without_arguments_and_keeps_its_tasks() {
 }
 
 #[test]
-fn a_folder_or_a_token_that_does_not_fit_is_refused_with_the_cure() {
+fn a_directory_or_a_token_that_does_not_fit_is_refused_with_the_cure() {
     let mut cluster = SecureCluster::start(&[]);
     let (line, new) = (join_line(&cluster), cluster.add_host());
     let (master, token) = (cluster.master().to_owned(), line[2].as_str());
@@ -341,7 +344,7 @@ fn a_folder_or_a_token_that_does_not_fit_is_refused_with_the_cure() {
     let (kind, rest) = token.split_at("tepui_agent_".len());
     let foreign = format!("{kind}{:032}{}", 0, &rest[32..]);
     let mistyped = join(&cluster, &foreign);
-    contains(&refusal(&cluster, new, &mistyped), "typing error");
+    contains(&refusal(&cluster, new, &mistyped), "typo");
 
     // A join that was interrupted before its last step needs no second use of its token.
     let once = join(

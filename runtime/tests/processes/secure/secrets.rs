@@ -125,7 +125,7 @@ fn apps_and_jobs_wait_for_a_secret_and_follow_it_and_nothing_reveals_it() {
     let backup = super::unmasked(&cluster.path("backup"));
     assert!(String::from_utf8_lossy(&backup).contains("shop/db"));
     save_all_answers(&cluster, &task);
-    assert!(search(cluster.folder()) > 20);
+    assert!(search(cluster.directory()) > 20);
     for process in fs::read_dir("/proc").unwrap().flatten() {
         let line = fs::read(process.path().join("cmdline")).unwrap_or_default();
         assert!(!String::from_utf8_lossy(&line).contains(VALUE));
@@ -190,7 +190,7 @@ fn curl(cluster: &SecureCluster) -> Command {
     curl
 }
 
-/// Writes the answers of all routes and pages to a file in the cluster's folder.
+/// Writes the answers of all routes and pages to a file in the cluster's directory.
 fn save_all_answers(cluster: &SecureCluster, task: &Value) {
     let (operator, mut urls, mut answers) = (cluster.operator(), Vec::new(), Vec::new());
     let (master, agent) = (cluster.master(), cluster.agent());
@@ -254,14 +254,14 @@ fn framework_id(cluster: &SecureCluster) -> String {
 }
 
 /// Fails if a file has the value in clear, in hex or in Base64. Returns the number of files.
-fn search(folder: &Path) -> usize {
+fn search(directory: &Path) -> usize {
     let hex: String = VALUE.bytes().map(|byte| format!("{byte:02x}")).collect();
     // Base64 depends on the position within a group of three bytes.
     let encoded = (0..3).map(|skip| STANDARD_NO_PAD.encode(&VALUE[skip..skip + 21]));
     let numbers = format!("{:?}", &VALUE.as_bytes()[..8]).replace(['[', ']', ' '], "");
     let forms = Vec::from_iter(encoded.chain([VALUE.into(), hex.to_uppercase(), hex, numbers]));
     let mut count = 0;
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         let (kind, path) = (entry.file_type().unwrap(), entry.path());
         if kind.is_dir() {
             count += search(&path);
@@ -402,5 +402,5 @@ fn an_open_cluster_keeps_its_secrets_for_any_framework_when_its_leader_is_lost()
             "{failed}"
         );
     }
-    assert!(search(cluster.folder()) > 10);
+    assert!(search(cluster.directory()) > 10);
 }

@@ -2,7 +2,7 @@
 
 use crate::support::needs::{again, available};
 use crate::support::secure::SecureCluster;
-use crate::support::{Folder, PATIENCE, free_ports, tepui, until};
+use crate::support::{Directory, PATIENCE, free_ports, tepui, until};
 use parking_lot::Mutex;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tepui_core::access::Grant;
 use tepui_http::secure::{self, Context, Expect, Name, Setup};
 use tepui_security::certificates::{Authority, Key, LIFETIME, Subject, now};
-use tepui_security::{folder, token};
+use tepui_security::{directory, token};
 use tepui_testkit::node::Node;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Runtime;
@@ -88,12 +88,12 @@ fn curl_openssl_and_python_verify_every_server() {
 }
 
 /// Starts an agent with the identity in `security`, or without one.
-fn agent(folder: &Path, name: &str, master: &str, security: Option<&Path>) -> Node {
+fn agent(directory: &Path, name: &str, master: &str, security: Option<&Path>) -> Node {
     let mut command = tepui();
     command.args(["agent", &format!("--master={master}")]);
     command.args(security.map(|path| format!("--security_dir={}", path.display())));
     let address = format!("127.0.0.1:{}", free_ports(1)[0]);
-    let mut node = Node::daemon(command, &address, &folder.join(name));
+    let mut node = Node::daemon(command, &address, &directory.join(name));
     node.start();
     node
 }
@@ -102,10 +102,10 @@ fn agent(folder: &Path, name: &str, master: &str, security: Option<&Path>) -> No
 fn an_agent_logs_why_it_cannot_use_its_master() {
     let cluster = SecureCluster::start(&[]);
     let foreign = cluster.path("foreign");
-    let founder = folder::Folder::new(&foreign);
-    folder::found(&founder, cluster.master(), &[], None, LIFETIME).unwrap();
-    let plain = agent(cluster.folder(), "plain", cluster.master(), None);
-    let start = |name, master| agent(cluster.folder(), name, master, Some(&foreign));
+    let founder = directory::Directory::new(&foreign);
+    directory::found(&founder, cluster.master(), &[], None, LIFETIME).unwrap();
+    let plain = agent(cluster.directory(), "plain", cluster.master(), None);
+    let start = |name, master| agent(cluster.directory(), name, master, Some(&foreign));
     let logs = |node: &Node, parts: [&str; 2]| {
         let has_all = |line: &str| parts.iter().all(|part| line.contains(part));
         until(parts[0], || {
@@ -176,7 +176,7 @@ fn server(runtime: &Runtime, setup: Setup, next: Option<String>) -> (String, Rec
 
 #[test]
 fn a_token_reaches_only_masters_wherever_a_command_is_redirected() {
-    let (runtime, settings) = (Runtime::new().unwrap(), Folder::new());
+    let (runtime, settings) = (Runtime::new().unwrap(), Directory::new());
     let [own, other] = [0, 1].map(|_| Authority::new(now()).unwrap());
     let master = |authority, issued_at| host(authority, &MASTER, issued_at);
     let terms = token::Terms::new(Grant::Principal("ana".into()), "");

@@ -16,7 +16,7 @@ use tepui_node::net::framing::opening;
 use tepui_node::net::{Hello, Kind};
 use tepui_security::api;
 use tepui_security::certificates::{self, Authority, Key, Subject};
-use tepui_security::folder::{self, Folder};
+use tepui_security::directory::{self, Directory};
 use tepui_security::secrets::{self, Set};
 use tepui_testkit::http::Connection;
 use tepui_testkit::identity::Identity;
@@ -46,10 +46,10 @@ fn set_secret(cluster: &SecureCluster, name: &str) -> u64 {
 }
 
 /// Joins an agent's host on which nothing runs.
-fn join(cluster: &SecureCluster, token: &str, name: &str) -> (Folder, api::Identity) {
+fn join(cluster: &SecureCluster, token: &str, name: &str) -> (Directory, api::Identity) {
     let own = cluster.path(name);
     let joined = super::authority::join(&own, cluster.master(), token, &[name]);
-    (Folder::new(own), joined.unwrap())
+    (Directory::new(own), joined.unwrap())
 }
 
 #[test]
@@ -280,7 +280,7 @@ fn the_renewals_of_a_rotation_share_changes() {
         for (own, joined) in &hosts {
             let key = own.key().unwrap();
             let client = Identity::tls(&joined.authorities, Some((&joined.chain, &key.to_pem())));
-            let request = json!({ "public_key": folder::public_key(&key) });
+            let request = json!({ "public_key": directory::public_key(&key) });
             scope.spawn(move || {
                 client
                     .unwrap()
@@ -303,7 +303,9 @@ fn an_authority_with_the_subject_of_a_former_one_is_refused() {
         let words = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=Same \
                      -addext keyUsage=keyCertSign -keyout key -out certificate";
         let mut openssl = Command::new("openssl");
-        let made = openssl.args(words.split(' ')).current_dir(cluster.folder());
+        let made = openssl
+            .args(words.split(' '))
+            .current_dir(cluster.directory());
         assert!(made.output().unwrap().status.success());
         let read = |name| fs::read_to_string(cluster.path(name)).unwrap();
         let own = json!({ "own": { "certificate": read("certificate"), "key": read("key") } });

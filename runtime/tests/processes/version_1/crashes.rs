@@ -10,24 +10,24 @@ use tepui_testkit::disk::SmallDisk;
 
 const RESOURCES: &str = "--resources=cpus:4;mem:1024;disk:1024";
 
-/// Files, by their paths below a folder.
+/// Files, by their paths below a directory.
 type Files = BTreeMap<String, Vec<u8>>;
 
-fn below(folder: &str, files: &Files) -> Files {
-    let one = |(name, bytes): (&String, &Vec<u8>)| (format!("{folder}/{name}"), bytes.clone());
+fn below(directory: &str, files: &Files) -> Files {
+    let one = |(name, bytes): (&String, &Vec<u8>)| (format!("{directory}/{name}"), bytes.clone());
     files.iter().map(one).collect()
 }
 
-fn write(folder: &Path, files: &Files) {
+fn write(directory: &Path, files: &Files) {
     for (name, bytes) in files {
-        let path = folder.join(name);
+        let path = directory.join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, bytes).unwrap();
     }
 }
 
-/// The states while the `stored` files in `folder` are copied, and after that.
-fn while_copied(folder: &str, stored: &Files) -> Vec<Files> {
+/// The states while the `stored` files in `directory` are copied, and after that.
+fn while_copied(directory: &str, stored: &Files) -> Vec<Files> {
     let cut = |length: usize| -> Files {
         let one = |(name, bytes): (&String, &Vec<u8>)| (name.clone(), bytes[..length].to_vec());
         stored.iter().map(one).collect()
@@ -39,8 +39,8 @@ fn while_copied(folder: &str, stored: &Files) -> Vec<Files> {
         ("1cf39c78", stored.clone()),
     ];
     let state = |(name, copy): (&str, Files)| {
-        let mut state = below(folder, stored);
-        state.extend(below(&format!("{folder}.{name}"), &copy));
+        let mut state = below(directory, stored);
+        state.extend(below(&format!("{directory}.{name}"), &copy));
         state
     };
     copies.map(state).into()
@@ -183,8 +183,8 @@ fn a_full_disk_changes_nothing_and_the_next_start_goes_on() {
     old.unpack_into("busy", "disk");
     fs::copy(old.path("disk/agent-id"), old.path("agent-id")).unwrap();
     fs::write(old.path("disk/lone/master-id"), "1\n").unwrap();
-    let folders = ["disk/lone/log", "disk/agent-1/meta/journal"].map(|name| old.path(name));
-    let stored = folders.each_ref().map(|folder| files(folder));
+    let directories = ["disk/lone/log", "disk/agent-1/meta/journal"].map(|name| old.path(name));
+    let stored = directories.each_ref().map(|directory| files(directory));
     disk.fill().unwrap();
     let start = || {
         [
@@ -201,7 +201,7 @@ fn a_full_disk_changes_nothing_and_the_next_start_goes_on() {
     let _nodes = start();
     assert_eq!(old.weights()["last"], 7.0);
     until_whole(&old);
-    for (folder, stored) in folders.iter().zip(stored) {
-        assert!(files(&folder.with_extension("1cf39c78")) == stored);
+    for (directory, stored) in directories.iter().zip(stored) {
+        assert!(files(&directory.with_extension("1cf39c78")) == stored);
     }
 }

@@ -4,7 +4,7 @@ mod crashes;
 mod mixed;
 
 use crate::support::framework::Framework;
-use crate::support::{Folder, Running, free_ports, free_stretch, http_json, journal_of};
+use crate::support::{Directory, Running, free_ports, free_stretch, http_json, journal_of};
 use crate::support::{processes_with, tepui, until};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ const FOLLOWER: usize = 2;
 /// Stored work directories, and the addresses for three masters and an agent.
 struct Old {
     addresses: Vec<String>,
-    folder: Folder,
+    directory: Directory,
 }
 
 impl Old {
@@ -28,7 +28,7 @@ impl Old {
         let ports = free_ports(4).into_iter();
         Old {
             addresses: ports.map(|port| format!("127.0.0.1:{port}")).collect(),
-            folder: Folder::new(),
+            directory: Directory::new(),
         }
     }
 
@@ -38,17 +38,18 @@ impl Old {
         old
     }
 
-    fn unpack_into(&self, name: &str, folder: &str) {
+    fn unpack_into(&self, name: &str, directory: &str) {
         let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases");
         let mut tar = Command::new("tar");
         tar.arg("-xzf");
         tar.arg(releases.join(format!("1cf39c78/{name}.tar.gz")));
-        tar.args(["--no-same-owner", "-C"]).arg(self.path(folder));
+        tar.args(["--no-same-owner", "-C"])
+            .arg(self.path(directory));
         assert!(tar.status().unwrap().success());
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 
     /// The id of the `agent` or the `framework` in `busy`.
@@ -120,13 +121,17 @@ fn weights(list: &Value) -> BTreeMap<String, f64> {
     list.as_array().unwrap().iter().map(one).collect()
 }
 
-/// The files in `folder`, by their names.
-fn files(folder: &Path) -> BTreeMap<String, Vec<u8>> {
+/// The files in `directory`, by their names.
+fn files(directory: &Path) -> BTreeMap<String, Vec<u8>> {
     let read = |entry: fs::DirEntry| {
         let name = entry.file_name().into_string().unwrap();
         (name, fs::read(entry.path()).unwrap())
     };
-    fs::read_dir(folder).unwrap().flatten().map(read).collect()
+    fs::read_dir(directory)
+        .unwrap()
+        .flatten()
+        .map(read)
+        .collect()
 }
 
 /// Waits until the journal of a master has replaced the one with the number `old`.
@@ -243,7 +248,7 @@ fn a_damaged_old_journal_is_repaired_by_the_other_masters() {
 
 /// Starts a process for each old container, and writes its number into the container's file.
 fn revive_containers(old: &Old) -> Vec<Running> {
-    let folder = old.path("agent-1/meta/containers");
+    let directory = old.path("agent-1/meta/containers");
     let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
     let revive = |(id, bytes): (String, Vec<u8>)| {
         let mut shell = Command::new("sh");
@@ -263,10 +268,10 @@ fn revive_containers(old: &Old) -> Vec<Running> {
             .unwrap()
             .into();
         file["boot_id"] = boot_id.trim().into();
-        fs::write(folder.join(id), file.to_string()).unwrap();
+        fs::write(directory.join(id), file.to_string()).unwrap();
         running
     };
-    let running: Vec<Running> = files(&folder).into_iter().map(revive).collect();
+    let running: Vec<Running> = files(&directory).into_iter().map(revive).collect();
     until("each has its child", || {
         (old_tasks(old) == 2 * running.len()).then_some(())
     });

@@ -20,7 +20,8 @@ use std::time::Duration;
 use tepui_node::zookeeper::{Address, leader};
 use zookeeper_client::{Acls, Client, CreateMode, Error};
 
-/// The folder in which Debian, and distributions based on it, install ZooKeeper and its libraries.
+/// The directory in which Debian, and distributions based on it, install ZooKeeper and its
+/// libraries.
 pub const JARS: &str = "/usr/share/java";
 
 pub struct ZooKeeper {
@@ -29,14 +30,14 @@ pub struct ZooKeeper {
 }
 
 impl ZooKeeper {
-    pub fn start(folder: &Path, jars: &str) -> ZooKeeper {
-        ZooKeeper::start_at(free_ports(1)[0], folder, jars)
+    pub fn start(directory: &Path, jars: &str) -> ZooKeeper {
+        ZooKeeper::start_at(free_ports(1)[0], directory, jars)
     }
 
-    fn start_at(port: u16, folder: &Path, jars: &str) -> ZooKeeper {
-        let data = folder.join("zookeeper");
+    fn start_at(port: u16, directory: &Path, jars: &str) -> ZooKeeper {
+        let data = directory.join("zookeeper");
         fs::create_dir_all(&data).unwrap();
-        let settings = folder.join("zoo.cfg");
+        let settings = directory.join("zoo.cfg");
         let text = format!(
             "tickTime=500\ndataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\n\
              admin.enableServer=false\n",
@@ -50,7 +51,7 @@ impl ZooKeeper {
             .arg(&settings)
             .stdin(Stdio::null())
             .stdout(Stdio::null());
-        let process = Running::start(&mut command, &folder.join("zookeeper.log"));
+        let process = Running::start(&mut command, &directory.join("zookeeper.log"));
         until("ZooKeeper listens", || {
             TcpStream::connect(("127.0.0.1", port)).ok()
         });
@@ -77,7 +78,10 @@ fn clients_find_the_leader_in_zookeeper_and_again_after_its_death() {
         return;
     }
     let mut cluster = Cluster::new(3, None);
-    let zookeeper = ZooKeeper::start(cluster.folder(), &format!("/etc/zookeeper/conf:{JARS}/*"));
+    let zookeeper = ZooKeeper::start(
+        cluster.directory(),
+        &format!("/etc/zookeeper/conf:{JARS}/*"),
+    );
     follow(
         &mut cluster,
         &format!("zk://127.0.0.1:{}/tepui", zookeeper.port),
@@ -90,7 +94,10 @@ fn with_a_login_only_masters_can_change_the_leader() {
         return;
     }
     let mut cluster = Cluster::new(1, None);
-    let zookeeper = ZooKeeper::start(cluster.folder(), &format!("/etc/zookeeper/conf:{JARS}/*"));
+    let zookeeper = ZooKeeper::start(
+        cluster.directory(),
+        &format!("/etc/zookeeper/conf:{JARS}/*"),
+    );
     let server = format!("127.0.0.1:{}", zookeeper.port);
     let url = format!("zk://{server}/a/tepui");
     cluster.start_masters(&[&format!("--zk=zk://me:secret@{server}/a/tepui")]);
@@ -107,7 +114,7 @@ fn with_a_login_only_masters_can_change_the_leader() {
             client.create("/a/tepui/json.info_", b"", &open).await.err(),
         ];
         assert_eq!(refusals, [const { Some(Error::NoAuth) }; 3]);
-        // From here on, the folder exists below a parent in which masters cannot create nodes.
+        // From here on, the directory exists below a parent in which masters cannot create nodes.
         let owner = Client::connector().with_auth("digest", b"me:secret");
         let owner = owner.connect(&server).await.unwrap();
         let read_only = Acls::anyone_read();

@@ -11,7 +11,7 @@ use std::fs;
 fn zookeeper(cluster: &Cluster, port: u16) -> ZooKeeper {
     let _ = fs::remove_dir_all(cluster.path("zookeeper"));
     let jars = format!("/etc/zookeeper/conf:{JARS}/*");
-    ZooKeeper::start_at(port, cluster.folder(), &jars)
+    ZooKeeper::start_at(port, cluster.directory(), &jars)
 }
 
 /// Starts a master with an empty log file.

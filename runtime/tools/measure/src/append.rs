@@ -122,13 +122,13 @@ struct Replica {
     leads: Arc<AtomicBool>,
 }
 
-async fn start(me: MasterId, members: &[MasterInfo], folder: &Path) -> Result<Replica, String> {
+async fn start(me: MasterId, members: &[MasterInfo], directory: &Path) -> Result<Replica, String> {
     let text = |error: &dyn std::fmt::Display| error.to_string();
-    let folder = folder.join(me.to_string());
+    let directory = directory.join(me.to_string());
     let progress = Arc::new(Notify::new());
     let (journal, _) =
-        Wal::open(&folder, JOURNAL_BYTES, Arc::clone(&progress)).map_err(|e| text(&e))?;
-    let (snapshot, _) = ReplacedFile::open(&folder.join("snapshot"), Arc::clone(&progress))
+        Wal::open(&directory, JOURNAL_BYTES, Arc::clone(&progress)).map_err(|e| text(&e))?;
+    let (snapshot, _) = ReplacedFile::open(&directory.join("snapshot"), Arc::clone(&progress))
         .map_err(|e| text(&e))?;
     let config = Config::new(me, members.to_vec()).map_err(|e| text(&e))?;
     let (node, inputs) = Handle::queue();
@@ -231,7 +231,7 @@ pub struct Report {
     pub rows: Vec<Row>,
 }
 
-/// Measures for each number of writers, for `seconds` each, in a folder of the disk to measure.
+/// Measures for each number of writers, for `seconds` each, in a directory of the disk to measure.
 ///
 /// # Errors
 /// When the logs cannot start, or no leader is elected.
@@ -239,12 +239,12 @@ pub async fn measure(
     writers: &[usize],
     seconds: u64,
     value_bytes: usize,
-    folder: &Path,
+    directory: &Path,
 ) -> Result<Report, String> {
-    let folder = tempfile::tempdir_in(folder).map_err(|error| error.to_string())?;
+    let directory = tempfile::tempdir_in(directory).map_err(|error| error.to_string())?;
     let text = |error: std::io::Error| error.to_string();
-    let alone = synced::by_threads(1, folder.path()).map_err(text)?;
-    let together = synced::by_threads(3, folder.path()).map_err(text)?;
+    let alone = synced::by_threads(1, directory.path()).map_err(text)?;
+    let together = synced::by_threads(3, directory.path()).map_err(text)?;
     let ports = free_ports(3).map_err(|error| error.to_string())?;
     let members: Vec<MasterInfo> = (1..)
         .zip(&ports)
@@ -255,7 +255,7 @@ pub async fn measure(
         .collect();
     let mut replicas = Vec::new();
     for member in &members {
-        replicas.push(start(member.id, &members, folder.path()).await?);
+        replicas.push(start(member.id, &members, directory.path()).await?);
     }
     let started = Instant::now();
     let leader = loop {

@@ -57,9 +57,14 @@ enum What {
         /// The size of each value.
         #[arg(long = "value_bytes", default_value_t = 200)]
         value_bytes: usize,
-        /// A folder on the disk to measure.
-        #[arg(long, default_value = "/tmp")]
-        folder: PathBuf,
+        /// A directory on the disk to measure.
+        #[arg(
+            long = "folder",
+            visible_alias = "dir",
+            value_name = "DIR",
+            default_value = "/tmp"
+        )]
+        directory: PathBuf,
     },
 }
 
@@ -97,9 +102,9 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
                 writers,
                 seconds,
                 value_bytes,
-                folder,
+                directory,
             } => {
-                let report = append::measure(writers, *seconds, *value_bytes, folder).await;
+                let report = append::measure(writers, *seconds, *value_bytes, directory).await;
                 failover::write(&report.map_err(Failure::run)?, output)
             }
         };

@@ -76,10 +76,10 @@ pub struct Report {
 /// Says what did not recover in time.
 pub async fn measure(settings: Settings) -> Result<Report, String> {
     const MASTERS: usize = 3;
-    let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
+    let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
     let mut cluster = super::secure::start(Plan {
         binary: own_binary().to_owned(),
-        folder: folder.path().to_owned(),
+        directory: directory.path().to_owned(),
         masters: MASTERS,
         agents: settings.agents,
         resources: String::from("cpus:8;mem:4096;disk:4096"),

@@ -11,7 +11,7 @@ use tepui_harness::client::Client;
 use tepui_harness::hosts::Hosts;
 use tepui_harness::node::Node;
 use tepui_harness::ports::free_ports;
-use tepui_security::folder::Folder;
+use tepui_security::directory::Directory;
 
 /// How long the master may take until a metric has the expected value.
 const PATIENCE: Duration = Duration::from_secs(600);
@@ -23,7 +23,7 @@ const TICKS_PER_SECOND: u64 = 100;
 #[derive(Debug)]
 pub struct Master {
     node: Node,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl Master {
@@ -44,27 +44,27 @@ impl Master {
             free_ports(1)
                 .and_then(join)
                 .map_err(|error| error.to_string())?;
-            Folder::new(hosts.security_dir(1)).install()?;
+            Directory::new(hosts.security_dir(1)).install()?;
         }
         Ok(master)
     }
 
     fn spawn() -> std::io::Result<Master> {
-        let folder = tempfile::tempdir()?;
+        let directory = tempfile::tempdir()?;
         let address = format!("127.0.0.1:{}", free_ports(1)?[0]);
         let mut command = Command::new(own_binary());
         command.args(["master", "--logging_level=ERROR", "--end_with_parent"]);
         command.stdin(Stdio::null()).stdout(Stdio::null());
         if secure::wanted().is_some() {
-            let hosts = Hosts::found((own_binary(), folder.path()), (&address, None), &[])?;
+            let hosts = Hosts::found((own_binary(), directory.path()), (&address, None), &[])?;
             command.arg("--security_dir").arg(hosts.security_dir(0));
             secure::enter(&hosts).map_err(std::io::Error::other)?;
         }
-        let mut node = Node::daemon(command, &address, &folder.path().join("master"));
+        let mut node = Node::daemon(command, &address, &directory.path().join("master"));
         node.try_start()?;
         Ok(Master {
             node,
-            _folder: folder,
+            _directory: directory,
         })
     }
 

@@ -15,7 +15,7 @@ const OPEN: usize = 50;
 /// The pause between two small calls.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// What is read again and again.
+/// What is read repeatedly.
 const PAGES: [(&str, &str); 6] = [
     ("overview", "/ui/"),
     ("tasks that run", "/ui/tasks?q=state:running"),

@@ -67,7 +67,7 @@ pub struct Report {
     pub state: Figures,
     /// The duration of a small call that the master's state machine answers, without other load.
     pub calls_idle: Figures,
-    /// The duration of this call while one client reads the state again and again.
+    /// The duration of this call while one client reads the state repeatedly.
     pub calls_during_state: Figures,
     /// The web interface, while tasks change.
     pub pages: Pages,
@@ -357,7 +357,7 @@ pub(super) fn calls_during<T>(
     Ok((result, during))
 }
 
-/// Times a small call that the master's state machine answers, again and again.
+/// Times a small call that the master's state machine answers, repeatedly.
 fn calls_while(at: &str, pause: Duration, goes_on: impl Fn() -> bool) -> std::io::Result<Figures> {
     let mut times = Vec::new();
     while goes_on() {

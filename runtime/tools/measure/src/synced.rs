@@ -12,12 +12,12 @@ use std::time::{Duration, Instant};
 const COUNT: u64 = 500;
 const BLOCK_BYTES: usize = 4_096;
 
-/// Each thread has a preallocated file of its own. Again and again, all threads write and sync a
-/// block at the same time. Returns how long a majority of them took each time.
-pub fn by_threads(threads: usize, folder: &Path) -> io::Result<Vec<Duration>> {
+/// Each thread has a preallocated file of its own. Repeatedly, all threads write and sync a block
+/// at the same time. Returns how long a majority of them took each time.
+pub fn by_threads(threads: usize, directory: &Path) -> io::Result<Vec<Duration>> {
     assert!(threads > 0, "somebody must write");
     let files = (0..threads)
-        .map(|number| prepared(&folder.join(format!("sync-{number}"))))
+        .map(|number| prepared(&directory.join(format!("sync-{number}"))))
         .collect::<io::Result<Vec<File>>>()?;
     let barrier = Barrier::new(threads);
     let times = thread::scope(|scope| {
@@ -70,9 +70,9 @@ mod tests {
 
     #[test]
     fn every_round_of_a_majority_is_timed() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         for threads in [1, 3] {
-            let times = by_threads(threads, folder.path()).unwrap();
+            let times = by_threads(threads, directory.path()).unwrap();
             assert_eq!(times.len(), COUNT as usize);
             assert!(times.iter().all(|time| !time.is_zero()));
         }
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn a_disk_that_refuses_is_reported() {
-        let folder = tempfile::tempdir().unwrap();
-        assert!(by_threads(3, &folder.path().join("missing")).is_err());
+        let directory = tempfile::tempdir().unwrap();
+        assert!(by_threads(3, &directory.path().join("missing")).is_err());
     }
 }

@@ -104,12 +104,12 @@ impl Change {
         }
     }
 
-    /// The arguments of `tepui rehearse`. A definition is written to `app.json` in `folder`.
-    pub fn rehearsal(&self, folder: &Path) -> Vec<String> {
+    /// The arguments of `tepui rehearse`. A definition is written to `app.json` in `directory`.
+    pub fn rehearsal(&self, directory: &Path) -> Vec<String> {
         let mut words = Vec::new();
         match &self.action {
             Action::Run(definition) => {
-                let file = folder.join("app.json");
+                let file = directory.join("app.json");
                 std::fs::write(&file, definition.to_string()).expect("it is writable");
                 words.push(file.display().to_string());
             }

@@ -42,16 +42,16 @@ const RUNS_DEFAULT: u64 = 1000;
 const OPERATED_EVERY: u64 = 3;
 
 impl Results {
-    /// Adds the simulated case of a seed. Its files are written to `folder`: `copy.json`,
+    /// Adds the simulated case of a seed. Its files are written to `directory`: `copy.json`,
     /// `app.json`, `before.txt`, `after.txt`, and for a drawn cluster the scenario `truth.yaml`.
     ///
     /// # Errors
     /// If the simulated cluster breaks an invariant, or a file cannot be written.
-    pub fn add_simulated(&mut self, seed: u64, folder: &Path) -> Result<(), String> {
+    pub fn add_simulated(&mut self, seed: u64, directory: &Path) -> Result<(), String> {
         let case = if seed.is_multiple_of(OPERATED_EVERY) {
-            operated_case(seed, folder)
+            operated_case(seed, directory)
         } else {
-            drawn_case(seed, folder)
+            drawn_case(seed, directory)
         };
         if let Some(case) = case? {
             self.add(case);
@@ -60,12 +60,12 @@ impl Results {
     }
 }
 
-fn write(folder: &Path, name: &str, text: &dyn ToString) -> Result<(), String> {
-    std::fs::write(folder.join(name), text.to_string()).map_err(|why| why.to_string())
+fn write(directory: &Path, name: &str, text: &dyn ToString) -> Result<(), String> {
+    std::fs::write(directory.join(name), text.to_string()).map_err(|why| why.to_string())
 }
 
 /// `None` if no host is left.
-fn drawn_case(seed: u64, folder: &Path) -> Result<Option<Case>, String> {
+fn drawn_case(seed: u64, directory: &Path) -> Result<Option<Case>, String> {
     let mut rng = Rng::from_seed(seed, "predictions");
     let cluster = Cluster::draw(&mut rng, "host-");
     let before = simulated::state(&cluster, None, seed)?;
@@ -73,16 +73,16 @@ fn drawn_case(seed: u64, folder: &Path) -> Result<Option<Case>, String> {
         return Ok(None);
     };
     write(
-        folder,
+        directory,
         "truth.yaml",
         &simulated::scenario(&cluster, Some(&change)),
     )?;
     let after = || simulated::state(&cluster, Some(&change), seed);
-    let case = simulated_case(seed, folder, &before, &change, &after)?;
+    let case = simulated_case(seed, directory, &before, &change, &after)?;
     Ok(Some(Case { features, ..case }))
 }
 
-fn operated_case(seed: u64, folder: &Path) -> Result<Option<Case>, String> {
+fn operated_case(seed: u64, directory: &Path) -> Result<Option<Case>, String> {
     let mut rng = Rng::from_seed(seed, "predictions");
     let operated = Operated::draw(&mut rng);
     let before = operated.state(None, seed)?;
@@ -90,28 +90,28 @@ fn operated_case(seed: u64, folder: &Path) -> Result<Option<Case>, String> {
         return Ok(None);
     };
     let after = || operated.state(Some(&order), seed);
-    let case = simulated_case(seed, folder, &before, &change, &after)?;
+    let case = simulated_case(seed, directory, &before, &change, &after)?;
     let features = vec!["a history of the random operator".to_owned()];
     Ok(Some(Case { features, ..case }))
 }
 
 fn simulated_case(
     seed: u64,
-    folder: &Path,
+    directory: &Path,
     before: &State,
     change: &Change,
     after: &dyn Fn() -> Result<State, String>,
 ) -> Result<Case, String> {
     write(
-        folder,
+        directory,
         "copy.json",
         &tepui_export::file::write(&before.export),
     )?;
-    write(folder, "before.txt", before)?;
+    write(directory, "before.txt", before)?;
     let truth = match before.accepts(change) {
         Ok(changed) => {
             let after = after()?;
-            write(folder, "after.txt", &after)?;
+            write(directory, "after.txt", &after)?;
             after.judge(before, change, &changed)
         }
         Err(refusal) => refusal,
@@ -121,7 +121,7 @@ fn simulated_case(
         if before.fewest.is_none() {
             flags.push("--at-least=0".into());
         }
-        tools::rehearse(folder, change, &flags)
+        tools::rehearse(directory, change, &flags)
     };
     let mut rehearsed = rehearse(RUNS);
     if rehearsed.0 == Prediction::Fits && truth != Truth::Well {
@@ -132,7 +132,7 @@ fn simulated_case(
         answers.push((Tool::Preview, answer));
     }
     if let Action::Lose(host) = &change.action {
-        answers.push((Tool::WhatIf, tools::what_if(folder, host)));
+        answers.push((Tool::WhatIf, tools::what_if(directory, host)));
     }
     Ok(Case {
         seed,
@@ -149,9 +149,9 @@ mod tests {
 
     #[test]
     fn no_tool_says_wrongly_that_a_change_fits() {
-        let (folder, mut results) = (tempfile::tempdir().unwrap(), Results::default());
+        let (directory, mut results) = (tempfile::tempdir().unwrap(), Results::default());
         for seed in 1..=150 {
-            results.add_simulated(seed, folder.path()).unwrap();
+            results.add_simulated(seed, directory.path()).unwrap();
         }
         assert_eq!(results.scores.len(), 3);
         for (tool, score) in &results.scores {
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn rare_causes_are_not_overlooked() {
-        let (folder, mut results) = (tempfile::tempdir().unwrap(), Results::default());
+        let (directory, mut results) = (tempfile::tempdir().unwrap(), Results::default());
         let seeds = [
             (35_742, "a move that waits"),
             (51_279, "a volume on a host that is gone"),
@@ -180,7 +180,7 @@ mod tests {
             (111_866, "a random port that takes a fixed one"),
         ];
         for (seed, cause) in seeds {
-            results.add_simulated(seed, folder.path()).unwrap();
+            results.add_simulated(seed, directory.path()).unwrap();
             for (tool, score) in &results.scores {
                 assert_eq!(score.false_fits, [""; 0], "{tool:?}: {cause}");
             }

@@ -24,7 +24,7 @@ enum Command {
     },
     /// The program of real tasks.
     #[command(hide = true)]
-    Serve { folder: PathBuf, app: String },
+    Serve { directory: PathBuf, app: String },
 }
 
 #[derive(Args)]
@@ -53,9 +53,9 @@ fn run(flags: &Flags, next: &AtomicU64, add: AddCase<'_>) -> io::Result<(Results
         }
         let temporary = tempfile::tempdir()?;
         let parent = flags.keep.as_deref().unwrap_or(temporary.path());
-        let folder = std::path::absolute(parent.join(seed.to_string()))?;
-        std::fs::create_dir_all(&folder)?;
-        if let Err(why) = add(&mut results, seed, &folder) {
+        let directory = std::path::absolute(parent.join(seed.to_string()))?;
+        std::fs::create_dir_all(&directory)?;
+        if let Err(why) = add(&mut results, seed, &directory) {
             eprintln!("Seed {seed} has failed: {why}");
             is_sound = false;
         }
@@ -114,19 +114,23 @@ fn compare(flags: &Flags, setting: Setting, add: AddCase<'_>) -> io::Result<Exit
 
 fn main() -> io::Result<ExitCode> {
     match Command::parse() {
-        Command::Simulated(flags) => compare(&flags, Setting::Simulated, &|all, seed, folder| {
-            all.add_simulated(seed, folder).map_err(io::Error::other)
-        }),
+        Command::Simulated(flags) => {
+            compare(&flags, Setting::Simulated, &|all, seed, directory| {
+                all.add_simulated(seed, directory).map_err(io::Error::other)
+            })
+        }
         Command::Real { tepui, flags } => {
             // The tasks of a host that loses its power outlive their agent.
             if let Contained::Over(code) = contain()? {
                 return Ok(code);
             }
             let tepui = tepui.canonicalize()?;
-            compare(&flags, Setting::Real, &|all, seed, folder| {
-                all.add_real(seed, &tepui, folder)
+            compare(&flags, Setting::Real, &|all, seed, directory| {
+                all.add_real(seed, &tepui, directory)
             })
         }
-        Command::Serve { folder, app } => real::serve(&folder, &app).map(|()| ExitCode::SUCCESS),
+        Command::Serve { directory, app } => {
+            real::serve(&directory, &app).map(|()| ExitCode::SUCCESS)
+        }
     }
 }

@@ -62,16 +62,16 @@ struct Arguments {
     flags: tepui_rehearse::Flags,
 }
 
-/// Runs `tepui rehearse` on `copy.json` in `folder`, with further `flags`.
-pub fn rehearse(folder: &Path, change: &Change, flags: &[String]) -> Answer {
+/// Runs `tepui rehearse` on `copy.json` in `directory`, with further `flags`.
+pub fn rehearse(directory: &Path, change: &Change, flags: &[String]) -> Answer {
     let mut words = vec![
         "rehearse".to_owned(),
-        format!("--from={}", folder.join("copy.json").display()),
+        format!("--from={}", directory.join("copy.json").display()),
         format!("--within={WITHIN_S}s"),
         "--jobs=1".to_owned(),
     ];
     words.extend_from_slice(flags);
-    words.extend(change.rehearsal(folder));
+    words.extend(change.rehearsal(directory));
     let interrupt: OnceLock<Arc<AtomicBool>> = OnceLock::new();
     let mut answer = String::new();
     let mut say = |line: &str| {
@@ -131,11 +131,11 @@ pub fn preview(export: &Export, change: &Change) -> Option<Answer> {
     Some((Prediction::of_preview(answer.fits), answer.sentence?))
 }
 
-/// Runs `tepui plan what-if` on `copy.json` in `folder`. It prints its answer itself.
-pub fn what_if(folder: &Path, host: &str) -> Answer {
+/// Runs `tepui plan what-if` on `copy.json` in `directory`. It prints its answer itself.
+pub fn what_if(directory: &Path, host: &str) -> Answer {
     let words = [
         "what-if".to_owned(),
-        format!("--state={}", folder.join("copy.json").display()),
+        format!("--state={}", directory.join("copy.json").display()),
         format!("--lose=host={host}"),
     ];
     let no_master = |_: &str, _: &str| Err("there is no master".to_owned());

@@ -36,9 +36,9 @@ pub(crate) fn read(plan: &Plan, step: Option<&Deploy>) -> Result<Vec<Definition>
         Some(step) => (&step.files, &step.definitions, &step.behave),
         None => (&entry.files, &entry.definitions, &entry.behave),
     };
-    let folder = Path::new(&plan.file).parent().unwrap_or(Path::new(""));
+    let directory = Path::new(&plan.file).parent().unwrap_or(Path::new(""));
     let mut all = Vec::new();
-    for source in tepui_definitions::collect(folder, files, inline)? {
+    for source in tepui_definitions::collect(directory, files, inline)? {
         let given = &source.json;
         let named = |what: &str| format!("{}: {what}", source.origin);
         if given.get("apps").or(given.get("groups")).is_some() {

@@ -1,4 +1,4 @@
-//! The processes of a real run. Each node has a host: a network namespace and a folder.
+//! The processes of a real run. Each node has a host: a network namespace and a directory.
 
 use crate::lines::Tail;
 use crate::{Simulated, definitions, scheduler, settings, stand_in};
@@ -46,7 +46,7 @@ pub(crate) struct Host {
     has_power: bool,
     boots: u32,
     /// Contains `disk`, which a wipe removes, and `run`, which a power cut removes.
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 /// All hosts, in the order of the simulated nodes.
@@ -60,13 +60,13 @@ pub(crate) struct Hosts {
 
 impl Hosts {
     /// Prepares the hosts, and starts no node.
-    pub fn new(simulated: &Simulated, folder: &Path) -> io::Result<Hosts> {
+    pub fn new(simulated: &Simulated, directory: &Path) -> io::Result<Hosts> {
         // The root of a user namespace could not return to the host's network after entering
         // another.
         unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS)?;
         let (none, private) = (None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE);
         mount(none, "/", none, private, none)?;
-        // Hide the control groups, in which agents would create and remove folders.
+        // Hide the cgroups, in which agents would create and remove directories.
         let (tmpfs, flags) = (Some("tmpfs"), MsFlags::MS_RDONLY);
         mount(tmpfs, "/sys/fs", tmpfs, flags, none)?;
         let network = Network::new();
@@ -75,7 +75,7 @@ impl Hosts {
             all: Vec::new(),
             network: network.map_err(needs)?,
             masters: Vec::new(),
-            starts: Tail::create(&folder.join(stand_in::STARTS))?,
+            starts: Tail::create(&directory.join(stand_in::STARTS))?,
         };
         let nodes = simulated.world.nodes.iter();
         let nodes: Vec<_> = nodes.filter(|node| node.role != Role::Executor).collect();
@@ -83,10 +83,10 @@ impl Hosts {
         let addresses = addresses.collect::<io::Result<Vec<_>>>()?;
         let masters = addresses[..simulated.world.masters().len()].iter();
         hosts.masters = masters.map(|ip| format!("{ip}:5050")).collect();
-        fs::create_dir(folder.join("logs"))?;
+        fs::create_dir(directory.join("logs"))?;
         let mut known = String::from("127.0.0.1 localhost\n");
         for (index, (simulated_node, ip)) in nodes.into_iter().zip(addresses).enumerate() {
-            let own = folder.join(index.to_string());
+            let own = directory.join(index.to_string());
             fs::create_dir(&own)?;
             let spec = &simulated_node.spec;
             let mut node = hosts.node(spec, (index, &ip), &own, simulated)?;
@@ -95,9 +95,9 @@ impl Hosts {
                 known.push_str(&format!("{ip} {}\n", spec.info.hostname));
             }
             node.namespace = Some(hosts.network.node(index).clone());
-            // Names from the scenario must not lead out of the folder.
+            // Names from the scenario must not lead out of the directory.
             let name = simulated_node.name.replace('/', "_");
-            node.log = folder.join(format!("logs/{:02}-{name:.100}.log", index + 1));
+            node.log = directory.join(format!("logs/{:02}-{name:.100}.log", index + 1));
             hosts.all.push(Host {
                 name: simulated_node.name.clone(),
                 role: simulated_node.role,
@@ -108,12 +108,12 @@ impl Hosts {
                 is_paused: false,
                 has_power: true,
                 boots: 0,
-                folder: own,
+                directory: own,
             });
         }
         if definitions::workload(&simulated.plan).is_some() {
             // The scheduler makes its health checks by the agents' host names.
-            let file = folder.join("hosts");
+            let file = directory.join("hosts");
             fs::write(&file, known)?;
             mount(Some(&file), "/etc/hosts", none, MsFlags::MS_BIND, none)?;
         }
@@ -124,7 +124,7 @@ impl Hosts {
         &self,
         spec: &Spec,
         at: (usize, &str),
-        folder: &Path,
+        directory: &Path,
         run: &Simulated,
     ) -> io::Result<Node> {
         let ((index, ip), masters) = (at, self.masters.join(","));
@@ -133,7 +133,7 @@ impl Hosts {
         command.arg0("tepui").env_clear().process_group(0);
         command.envs(env::var_os("PATH").map(|path| ("PATH", path)));
         command.stdin(Stdio::null()).stdout(Stdio::null());
-        let (address, disk) = (format!("{ip}:5050"), folder.join("disk"));
+        let (address, disk) = (format!("{ip}:5050"), directory.join("disk"));
         match spec {
             Spec::Master(_) => {
                 command.args(["master", "--masters", &masters]);
@@ -141,19 +141,19 @@ impl Hosts {
                 command.arg("--state_dir").arg(disk.join("state"));
             }
             Spec::Agent(_) => {
-                let run = folder.parent().unwrap_or(folder).to_string_lossy();
-                let variables = serde_json::json!({ stand_in::FOLDER: run });
+                let run = directory.parent().unwrap_or(directory).to_string_lossy();
+                let variables = serde_json::json!({ stand_in::DIRECTORY: run });
                 command.args(["agent", "--master", &masters]);
                 command.arg(format!("--executor_environment_variables={variables}"));
-                command.arg("--runtime_dir").arg(folder.join("run"));
+                command.arg("--runtime_dir").arg(directory.join("run"));
                 command.args(AGENT_FLAGS);
             }
             Spec::Framework(spec) => {
                 let description = scheduler::describe(spec, run.outcome.seed, &self.masters);
-                fs::write(folder.join(scheduler::DESCRIPTION), description)?;
+                fs::write(directory.join(scheduler::DESCRIPTION), description)?;
                 command.args(["sim", "run", "--real", "--as_scheduler"]);
-                command.arg(folder).stdin(Stdio::piped());
-                return Ok(Node::new(command, &address, folder));
+                command.arg(directory).stdin(Stdio::piped());
+                return Ok(Node::new(command, &address, directory));
             }
             Spec::Instance(_) => {
                 command.args(["service", "--master", &masters, "--http_address", ip]);
@@ -163,7 +163,7 @@ impl Hosts {
                         .map(settings::of_apps)
                         .unwrap_or_default(),
                 );
-                return Ok(Node::new(command, &address, folder));
+                return Ok(Node::new(command, &address, directory));
             }
             _ => unreachable!("other nodes are refused"),
         }
@@ -180,13 +180,13 @@ impl Hosts {
         }
         let host = &mut self.all[index];
         host.is_paused = false;
-        let (node, boots, folder) = (&mut host.node, host.boots, &host.folder);
+        let (node, boots, directory) = (&mut host.node, host.boots, &host.directory);
         if boots == 0 {
             return node.try_start().map(|()| true);
         }
         // An agent notices a reboot by this file. It is replaced in a mount namespace that only
         // one thread and its children have.
-        let boot_id = folder.join("boot_id");
+        let boot_id = directory.join("boot_id");
         fs::write(&boot_id, format!("00000000-0000-4000-8000-{boots:012}\n"))?;
         let start = || {
             unshare(CloneFlags::CLONE_NEWNS)?;
@@ -218,7 +218,7 @@ impl Hosts {
         while self.processes(index)?.into_iter().filter(end).count() > 0 {
             std::thread::yield_now();
         }
-        remove(&self.all[index].folder.join("run"))
+        remove(&self.all[index].directory.join("run"))
     }
 
     /// The ids of the processes in the network namespace of a host.
@@ -235,7 +235,7 @@ impl Hosts {
 
     pub fn wipe(&mut self, index: usize) -> io::Result<()> {
         self.cut_power(index)?;
-        remove(&self.all[index].folder.join("disk"))
+        remove(&self.all[index].directory.join("disk"))
     }
 
     /// Returns `false` if the node does not run.
@@ -263,16 +263,16 @@ impl Hosts {
     }
 }
 
-fn remove(folder: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(folder) {
+fn remove(directory: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,
     }
 }
 
-/// Moves the logs of a run to a folder that stays. `None` if it has none.
-pub(crate) fn keep_logs(folder: &Path) -> io::Result<Option<PathBuf>> {
-    let logs = folder.join("logs");
+/// Moves the logs of a run to a directory that stays. `None` if it has none.
+pub(crate) fn keep_logs(directory: &Path) -> io::Result<Option<PathBuf>> {
+    let logs = directory.join("logs");
     if !logs.exists() {
         return Ok(None);
     }

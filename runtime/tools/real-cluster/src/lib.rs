@@ -28,7 +28,7 @@ use std::ffi::OsString;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use tepui_harness::contain::{Contained, contain_with_folder};
+use tepui_harness::contain::{Contained, contain_with_directory};
 use tepui_node::cli::{Failure, process, report};
 use tepui_sim::author::Schedulers;
 use tepui_sim::cli::exit_code;
@@ -60,7 +60,7 @@ struct RealFlags {
     /// Show every line that masters and schedulers log, not only the main events.
     #[arg(long, short)]
     verbose: bool,
-    /// Run as a scheduler of a real run. FILE is its folder.
+    /// Run as a scheduler of a real run. FILE is its directory.
     #[arg(long = "as_scheduler", hide = true)]
     as_scheduler: bool,
     /// Run as the stand-in for an app. FILE describes what it does.
@@ -101,25 +101,25 @@ pub fn run(arguments: &[OsString], schedulers: &Schedulers) -> Option<ExitCode> 
 }
 
 fn contained(flags: &RealFlags, schedulers: &Schedulers) -> Result<ExitCode, Failure> {
-    let contained = contain_with_folder();
+    let contained = contain_with_directory();
     if let Ok((Contained::Over(code), _)) = contained {
         return Ok(code);
     }
     // What the scenario asks for is refused first, because another host would not help.
     let simulated = Simulated::run(&flags.file, flags.seed, schedulers)?;
-    let (_, folder) = contained.map_err(|error| Failure {
+    let (_, directory) = contained.map_err(|error| Failure {
         message: format!(
-            "--real needs a temporary folder and namespaces of its own: {error}. Run it as root, \
-             or on a host that allows user namespaces"
+            "--real needs a temporary directory and namespaces of its own: {error}. Run it as \
+             root, or on a host that allows user namespaces"
         ),
         code: EXIT_HOST,
     })?;
-    let real = trial::run(&simulated, &folder, flags.verbose);
+    let real = trial::run(&simulated, &directory, flags.verbose);
     if !real
         .as_ref()
         .is_ok_and(|real| real.verdict == Verdict::Passed)
     {
-        match hosts::keep_logs(&folder) {
+        match hosts::keep_logs(&directory) {
             Ok(None) => {}
             Ok(Some(kept)) => report(format!("the logs of the nodes are in {}", kept.display())),
             Err(error) => report(format!("cannot keep the logs of the nodes: {error}")),

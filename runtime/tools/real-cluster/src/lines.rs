@@ -20,7 +20,7 @@ const PHRASES: [(&str, &str, &str); 24] = [
     ("agent ", " disconnected", "agent-disconnected"),
     ("agent ", " is unreachable with ", "agent-unreachable"),
     ("agent ", " is removed", "agent-removed"),
-    ("agent ", " is gone for ever", "agent-gone"),
+    ("agent ", " is gone forever", "agent-gone"),
     ("agent ", " is draining", "agent-draining"),
     ("agent ", " is drained", "agent-drained"),
     ("agent ", " is deactivated", "agent-deactivated"),

@@ -1,7 +1,7 @@
 //! The stand-in for the program of an app. It answers on its ports while it is healthy, and records
 //! when it begins and ceases to serve.
 
-use crate::stand_in::{FOLDER, STARTS};
+use crate::stand_in::{DIRECTORY, STARTS};
 use serde_json::json;
 use std::env::var;
 use std::error::Error;
@@ -82,7 +82,7 @@ fn record(app: &str) -> Result<(), Box<dyn Error>> {
         "" => drop(fs::remove_file(healthy)),
         _ => fs::write(healthy, "")?,
     }
-    let starts = Path::new(&var(FOLDER)?).join(STARTS);
+    let starts = Path::new(&var(DIRECTORY)?).join(STARTS);
     let line = format!("{SERVES}{} {app}\n", std::process::id());
     let mut file = File::options().append(true).open(starts)?;
     Ok(file.write_all(line.as_bytes())?)

@@ -30,7 +30,7 @@ use tepui_node::net::{FrameRoom, Kind, Links};
 use tepui_sim::framework::{Framework, FrameworkSpec, Known, LogicSpec};
 use tokio::sync::Notify;
 
-/// The file in a scheduler's folder that has its [`Description`].
+/// The file in a scheduler's directory that has its [`Description`].
 pub(crate) const DESCRIPTION: &str = "description";
 
 /// Begins a line with a state that the scheduler has received, its framework and its task.
@@ -186,19 +186,19 @@ impl Ports<Scheduler> for SchedulerPorts {
     }
 }
 
-/// Runs the scheduler that has this folder.
-pub(crate) fn run(folder: &Path) -> Result<ExitCode, Failure> {
+/// Runs the scheduler that has this directory.
+pub(crate) fn run(directory: &Path) -> Result<ExitCode, Failure> {
     process::block_on(1, async {
-        match serve(folder).await {
+        match serve(directory).await {
             Ok(Ended::Failed(why)) => Err(Failure::run(why)),
             Ok(_) => Ok(ExitCode::SUCCESS),
-            Err(error) => Err(Failure::run(format!("{}: {error}", folder.display()))),
+            Err(error) => Err(Failure::run(format!("{}: {error}", directory.display()))),
         }
     })
 }
 
-async fn serve(folder: &Path) -> Result<Ended, Box<dyn std::error::Error>> {
-    let given: Description = wire::decode(&std::fs::read(folder.join(DESCRIPTION))?)?;
+async fn serve(directory: &Path) -> Result<Ended, Box<dyn std::error::Error>> {
+    let given: Description = wire::decode(&std::fs::read(directory.join(DESCRIPTION))?)?;
     let logic = match given.logic {
         Described::Service(config) => Known::Service(config),
         Described::Execute(config) => Known::Execute(config),
@@ -213,7 +213,7 @@ async fn serve(folder: &Path) -> Result<Ended, Box<dyn std::error::Error>> {
         masters: given.masters,
     };
     let progress = Arc::new(Notify::new());
-    let (journal, found) = Wal::open(&folder.join("disk"), JOURNAL_BYTES, progress.clone())?;
+    let (journal, found) = Wal::open(&directory.join("disk"), JOURNAL_BYTES, progress.clone())?;
     let writes = found.payloads.iter().map(|record| wire::decode(record));
     let (clock, rng) = (Clock::start(), tepui_node::node::fresh_rng("scheduler")?);
     let machine = spec.build(&rng, clock.now(), writes.collect::<Result<_, _>>()?)?;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use tepui_core::model::{CommandInfo, TaskInfo};
 use tepui_sim::host::{STUBBORN_LABEL, script_of};
 
-/// The environment variable of tasks that names the folder of the run.
-pub(crate) const FOLDER: &str = "TEPUI_REAL";
+/// The environment variable of tasks that names the directory of the run.
+pub(crate) const DIRECTORY: &str = "TEPUI_REAL";
 
-/// The file in this folder in which tasks record their starts.
+/// The file in this directory in which tasks record their starts.
 pub(crate) const STARTS: &str = "starts";
 
 /// The command that records the start of a task: its process id, its framework and its id.

@@ -49,10 +49,14 @@ pub(crate) struct Trial<'a> {
     progress_at: Duration,
 }
 
-/// Runs the scenario in `folder`. Fails if the host refuses something.
-pub(crate) fn run(simulated: &Simulated, folder: &Path, verbose: bool) -> io::Result<RealOutcome> {
+/// Runs the scenario in `directory`. Fails if the host refuses something.
+pub(crate) fn run(
+    simulated: &Simulated,
+    directory: &Path,
+    verbose: bool,
+) -> io::Result<RealOutcome> {
     let scenario = &simulated.plan.scenario;
-    let hosts = Hosts::new(simulated, folder)?;
+    let hosts = Hosts::new(simulated, directory)?;
     let mut trial = Trial {
         simulated,
         requests: Requests::new(hosts.network.hub()),

@@ -23,16 +23,16 @@ struct Arguments {
     flags: Flags,
 }
 
-/// A folder with `copy.json`.
-struct Folder(TempDir);
+/// A directory with `copy.json`.
+struct Directory(TempDir);
 
-impl Folder {
-    fn with(edit: impl FnOnce(&mut Value)) -> Folder {
-        let folder = Folder(TempDir::new().unwrap());
+impl Directory {
+    fn with(edit: impl FnOnce(&mut Value)) -> Directory {
+        let directory = Directory(TempDir::new().unwrap());
         let mut copy = serde_json::from_str(VERSION_1).unwrap();
         edit(&mut copy);
-        folder.write("copy.json", &copy);
-        folder
+        directory.write("copy.json", &copy);
+        directory
     }
 
     fn path(&self, name: &str) -> String {
@@ -47,7 +47,7 @@ impl Folder {
         std::fs::read_to_string(self.path(name)).unwrap()
     }
 
-    /// The exit code and the output. `@` stands for the folder.
+    /// The exit code and the output. `@` stands for the directory.
     fn run(&self, words: &str) -> (u8, String) {
         let runs = if words.contains("--runs") {
             ""
@@ -104,37 +104,37 @@ fn shop(least: f64) -> Value {
 
 #[test]
 fn an_upgrade_without_room_gets_remedies_and_its_scenario_fails_too() {
-    let folder = Folder::with(|_| {});
-    folder.write("shop.json", &shop(1.0));
+    let directory = Directory::with(|_| {});
+    directory.write("shop.json", &shop(1.0));
     let parts = [
         "Goes wrong: the change of /shop is not over after 5 min",
         "minimumHealthCapacity to 0.75",
         "Add 1 agent like",
     ];
     let words = "@shop.json --within 5min --scenario @s.yaml --html @s.html";
-    folder.expect(words, 1, &parts);
-    assert_eq!(folder.repeat("s.yaml"), ExitCode::from(4));
-    assert!(folder.read("s.html").contains(parts[0]));
-    assert!(!(folder.read("s.yaml") + &folder.read("s.html")).contains("hunter2"));
-    assert!(export_contains(&folder.read("s.yaml"), "/shop"));
+    directory.expect(words, 1, &parts);
+    assert_eq!(directory.repeat("s.yaml"), ExitCode::from(4));
+    assert!(directory.read("s.html").contains(parts[0]));
+    assert!(!(directory.read("s.yaml") + &directory.read("s.html")).contains("hunter2"));
+    assert!(export_contains(&directory.read("s.yaml"), "/shop"));
 }
 
 #[test]
 fn an_upgrade_that_fits_is_answered_first_and_the_same_on_any_number_of_cores() {
-    let folder = Folder::with(|_| {});
-    folder.write("shop.json", &shop(0.75));
+    let directory = Directory::with(|_| {});
+    directory.write("shop.json", &shop(0.75));
     let parts = [
         "So far: Fits. At least 3 of 4 instances of /shop serve in all 4 runs",
         "\nFits. At least 3 of 4 instances of /shop serve in all 6 runs, and it is done after",
     ];
-    folder.expect("@shop.json --runs 6 --scenario @s.yaml", 0, &parts);
-    assert_eq!(folder.repeat("s.yaml"), ExitCode::SUCCESS);
-    let (_, json) = folder.run("@shop.json --json --jobs 1");
-    assert_eq!(json, folder.run("@shop.json --json --jobs 3").1);
+    directory.expect("@shop.json --runs 6 --scenario @s.yaml", 0, &parts);
+    assert_eq!(directory.repeat("s.yaml"), ExitCode::SUCCESS);
+    let (_, json) = directory.run("@shop.json --json --jobs 1");
+    assert_eq!(json, directory.run("@shop.json --json --jobs 3").1);
     let json: Value = serde_json::from_str(&json).unwrap();
     assert_eq!(json["verdict"], "fits");
     assert_eq!(json["run"]["apps"][0]["least_serving"], 3);
-    folder.expect(
+    directory.expect(
         "@shop.json --at-least /shop=4",
         1,
         &["only 3 of 4 instances"],
@@ -143,21 +143,21 @@ fn an_upgrade_that_fits_is_answered_first_and_the_same_on_any_number_of_cores() 
 
 #[test]
 fn new_versions_that_do_not_work_go_wrong() {
-    let folder = Folder::with(|_| {});
-    folder.write("shop.json", &shop(0.75));
-    folder.expect(
+    let directory = Directory::with(|_| {});
+    directory.write("shop.json", &shop(0.75));
+    directory.expect(
         "--restart /api --healthy-after 20s",
         1,
         &["Add a health check"],
     );
-    folder.expect(
+    directory.expect(
         "@shop.json --never-healthy --within 5min",
         1,
         &["is not over"],
     );
     // This deployment is done before the first crash.
-    folder.expect("--restart /api --crashes-after 1min", 1, &["of /api serve"]);
-    folder.expect(
+    directory.expect("--restart /api --crashes-after 1min", 1, &["of /api serve"]);
+    directory.expect(
         "--restart /api --crashes-after 0s --within 5min",
         1,
         &["is not over"],
@@ -175,11 +175,11 @@ fn with_room(copy: &mut Value) {
 
 #[test]
 fn each_host_is_lost_and_jobs_that_need_it_are_found() {
-    let folder = Folder::with(with_room);
+    let directory = Directory::with(with_room);
     let parts = ["with 1 of 4 losses: 127.0.0.14.", "backup"];
-    folder.expect("--lose-any host --runs 100 --within 5min", 1, &parts);
-    folder.expect("--drain 127.0.0.11", 0, &["Fits."]);
-    folder.expect(
+    directory.expect("--lose-any host --runs 100 --within 5min", 1, &parts);
+    directory.expect("--drain 127.0.0.11", 0, &["Fits."]);
+    directory.expect(
         "--lose rack=r1 --within 5min",
         1,
         &["/api: 1 of 2 instances serve"],
@@ -193,13 +193,13 @@ fn a_loss_in_the_middle_of_a_change_is_shown_alone_if_that_is_enough() {
         "Goes wrong: the loss of 127.0.0.11 is not over",
         "is not needed for that",
     ];
-    Folder::with(|_| {}).expect(words, 1, &parts);
-    Folder::with(with_room).expect(words, 0, &["Fits."]);
+    Directory::with(|_| {}).expect(words, 1, &parts);
+    Directory::with(with_room).expect(words, 0, &["Fits."]);
 }
 
 #[test]
 fn tasks_that_are_not_simulated_count_for_the_quota() {
-    let folder = Folder::with(|copy| {
+    let directory = Directory::with(|copy| {
         copy["roles"] = json!([{ "name": "web", "quota": { "limit": { "cpus": 12 } } }]);
         for framework in items_at(copy, "/frameworks") {
             framework["roles"] = json!(["web"]);
@@ -208,28 +208,28 @@ fn tasks_that_are_not_simulated_count_for_the_quota() {
         }
     });
     let app = |count: u32| json!({ "id": "new", "cmd": "x", "cpus": 0.5, "instances": count });
-    folder.write("two.json", &app(2));
-    folder.expect("@two.json", 0, &["Fits."]);
-    folder.write("three.json", &app(3));
+    directory.write("two.json", &app(2));
+    directory.expect("@two.json", 0, &["Fits."]);
+    directory.write("three.json", &app(3));
     let parts = ["Set instances to 2", "Lift the limit of role web"];
-    folder.expect("@three.json --within 5min", 1, &parts);
+    directory.expect("@three.json --within 5min", 1, &parts);
 }
 
 #[test]
 fn bad_input_is_refused() {
-    let folder = Folder::with(|_| {});
-    folder.expect("--scale /nothing=1", 3, &["there is no app /nothing"]);
-    folder.expect("--drain rack=r9", 3, &["no machine has rack=r9"]);
-    folder.expect("--scale /api=60000", 2, &["at most 50000 instances"]);
-    folder.expect("--scale /api=1 --never-healthy", 2, &["use --restart"]);
-    folder.write(
+    let directory = Directory::with(|_| {});
+    directory.expect("--scale /nothing=1", 3, &["there is no app /nothing"]);
+    directory.expect("--drain rack=r9", 3, &["no machine has rack=r9"]);
+    directory.expect("--scale /api=60000", 2, &["at most 50000 instances"]);
+    directory.expect("--scale /api=1 --never-healthy", 2, &["use --restart"]);
+    directory.write(
         "bad.json",
         &json!({ "id": "/a", "cmd": "x", "cpus": "many" }),
     );
-    folder.expect("@bad.json", 2, &["bad.json", "cpus"]);
-    let later = Folder::with(|copy| copy["tepui_copy"] = 3.into());
+    directory.expect("@bad.json", 2, &["bad.json", "cpus"]);
+    let later = Directory::with(|copy| copy["tepui_copy"] = 3.into());
     later.expect("--restart /api", 2, &["version 3"]);
-    let other = Folder::with(|copy| *copy = json!([]));
+    let other = Directory::with(|copy| *copy = json!([]));
     other.expect("--restart /api", 2, &["no copy of a cluster"]);
 }
 
@@ -264,19 +264,19 @@ fn a_leader_without_an_export_is_read_by_its_pages_and_without_secrets() {
 
 #[test]
 fn a_copy_of_the_previous_release_can_be_saved_again_and_says_what_it_lacks() {
-    let folder = Folder::with(|_| {});
-    folder.expect("--save @copy.json", 0, &["Saved 4 agents and 2 apps."]);
-    assert!(folder.read("copy.json").contains(r#""tepui_copy":2"#));
-    folder.expect("--scale /api=1", 0, &["Fits.", "A copy of 0.2.0 lacks"]);
+    let directory = Directory::with(|_| {});
+    directory.expect("--save @copy.json", 0, &["Saved 4 agents and 2 apps."]);
+    assert!(directory.read("copy.json").contains(r#""tepui_copy":2"#));
+    directory.expect("--scale /api=1", 0, &["Fits.", "A copy of 0.2.0 lacks"]);
     let app = json!({ "id": "a", "cmd": "x", "cpus": 0.1, "secrets": { "s": { "source": "db" } },
         "env": { "S": { "secret": "s" } } });
-    folder.write("secret.json", &app);
-    folder.expect("@secret.json", 7, &["Cannot tell.", "the secret db"]);
+    directory.write("secret.json", &app);
+    directory.expect("@secret.json", 7, &["Cannot tell.", "the secret db"]);
 }
 
 #[test]
 fn the_only_instance_of_an_app_survives_a_drain_that_starts_first() {
-    let folder = Folder::with(|copy| {
+    let directory = Directory::with(|copy| {
         with_room(copy);
         copy["apps"]["items"][0]["definition"]["constraints"] = json!([]);
         copy["apps"]["items"][1]["definition"]["instances"] = 1.into();
@@ -285,25 +285,25 @@ fn the_only_instance_of_an_app_survives_a_drain_that_starts_first() {
     });
     let host = serde_json::from_str::<Value>(VERSION_1).unwrap()["slaves"][0]["hostname"].take();
     let drain = format!("--drain {} --at-least /api=0", host.as_str().unwrap());
-    folder.expect(&drain, 1, &["no instance of /shop", "--start-first"]);
-    folder.expect(&format!("{drain} --start-first"), 0, &["Fits."]);
+    directory.expect(&drain, 1, &["no instance of /shop", "--start-first"]);
+    directory.expect(&format!("{drain} --start-first"), 0, &["Fits."]);
 }
 
 #[test]
 fn a_job_must_find_room_for_one_run() {
-    let folder = Folder::with(|_| {});
+    let directory = Directory::with(|_| {});
     for (cpus, code, answer) in [(1, 0, "Fits."), (2, 1, "Add 1 agent")] {
-        folder.write(
+        directory.write(
             "job.json",
             &json!({ "name": "report", "command": "x", "cpus": cpus }),
         );
-        folder.expect("@job.json --within 5min", code, &[answer]);
+        directory.expect("@job.json --within 5min", code, &[answer]);
     }
 }
 
 #[test]
 fn a_group_replaces_its_apps_in_all_forms_of_definitions() {
-    let folder = Folder::with(|_| {});
+    let directory = Directory::with(|_| {});
     let docker =
         json!({ "image": "a", "network": "BRIDGE", "portMappings": [{ "containerPort": 80 }] });
     let volumes = json!([
@@ -317,10 +317,10 @@ fn a_group_replaces_its_apps_in_all_forms_of_definitions() {
         { "id": "db", "cmd": "x", "cpus": 2, "container": { "volumes": volumes } },
         { "id": "logs", "args": ["x"], "cpus": 0.1, "labels": { "TEPUI_EVERY_AGENT": "true" } },
     ]}], "apps": [] });
-    folder.write("group.json", &group);
+    directory.write("group.json", &group);
     let parts = ["Fits.", "It removes /api, /shop."];
-    folder.expect("@group.json --scenario @s.yaml", 0, &parts);
-    assert!(!folder.read("s.yaml").contains("hunter2"));
+    directory.expect("@group.json --scenario @s.yaml", 0, &parts);
+    assert!(!directory.read("s.yaml").contains("hunter2"));
 }
 
 fn add_app(copy: &mut Value, definition: &Value) {
@@ -332,15 +332,15 @@ fn add_app(copy: &mut Value, definition: &Value) {
 fn an_instance_that_waits_already_takes_the_room_that_an_upgrade_frees() {
     for (cpus, code, part) in [(2.5, 1, "Scale /batch down"), (5.0, 0, "Fits.")] {
         let batch = json!({ "id": "/batch", "cmd": "program", "cpus": cpus });
-        let folder = Folder::with(|copy| add_app(copy, &batch));
-        folder.write("shop.json", &shop(0.75));
-        folder.expect("@shop.json --within 2min", code, &[part]);
+        let directory = Directory::with(|copy| add_app(copy, &batch));
+        directory.write("shop.json", &shop(0.75));
+        directory.expect("@shop.json --within 2min", code, &[part]);
     }
 }
 
 #[test]
 fn a_random_port_of_a_placed_instance_does_not_keep_out_a_fixed_one() {
-    let folder = Folder::with(|copy| {
+    let directory = Directory::with(|copy| {
         copy["slaves"][0]["resources"]["ports"] = "[28125-28129]".into();
         let shop = &mut copy["apps"]["items"][1]["definition"];
         (shop["requirePorts"], shop["portDefinitions"]) = (true.into(), json!([{ "port": 28125 }]));
@@ -348,7 +348,7 @@ fn a_random_port_of_a_placed_instance_does_not_keep_out_a_fixed_one() {
         tasks.retain(|task| task["slave_id"] == "f15de2fb-1.1-S0");
     });
     let words = "--scale /api=2 --at-least /shop=1 --runs 12 --within 1min";
-    folder.expect(words, 0, &["Fits."]);
+    directory.expect(words, 0, &["Fits."]);
 }
 
 #[test]
@@ -372,18 +372,18 @@ fn all_that_is_removed_from_a_definition_counts_for_its_program() {
 
 #[test]
 fn a_broken_version_undoes_itself_and_canaries_are_promoted() {
-    let folder = Folder::with(with_room);
+    let directory = Directory::with(with_room);
     let mut shop = shop(1.0);
     shop["rollout"] = json!({ "deadlineSeconds": 30, "canaries": 1 });
-    folder.write("shop.json", &shop);
+    directory.write("shop.json", &shop);
     let parts = ["Undoes itself", "At least 4 of 4 of /shop", "within 30 s"];
-    folder.expect("@shop.json --never-healthy", 0, &parts);
-    folder.expect(
+    directory.expect("@shop.json --never-healthy", 0, &parts);
+    directory.expect(
         "@shop.json",
         0,
         &["Fits.", "Canaries of /shop are promoted"],
     );
-    let full = Folder::with(|_| {});
+    let full = Directory::with(|_| {});
     full.write("shop.json", &shop);
     let parts = ["fails, and undoes itself", "too few cpus", "Add 1 agent"];
     full.expect("@shop.json", 1, &parts);
@@ -392,7 +392,7 @@ fn a_broken_version_undoes_itself_and_canaries_are_promoted() {
 #[test]
 fn an_app_that_scales_by_load_keeps_its_instances() {
     let rules = json!({ "maxInstances": 6, "cpu": 0.5 });
-    let folder = Folder::with(|copy| {
+    let directory = Directory::with(|copy| {
         with_room(copy);
         let item = &mut copy["apps"]["items"][1];
         (item["definition"]["autoscale"], item["scaled_to"]) = (rules.clone(), 4.into());
@@ -400,18 +400,18 @@ fn an_app_that_scales_by_load_keeps_its_instances() {
     });
     let mut shop = shop(1.0);
     (shop["autoscale"], shop["instances"]) = (rules, 1.into());
-    folder.write("shop.json", &shop);
-    folder.expect(
+    directory.write("shop.json", &shop);
+    directory.expect(
         "@shop.json",
         0,
         &["At least 4 of 4", "No load is simulated"],
     );
-    folder.expect("--scale /shop=7", 2, &["allows 1 to 6"]);
+    directory.expect("--scale /shop=7", 2, &["allows 1 to 6"]);
 }
 
 /// The copy, in which `/api` has the definition `api`, as the leader lists it.
-fn listing(api: &Value, progress: &Value, edit: impl FnOnce(&mut Value)) -> Folder {
-    Folder::with(|copy| {
+fn listing(api: &Value, progress: &Value, edit: impl FnOnce(&mut Value)) -> Directory {
+    Directory::with(|copy| {
         edit(copy);
         copy["apps"]["items"][0] = json!({ "definition": api, "progress": progress });
     })
@@ -426,7 +426,7 @@ fn a_pod_from_a_yaml_file_needs_room_for_all_its_containers() {
     let spec = json!({ "id": "/api", "scaling": { "instances": 2 },
         "containers": [container("a"), container("b")] });
     let listed = json!({ "id": "/api", "instances": 2 });
-    let folder = listing(&listed, &json!({ "spec": spec }), |copy| {
+    let directory = listing(&listed, &json!({ "spec": spec }), |copy| {
         let tasks = copy["frameworks"][1]["tasks"].as_array_mut().unwrap();
         for mut task in tasks.clone() {
             if let Some(id) = task["id"].as_str().filter(|id| id.starts_with("api.")) {
@@ -435,8 +435,8 @@ fn a_pod_from_a_yaml_file_needs_room_for_all_its_containers() {
             }
         }
     });
-    folder.expect("--save @copy.json", 0, &[]);
-    assert!(!export_contains(&folder.read("copy.json"), "hunter2"));
+    directory.expect("--save @copy.json", 0, &[]);
+    assert!(!export_contains(&directory.read("copy.json"), "hunter2"));
     for (cpus, code, part) in [(0.3, 0, "At least 2 of 2"), (0.8, 1, "too few cpus")] {
         let container = |name| {
             format!(
@@ -450,8 +450,8 @@ fn a_pod_from_a_yaml_file_needs_room_for_all_its_containers() {
             container("b")
         );
         let text = pod + "---\nid: /other\ncmd: x\ncpus: 0.1\n";
-        std::fs::write(folder.path("pod.yaml"), text).unwrap();
-        folder.expect("@pod.yaml --within 1min", code, &[part, "2 apps"]);
+        std::fs::write(directory.path("pod.yaml"), text).unwrap();
+        directory.expect("@pod.yaml --within 1min", code, &[part, "2 apps"]);
     }
 }
 
@@ -462,11 +462,11 @@ fn an_app_with_a_volume_grows_only_if_its_hosts_have_room() {
         json!({ "id": "/api", "cmd": "x", "instances": 2, "cpus": cpus,
             "container": { "volumes": [volume] } })
     };
-    let folder = listing(&db(0.5), &Value::Null, |copy| {
+    let directory = listing(&db(0.5), &Value::Null, |copy| {
         copy["frameworks"][1]["roles"] = json!(["web"]);
     });
     for (cpus, code, part) in [(1.0, 0, "Fits."), (2.0, 1, "waits for another 1.5 cpus")] {
-        folder.write("db.json", &db(cpus));
-        folder.expect("@db.json --within 1min", code, &[part]);
+        directory.write("db.json", &db(cpus));
+        directory.expect("@db.json --within 1min", code, &[part]);
     }
 }

@@ -31,30 +31,30 @@ pub struct Flags {
     /// Also gather from this instance of `tepui service` or `tepui cron`. May be repeated.
     #[arg(long, value_name = "HOST:PORT")]
     scheduler: Vec<String>,
-    /// Gather from this folder of segments, for a node that is down. May be repeated. Masters are
-    /// then asked only with --master or --context.
-    #[arg(long, value_name = "FOLDER")]
-    folder: Vec<PathBuf>,
+    /// Gather from this directory of segments, for a node that is down. May be repeated. Masters
+    /// are then asked only with --master or --context.
+    #[arg(long = "folder", visible_alias = "dir", value_name = "DIR")]
+    directory: Vec<PathBuf>,
     #[command(flatten)]
     reach: Reach,
 }
 
 enum Source {
-    Folder(PathBuf),
+    Directory(PathBuf),
     Server(Expect, String),
 }
 
 impl Source {
     fn name(&self) -> String {
         match self {
-            Source::Folder(path) => path.display().to_string(),
+            Source::Directory(path) => path.display().to_string(),
             Source::Server(_, address) => address.clone(),
         }
     }
 
     async fn list(&self) -> Result<Vec<Listed>, String> {
         match self {
-            Source::Folder(path) => list(path).map_err(|error| error.to_string()),
+            Source::Directory(path) => list(path).map_err(|error| error.to_string()),
             Source::Server(expect, address) => {
                 let listed = serde_json::from_slice(&get(expect, address, ROUTE).await?);
                 listed.map_err(|_| String::from("its answer is no list of segments"))
@@ -64,7 +64,9 @@ impl Source {
 
     async fn piece(&self, number: u64, offset: u64) -> Result<Vec<u8>, String> {
         match self {
-            Source::Folder(path) => piece(path, number, offset).map_err(|error| error.to_string()),
+            Source::Directory(path) => {
+                piece(path, number, offset).map_err(|error| error.to_string())
+            }
             Source::Server(expect, address) => {
                 get(expect, address, &format!("{ROUTE}/{number}/{offset}")).await
             }
@@ -112,7 +114,12 @@ impl Flags {
                 break;
             }
         }
-        let mut all: Vec<Source> = self.folder.iter().cloned().map(Source::Folder).collect();
+        let mut all: Vec<Source> = self
+            .directory
+            .iter()
+            .cloned()
+            .map(Source::Directory)
+            .collect();
         for (expect, addresses) in [
             (Expect::Master, &Vec::from_iter(addresses)),
             (Expect::Agent, &self.agent),
@@ -219,7 +226,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     }
     let failed = |error: std::io::Error| Failure::usage(format!("cannot write {path}: {error}"));
     let reach = &flags.reach;
-    let asks = flags.folder.is_empty() || !reach.master.is_empty() || reach.context.is_some();
+    let asks = flags.directory.is_empty() || !reach.master.is_empty() || reach.context.is_some();
     let masters = asks.then(|| reach.masters(Access::Read)).transpose()?;
     let beside = flags.file.parent().unwrap_or(Path::new("."));
     let mut gathered = Gathered {
@@ -236,11 +243,11 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
                 continue;
             };
             let problem = format!("{}: {why}", source.name());
-            // The folders were read first.
+            // The directories were read first.
             match master_names.get(&source.name()) {
                 Some(name) if gathered.has_node(name) => {
                     notes.push(format!(
-                        "{name} was read from its folder, not from {problem}"
+                        "{name} was read from its directory, not from {problem}"
                     ));
                 }
                 _ => gathered.problems.push(problem),

@@ -63,7 +63,7 @@ pub struct Incident {
 }
 
 impl Incident {
-    /// Reads a file, or all segments in a folder.
+    /// Reads a file, or all segments in a directory.
     pub fn read(path: &Path) -> Result<Incident, String> {
         let mut incident = Incident::default();
         let mut files = vec![path.to_owned()];

@@ -28,7 +28,7 @@ const MESSAGES_MAX: usize = 50_000;
                         damaged file, 3 another release must replay it."
 )]
 pub struct Flags {
-    /// A file from `tepui sim gather`, or a node's folder of segments, or one segment.
+    /// A file from `tepui sim gather`, or a node's directory of segments, or one segment.
     file: PathBuf,
     /// Write a page with the picture of the incident to this file.
     #[arg(long, value_name = "FILE")]

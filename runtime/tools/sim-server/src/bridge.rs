@@ -200,7 +200,7 @@ impl Bridge {
                 Event::Input(Input::Disconnected { peer }) => self.links.on_closed(world, peer),
                 // Without a leader the function is dropped, and its handler answers with 503.
                 Event::Inspect(read) => _ = leader(world).map(read),
-                other => unreachable!("the handlers of an open cluster send no such {other:?}"),
+                other => unreachable!("the handlers of an insecure cluster send no such {other:?}"),
             }
         }
         has_called

@@ -261,7 +261,7 @@ pub(super) fn without_repeats(scenario: &Value) -> Value {
 }
 
 /// Replaces each list of `files` by the `definitions` in these files.
-pub(super) fn inline_files(scenario: &mut Value, folder: &Path) -> Result<(), String> {
+pub(super) fn inline_files(scenario: &mut Value, directory: &Path) -> Result<(), String> {
     let mut result = Ok(());
     visit(scenario, "", &mut |key, value| {
         let has_files = ["apps", "jobs", "deploy"].contains(&key);
@@ -273,7 +273,7 @@ pub(super) fn inline_files(scenario: &mut Value, folder: &Path) -> Result<(), St
         };
         let mut all = Vec::new();
         for path in files.iter().filter_map(Value::as_str) {
-            let text = std::fs::read_to_string(folder.join(path)).map_err(|e| e.to_string());
+            let text = std::fs::read_to_string(directory.join(path)).map_err(|e| e.to_string());
             let read = |text: String| {
                 let text = text.trim_start_matches('\u{feff}');
                 serde_json::from_str(text).map_err(|error| error.to_string())

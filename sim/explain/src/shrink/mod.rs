@@ -97,14 +97,14 @@ struct Shrinker<'a> {
     is_over: bool,
 }
 
-/// Shrinks a scenario that fails with this seed, in a limited number of runs. Its files
-/// are relative to `folder`.
+/// Shrinks a scenario that fails with this seed, in a limited number of runs. Its files are
+/// relative to `directory`.
 ///
 /// # Errors
 /// When the scenario is invalid or passes, or if it fails only because something never happens.
 pub fn shrink(
     text: &str,
-    folder: &Path,
+    directory: &Path,
     seed: u64,
     runs_max: u64,
     runner: &mut dyn Runner,
@@ -113,7 +113,7 @@ pub fn shrink(
     let passes = || format!("seed {seed} passes: find one that fails with `run --seeds 1..1000`");
     let cause = runner.run(seed).ok_or_else(passes)?;
     let mut best = with(&read(text)?, "/seed", None);
-    edits::inline_files(&mut best, folder)?;
+    edits::inline_files(&mut best, directory)?;
     let text = yaml::write(&best);
     runner.load(&text)?;
     if runner.run(seed).is_none_or(|again| again.key != cause.key) {

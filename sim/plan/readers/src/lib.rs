@@ -5,8 +5,8 @@
 //! recognises is what its flag says: a list, a cluster in YAML, or a page of a master.
 
 mod architecture;
+mod directory;
 mod document;
-mod folder;
 mod gpus;
 mod inventory;
 mod kubernetes;
@@ -155,7 +155,7 @@ fn documents(paths: &[PathBuf]) -> Result<Vec<Document>, PlanError> {
             continue;
         }
         let before = documents.len();
-        for file in folder::json_files(path)? {
+        for file in directory::json_files(path)? {
             let document = Document::read(&file)?;
             if is_page(&document) || READERS.iter().any(|reader| reader.0(&document)) {
                 documents.push(document);

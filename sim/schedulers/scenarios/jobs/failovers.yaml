@@ -1,5 +1,5 @@
 # Jepsen's jobs while leading instances and masters are killed, paused and cut off, one at a time.
-# The agents stay reachable, so every due time must start in its window and run exactly once.
+# The agents stay reachable, so every scheduled time must start in its window and run exactly once.
 cluster: { masters: 3, agents: 2 }
 workload:
   - replicated:

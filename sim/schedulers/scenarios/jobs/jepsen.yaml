@@ -2,8 +2,8 @@
 # a master, two with an agent, and an instance on each. A new job about every 30 s for 450 s. The
 # hosts are split into random halves for 200 s, and the results are read after 850 s.
 #
-# Each due time must have one true result and at most one start, which lies in its window and runs
-# to its end. No runs may overlap. A due time may be without a start in two cases only:
+# Each scheduled time must have one true result and at most one start, which lies in its window and runs
+# to its end. No runs may overlap. A scheduled time may be without a start in two cases only:
 # - No agent is on the side of the majority of the masters for 10 s of the window. This happens in
 #   4 of the 10 possible splits (probe `jobs.not-started-without-agent`).
 # - An earlier run of the job was sent to an agent that is cut off, so it may still be going. It was

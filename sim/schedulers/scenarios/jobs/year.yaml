@@ -1,5 +1,5 @@
 # Daily, weekly and monthly jobs in six zones. The instances' clocks jump through the year 2026 in
-# steps of about six days, while the leadership moves. Each due time must have one result.
+# steps of about six days, while the leadership moves. Each scheduled time must have one result.
 cluster: { masters: 3, agents: 2 }
 workload:
   - replicated: { logic: jobs, settings: { zoned: true, jobs: 8, quiet: 3s } }

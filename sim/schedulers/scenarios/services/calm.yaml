@@ -1,5 +1,5 @@
 # Users deploy, scale, restart, roll back and kill, with builds that work and builds that do not.
-# Nothing else breaks, so the checks also cover draining and back-off.
+# Nothing else breaks, so the checks also cover draining and backoff.
 cluster:
   masters: 1
   agents:

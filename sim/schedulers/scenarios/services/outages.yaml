@@ -1,4 +1,4 @@
-# Only agents fail: they are cut off again and again, and lose their power. The leader's clock is
+# Only agents fail: they are cut off repeatedly, and lose their power. The leader's clock is
 # right, so the times of the unreachable strategy are checked. Users change less, so that tasks live
 # through several outages.
 cluster:

@@ -58,7 +58,7 @@ impl Model {
         self.audit_counts(status)
     }
 
-    /// Results, open runs and the rest of the schedule cover each due time exactly once.
+    /// Results, open runs and the rest of the schedule cover each scheduled time exactly once.
     fn audit_due_times(&self, status: &JobStatus, at: Moment) -> Result<(), Broken> {
         let (Some(series), name) = (self.series, &self.job.name) else {
             return Ok(());
@@ -84,7 +84,7 @@ impl Model {
         for (index, (due, outcome)) in (0..).zip(&covered) {
             require(series.nth(index) == Some(*due), RESULTS, || {
                 let covered = list(covered.iter().map(|(due, _)| time(*due)));
-                format!("due time {index} of {name} is missing or doubled among {covered}")
+                format!("scheduled time {index} of {name} is missing or doubled among {covered}")
             })?;
             let announced = self.announced.get(&index);
             let is_same = announced.is_none_or(|one| outcome.is_some_and(|it| is_alike(one, it)));
@@ -109,7 +109,10 @@ impl Model {
                     let left = left.map_or("unlimited".into(), |count| count.to_string());
                     format!("next run: {}, runs left: {left}", list(next.map(time)))
                 });
-                format!("after {spent} due times, {name} shows ({shown}) in place of ({right})")
+                format!(
+                    "after {spent} scheduled times, {name} shows ({shown}) in place of \
+                         ({right})"
+                )
             },
         )?;
         // A job that catches up may be behind while it is busy.
@@ -119,7 +122,7 @@ impl Model {
         let must_be_current = at.is_quiet && !may_wait;
         require(!(is_overdue && must_be_current), RESULTS, || {
             format!(
-                "due time {spent} of {name} has no result at {}",
+                "scheduled time {spent} of {name} has no result at {}",
                 time(at.now)
             )
         })
@@ -151,7 +154,7 @@ impl Model {
             }
             Outcome::Skipped(Skipped::Disabled) => self.was_disabled && endings.is_empty(),
             Outcome::Skipped(Skipped::Cancelled) => self.kills.0 > 0 && endings.is_empty(),
-            // A job that catches up with all due times never gives one up.
+            // A job that catches up with all scheduled times never gives one up.
             Outcome::Missed(_) | Outcome::Skipped(_) => {
                 job.catch_up != CatchUp::All && endings.is_empty()
             }
@@ -170,7 +173,7 @@ impl Model {
         )
     }
 
-    /// No due time is given up, or counts as late, before its epsilon has passed.
+    /// No scheduled time is given up, or counts as late, before its epsilon has passed.
     fn audit_patience(&self, record: &Record) -> Result<(), Broken> {
         let is_given_up = matches!(
             record.outcome,
@@ -178,7 +181,7 @@ impl Model {
                 | Outcome::Skipped(Skipped::StillRunning | Skipped::Unreachable | Skipped::Past)
         );
         let last = record.last_due.0;
-        // With `One`, a due time is given up only for a later one that is late too.
+        // With `One`, a scheduled time is given up only for a later one that is late too.
         let decisive = match self.job.catch_up {
             CatchUp::One => self
                 .index_of(last)

@@ -12,12 +12,12 @@ const MISSED: &str = "jobs.no-run-is-missed";
 /// Without faults, an open run makes progress within this time. It exceeds all retry delays.
 const PROGRESS_WITHIN: i64 = 25_000;
 
-/// What is demanded of due times.
+/// What is demanded of scheduled times.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Demand {
     /// Whether the time that elections and registrations take counts as calm.
     pub(super) is_strict: bool,
-    /// Due times up to this one were affected by a wrong clock.
+    /// Scheduled times up to this one were affected by a wrong clock.
     pub(super) wrong_clock_until: i64,
 }
 
@@ -106,8 +106,8 @@ impl Model {
         ))
     }
 
-    /// Jepsen's own demand: a due time has one start, within its window, and its process is not
-    /// ended early. Unless `must_start` is set, it may also have none.
+    /// Jepsen's own demand: a scheduled time has one start, within its window, and its process is
+    /// not ended early. Unless `must_start` is set, it may also have none.
     pub(super) fn check_once(&self, must_start: bool) -> Result<(), Broken> {
         let times = (0..self.judged).filter_map(|index| self.series?.nth(index));
         for due in times.filter(|_| self.exists()) {

@@ -31,8 +31,8 @@ pub(super) struct Start {
 pub(super) enum Change {
     /// Creates, disables or enables the job.
     Switch,
-    /// Posts the model's definition, with this schedule in place of its own. No due time may be
-    /// lost by this.
+    /// Posts the model's definition, with this schedule in place of its own. No scheduled time may
+    /// be lost by this.
     Post(Option<Schedule>),
     Delete,
 }
@@ -55,7 +55,7 @@ pub(super) struct Model {
     pub(super) was_disabled: bool,
     /// The shortest time limit that the job has had.
     pub(super) least_time_limit: Option<Duration>,
-    /// Due times up to this one need not start: the job was new, disabled or killed.
+    /// Scheduled times up to this one need not start: the job was new, disabled or killed.
     pub(super) excused_until: i64,
     /// When the latest change was answered.
     pub(super) changed_at: Option<Duration>,
@@ -63,10 +63,10 @@ pub(super) struct Model {
     pub(super) manual: (usize, usize),
     /// How many kills were sent, and how many of them are not answered yet.
     pub(super) kills: (usize, usize),
-    /// The processes of each run, by its due time.
+    /// The processes of each run, by its scheduled time.
     pub(super) starts: BTreeMap<i64, Vec<Start>>,
     pub(super) running: usize,
-    /// The results that leaders have announced, by the index of the due time.
+    /// The results that leaders have announced, by the index of the scheduled time.
     pub(super) announced: BTreeMap<u64, Outcome>,
     /// The unsettled launches of this job, and of deleted ones with its name.
     pub(super) launches: BTreeMap<TaskId, Launch>,
@@ -77,7 +77,7 @@ pub(super) struct Model {
     /// The time of the latest launch, or of the latest end of a process.
     pub(super) last_activity: i64,
     pub(super) calm: Periods,
-    /// The index of the first due time whose window was not judged yet.
+    /// The index of the first scheduled time whose window was not judged yet.
     pub(super) judged: u64,
 }
 
@@ -145,7 +145,7 @@ impl Model {
     }
 }
 
-/// The due time and the job's name in `ct:DUE:NUMBER:NAME:ARGUMENTS`.
+/// The scheduled time and the job's name in `ct:DUE:NUMBER:NAME:ARGUMENTS`.
 pub(super) fn read_id(task_id: &TaskId) -> Option<(i64, &str)> {
     let parts: Vec<&str> = task_id.as_str().split(':').collect();
     match parts[..] {

@@ -49,13 +49,15 @@ pub(crate) struct Settings {
     jobs: usize,
     /// How long after the healing the last audit takes place. All jobs are deleted after it.
     quiet: Duration,
-    /// Whether every due time must start in its window, calm or not, and run once and to its end.
+    /// Whether every scheduled time must start in its window, calm or not, and run once and to its
+    /// end.
     flawless: bool,
     /// The masters mark no agent as unreachable that was away for a shorter time.
     agent_timeout: Duration,
     /// How many sequences of inputs are compared with the reference model, at the start of the run.
     sequences: u32,
-    /// How many schedules are compared with lists of their due times, at the start of the run.
+    /// How many schedules are compared with lists of their scheduled times, at the start of the
+    /// run.
     calendars: u32,
 }
 
@@ -99,7 +101,7 @@ pub(crate) struct Owners {
     is_closing: bool,
     /// The latest time that the clock of any leader has shown.
     latest_clock: i64,
-    /// Due times up to this one were affected by a wrong clock; 0 if there was none.
+    /// Scheduled times up to this one were affected by a wrong clock; 0 if there was none.
     wrong_clock_until: i64,
 }
 
@@ -214,7 +216,7 @@ fn check_killed(cx: &Context<'_>, name: &JobName, newest: Option<u64>) -> Result
     })
 }
 
-/// The latest job with the name in the task's id, and the due time there.
+/// The latest job with the name in the task's id, and the scheduled time there.
 fn model_of<'a>(models: &'a mut BTreeMap<JobName, Model>, task: &TaskInfo) -> (&'a mut Model, i64) {
     let (due, name) = read_id(&task.task_id).expect("ids have Chronos' form");
     (models.get_mut(name).expect("the job was created"), due)

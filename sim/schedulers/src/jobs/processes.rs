@@ -29,7 +29,7 @@ pub(super) fn check_ended(cx: &Context<'_>, output: &Output) -> Result<(), Broke
 }
 
 impl Model {
-    /// Whether the task stands for a due time of the schedule.
+    /// Whether the task stands for a scheduled time of the schedule.
     fn is_scheduled(&self, task_id: &TaskId) -> bool {
         self.series.is_some() && !is_manual(task_id)
     }
@@ -151,7 +151,7 @@ impl Model {
         let next = || self.series?.nth(self.index_of(due)? + 1);
         let limit = match job.catch_up {
             CatchUp::Never => Some(self.window_end(due)),
-            // Only the latest missed due time runs late.
+            // Only the latest missed scheduled time runs late.
             CatchUp::One => next().map(|next| self.window_end(next)),
             CatchUp::All => None,
         };

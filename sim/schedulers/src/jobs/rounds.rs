@@ -6,7 +6,7 @@ use tepui_jobs::{After, Cause, JobStatus, Jobs, Outcome};
 
 const ROUNDS: &str = "jobs.no-round-is-lost";
 
-/// A run's due time is moved by some milliseconds if another run has the same.
+/// A run's scheduled time is moved by some milliseconds if another run has the same.
 const SHIFT_MAX: i64 = 5;
 
 /// The times at which the parent has ended as the child requires, oldest first.
@@ -48,7 +48,8 @@ pub(super) fn audit(model: &Model, jobs: &Jobs) -> Result<(), Broken> {
                 let (rounds, times) = (words::times(&rounds), words::times(times));
                 format!("{name} ran at {rounds}, but a parent ended at {times}")
             })?;
-            // Rounds of one moment get consecutive due times, of which only the first is true.
+            // Rounds of one moment get consecutive scheduled times, of which only the first is
+            // true.
             if *round != latest + 1 {
                 before = *round;
             }

@@ -1,5 +1,5 @@
-//! The due times of schedules, computed without the scheduler's code and without its zone rules.
-//! Times are milliseconds since 1970. The results are valid from 2026 to February 2027.
+//! The scheduled times of schedules, computed without the scheduler's code and without its zone
+//! rules. Times are milliseconds since 1970. The results are valid from 2026 to February 2027.
 
 pub(super) const MINUTE: i64 = 60_000;
 pub(super) const HOUR: i64 = 60 * MINUTE;
@@ -67,7 +67,7 @@ impl Zone {
     }
 }
 
-/// The distance between two due times.
+/// The distance between two scheduled times.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Period {
     /// So many milliseconds of real time.
@@ -78,11 +78,11 @@ pub(super) enum Period {
     Month,
 }
 
-/// The due times of one schedule.
+/// The scheduled times of one schedule.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Series {
     pub(super) zone: Zone,
-    /// The first due time. With [`Period::Month`], its local time is in January 2026.
+    /// The first scheduled time. With [`Period::Month`], its local time is in January 2026.
     pub(super) start: i64,
     pub(super) period: Period,
     /// `None` for no limit.

@@ -1,4 +1,5 @@
-//! Due times, retries, time limits and kills are handled at their times, by the leader's clocks.
+//! Scheduled times, retries, time limits and kills are handled at their times, by the leader's
+//! clocks.
 
 use super::model::{Model, read_id, time_limit_of};
 use super::words::time;
@@ -13,7 +14,7 @@ use tepui_jobs::{CatchUp, JobStatus, Jobs, OnLost, Phase, Run, Waiting};
 
 const LATE: &str = "jobs.nothing-is-late";
 
-/// The scheduler reads the wall clock, and records skipped due times, once in a second.
+/// The scheduler reads the wall clock, and records skipped scheduled times, once in a second.
 const SLACK: Duration = Duration::from_millis(1_200);
 /// The scheduler kills a task this long after its time limit, if the agent has not.
 const KILLED_AFTER: Duration = Duration::from_secs(2);

@@ -40,7 +40,7 @@ pub struct JobScript {
     pub secrets: SecretVersions,
     /// What the API would say about settings that have no effect.
     pub hints: Vec<String>,
-    /// How long after each due time a run must have started.
+    /// How long after each scheduled time a run must have started.
     pub on_time: BTreeMap<JobName, Duration>,
     /// The jobs of which two processes must never run at the same time.
     pub no_overlap: BTreeSet<JobName>,
@@ -75,20 +75,20 @@ impl JobSettings {
 #[derive(Debug)]
 enum Due {
     Start,
-    /// The window of the next due time in [`Window::next`] may have ended.
+    /// The window of the next scheduled time in [`Window::next`] may have ended.
     Window(JobName),
 }
 
 /// The state of one demand of `on_time`.
 #[derive(Debug, Default)]
 struct Window {
-    /// The job as it was when it was last posted. Its calendar has the due times.
+    /// The job as it was when it was last posted. Its calendar has the scheduled times.
     posted: Option<Arc<JobStatus>>,
-    /// The first due time that was not checked.
+    /// The first scheduled time that was not checked.
     next: Option<Wall>,
-    /// The due times after it, as far as they were computed.
+    /// The scheduled times after it, as far as they were computed.
     later: VecDeque<Wall>,
-    /// The unchecked due times for which a process has started.
+    /// The unchecked scheduled times for which a process has started.
     started: BTreeSet<Wall>,
     kept: u64,
     missed: u64,
@@ -111,13 +111,13 @@ struct JobUsers {
     counts: BTreeMap<&'static str, u64>,
 }
 
-/// The due time and the job in `ct:DUE:NUMBER:NAME:ARGUMENTS`.
+/// The scheduled time and the job in `ct:DUE:NUMBER:NAME:ARGUMENTS`.
 fn run_of(task_id: &TaskId) -> Option<(Wall, &str)> {
     let mut parts = task_id.as_str().split(':');
     Some((Wall(parts.nth(1)?.parse().ok()?), parts.nth(1)?))
 }
 
-/// What the scheduler says about a due time that has not started.
+/// What the scheduler says about a scheduled time that has not started.
 fn why(cx: &Context<'_>, name: &str, due: Wall) -> String {
     let Some((leader, status)) = cx.leader().and_then(|all| Some((all, all.job(name)?))) else {
         return "the scheduler has no leader".into();
@@ -145,7 +145,7 @@ impl JobUsers {
         self.requests.push(cx, names, Request::Post(posts));
     }
 
-    /// Takes the due times from the job that was just posted.
+    /// Takes the scheduled times from the job that was just posted.
     fn watch(&mut self, cx: &mut Context<'_>, status: &Arc<JobStatus>) {
         let name = &status.job().name;
         let Some(window) = self.windows.get_mut(name) else {
@@ -153,7 +153,7 @@ impl JobUsers {
         };
         let open = status.runs().iter().filter(|run| run.cause.is_scheduled());
         let first = open.map(|run| run.due).chain(status.next_run()).next();
-        // A due time of the earlier definition is still checked, if it has passed.
+        // A scheduled time of the earlier definition is still checked, if it has passed.
         let earlier = window.next.filter(|due| *due <= cx.wall());
         let is_first = window.posted.replace(Arc::clone(status)).is_none();
         window.later.clear();
@@ -231,7 +231,7 @@ impl Users for JobUsers {
     }
 
     fn on_answer(&mut self, cx: &mut Context<'_>, id: u64, result: Result<Answer, Failure>) {
-        // Without a leader the due times cannot be read, so the post is repeated.
+        // Without a leader the scheduled times cannot be read, so the post is repeated.
         let result = result.and_then(|one| cx.leader().map(|_| one).ok_or(Failure::UnknownOutcome));
         let Some(answered) = self.requests.on_answer(cx, id, result) else {
             return;

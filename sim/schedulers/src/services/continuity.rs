@@ -14,7 +14,7 @@ use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::time::Now;
 use tepui_services::{AppView, Config, PathId, Services};
 
-/// A back-off is stored in wall time, and the leader's monotonic clock may drift from that.
+/// A backoff is stored in wall time, and the leader's monotonic clock may drift from that.
 const DRIFT_MAX: Duration = Duration::from_millis(100);
 
 /// `is_clock_right` tells that no leader's wall clock was ever set.

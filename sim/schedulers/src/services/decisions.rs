@@ -71,7 +71,7 @@ impl Decisions {
         }
     }
 
-    /// A user has reset the app's back-off, and the request was sent at `sent_at`.
+    /// A user has reset the app's backoff, and the request was sent at `sent_at`.
     pub fn on_reset(&mut self, cx: &Context<'_>, id: &PathId, sent_at: Duration) -> Verdict {
         match self.streaks.get_mut(id) {
             Some(streak) => streak.on_reset(sent_at, delay_left(cx, id)),

@@ -1,4 +1,4 @@
-//! Bounds for the back-off, from the ends of processes. It needs a run without faults.
+//! Bounds for the backoff, from the ends of processes. It needs a run without faults.
 
 use super::Verdict;
 use super::truth::Life;
@@ -86,7 +86,7 @@ impl Streak {
             // The leader's clock may drift.
             Some((at, delay)) if now - at < delay.mul_f64(0.99) => {
                 let found = format!(
-                    "a launch follows {:?} after a failure; its back-off is {delay:?}",
+                    "a launch follows {:?} after a failure; its backoff is {delay:?}",
                     now - at
                 );
                 Err(("services.failures-delay-launches", found))

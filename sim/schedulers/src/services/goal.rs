@@ -17,7 +17,7 @@ pub(super) fn difference(cx: &Context<'_>, leader: &Services) -> Option<String> 
     for view in leader.apps(&PathId::root()) {
         if let Some(found) = app_difference(cx, &view, agents) {
             let id = &view.definition.app.id;
-            // The leader's monotonic clock is not visible here. At its end, no back-off is left.
+            // The leader's monotonic clock is not visible here. At its end, no backoff is left.
             let now = Now {
                 mono: Time::ZERO + Duration::MAX,
                 wall: cx.wall(),

@@ -109,7 +109,7 @@ pub(super) struct Truth {
     pub doomed: BTreeSet<TaskId>,
     /// What the last request kills. That may include tasks which were launched after it was sent.
     pub killing: Option<Selection>,
-    /// The app whose back-off the open request resets.
+    /// The app whose backoff the open request resets.
     pub resetting: Option<PathId>,
     /// The apps that users have asked to restart, or have removed.
     pub restarted: BTreeSet<PathId>,

@@ -109,7 +109,7 @@ impl Deployers {
         self.open = Some((cx.request(request.clone()), request));
     }
 
-    /// Makes one process crash, or stop answering for a moment or for ever.
+    /// Makes one process crash, or stop answering for a moment or forever.
     fn harm(&mut self, cx: &mut Context<'_>) {
         let tasks: Vec<&TaskId> = cx.processes().keys().collect();
         if tasks.is_empty() {

@@ -74,11 +74,11 @@ impl Builder<'_> {
             let why = "this program cannot read `apps` and `jobs`: use `tepui sim run`";
             return Err(self.bad("workload", why));
         };
-        let (all, folder) = (self.scenario, Path::new(self.file).parent());
-        let folder = folder.unwrap_or(Path::new(""));
+        let (all, directory) = (self.scenario, Path::new(self.file).parent());
+        let directory = directory.unwrap_or(Path::new(""));
         let (name, count, role, logic) = match entry {
-            Workload::Apps(a) => (&a.name, a.schedulers, &a.role, read_apps(all, a, folder)),
-            Workload::Jobs(j) => (&j.name, j.schedulers, &j.role, read_jobs(all, j, folder)),
+            Workload::Apps(a) => (&a.name, a.schedulers, &a.role, read_apps(all, a, directory)),
+            Workload::Jobs(j) => (&j.name, j.schedulers, &j.role, read_jobs(all, j, directory)),
             _ => unreachable!("the caller looked"),
         };
         let framework = FrameworkSettings {

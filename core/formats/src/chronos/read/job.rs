@@ -27,7 +27,7 @@ pub struct Defaults {
     pub mem: f64,
     /// In MiB.
     pub disk: f64,
-    /// How late a due time may still start.
+    /// How late a scheduled time may still start.
     pub epsilon: Duration,
 }
 

@@ -130,7 +130,7 @@ impl Edit<'_> {
         };
         run.drops = run.drops.saturating_add(1);
         run.counted_agent = None;
-        // The next leader's clock may be behind, so the due time still counts.
+        // The next leader's clock may be behind, so the scheduled time still counts.
         let earliest = if run.cause.is_scheduled() {
             run.due
         } else {

@@ -1,7 +1,7 @@
-//! Turns due times into runs and results.
+//! Turns scheduled times into runs and results.
 //!
-//! A due time that cannot start yet stays in the calendar, behind the cursor. So a job that is far
-//! behind needs no more memory than one that is on time.
+//! A scheduled time that cannot start yet stays in the calendar, behind the cursor. So a job that
+//! is far behind needs no more memory than one that is on time.
 
 use super::{Edit, later, millis};
 use crate::api::run::Round;
@@ -17,8 +17,8 @@ const EPSILON_MIN: Duration = Duration::from_secs(1);
 /// 5 s is left for the agent.
 const LAUNCH_MARGIN: Duration = Duration::from_secs(3);
 
-/// The shortest time between two batches of a job's due times. It bounds the writes that a very
-/// short period causes.
+/// The shortest time between two batches of a job's scheduled times. It bounds the writes that a
+/// very short period causes.
 const OPEN_GAP: Duration = Duration::from_millis(100);
 const SKIP_GAP: Duration = Duration::from_secs(1);
 
@@ -34,8 +34,8 @@ fn launch_deadline(status: &JobStatus, run: &Run) -> Option<Wall> {
     let job = &status.job;
     let due = match job.catch_up {
         CatchUp::Never if run.cause == Cause::Schedule => run.due,
-        // Only the latest missed due time runs late. Once the next one is missed too, it takes the
-        // place of this one.
+        // Only the latest missed scheduled time runs late. Once the next one is missed too, it
+        // takes the place of this one.
         CatchUp::One => {
             let from = Wall(run.due.0.saturating_add(1));
             status.calendar()?.due_times(from).next()?
@@ -95,8 +95,8 @@ pub(in crate::scheduler) fn next_wake(
 }
 
 impl Edit<'_> {
-    /// Gives results to the due times that are too late, and opens runs for the others while the
-    /// job has room.
+    /// Gives results to the scheduled times that are too late, and opens runs for the others while
+    /// the job has room.
     pub(super) fn spend_due_times(&mut self) {
         let now = self.around.now;
         if self.status.next_run().is_none_or(|next| next > now) {
@@ -134,7 +134,7 @@ impl Edit<'_> {
         }
     }
 
-    /// Skips the due times that wait for an earlier run, because their schedule ends.
+    /// Skips the scheduled times that wait for an earlier run, because their schedule ends.
     pub(super) fn cancel_due_times(&mut self) {
         let until = Wall(self.around.now.0.saturating_add(1));
         self.skip_before(until, Skipped::Cancelled);
@@ -205,20 +205,20 @@ impl Edit<'_> {
         }
     }
 
-    /// Due times before this one are more than epsilon ago.
+    /// Scheduled times before this one are more than epsilon ago.
     fn late_before(&self) -> Wall {
         let epsilon = millis(epsilon(&self.status.job));
         Wall(self.around.now.0.saturating_sub(epsilon))
     }
 
-    /// Due times before this one were too late when the subscription began.
+    /// Scheduled times before this one were too late when the subscription began.
     fn leaderless_before(&self) -> Wall {
         let epsilon = millis(epsilon(&self.status.job));
         let since = self.around.subscribed;
         Wall(since.map_or(i64::MAX, |since| since.0.saturating_sub(epsilon)))
     }
 
-    /// Due times before this one never run, by the job's rule for catching up.
+    /// Scheduled times before this one never run, by the job's rule for catching up.
     fn given_up_before(&self) -> Option<Wall> {
         match self.status.job.catch_up {
             CatchUp::Never => Some(self.late_before()),

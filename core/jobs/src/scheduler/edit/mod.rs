@@ -1,5 +1,5 @@
-//! The rules for one job: due times (`due`), attempts (`attempts`), parents (`rounds`) and results
-//! (`results`). Nothing here refers to another job, or to an index.
+//! The rules for one job: scheduled times (`due`), attempts (`attempts`), parents (`rounds`) and
+//! results (`results`). Nothing here refers to another job, or to an index.
 
 mod attempts;
 mod due;
@@ -21,7 +21,7 @@ use core::time::Duration;
 use tepui_core::ids::FrameworkId;
 use tepui_core::time::Wall;
 
-/// How many milliseconds are tried as the due time of a run that the schedule did not cause.
+/// How many milliseconds are tried as the scheduled time of a run that the schedule did not cause.
 const DUE_TRIES_MAX: i64 = 256;
 
 /// What the rules need from the rest of the scheduler.
@@ -51,7 +51,7 @@ pub(super) struct Edit<'a> {
 impl Edit<'_> {
     /// Does everything that the current time and the job's state call for.
     pub(super) fn advance(&mut self) {
-        // Due times that waited behind a queued run share its reason, so they come first.
+        // Scheduled times that waited behind a queued run share its reason, so they come first.
         self.spend_due_times();
         // A run that ends as failed may disable the job, which ends its other queued runs.
         while self.close_queued_runs() {
@@ -117,7 +117,7 @@ impl Edit<'_> {
         let state = &mut self.status.state;
         state.cursor = calendar.as_ref().map(|calendar| {
             let mut cursor = calendar.begin();
-            // The earlier schedule has covered this time. Its due times must not run again.
+            // The earlier schedule has covered this time. Its scheduled times must not run again.
             if let Some(last) = state.last_due {
                 calendar.spend_before(&mut cursor, Wall(last.0.saturating_add(1).min(now.0)));
             }
@@ -127,7 +127,7 @@ impl Edit<'_> {
         self.skip_past();
     }
 
-    /// Opens a run that a user has requested. Returns its id and its due time.
+    /// Opens a run that a user has requested. Returns its id and its scheduled time.
     pub(super) fn open_manual(&mut self, arguments: String) -> (u64, Wall) {
         let due = self.free_due_time();
         let run = self.open(due, Cause::Manual, Round::new());
@@ -186,8 +186,9 @@ impl Edit<'_> {
         times.find(|due| !is_taken(*due)).unwrap_or(now)
     }
 
-    /// Whether a due time may open a run. Late runs go one at a time, also for a concurrent job.
-    /// They wait for no other run of such a job, because the due times behind them would wait too.
+    /// Whether a scheduled time may open a run. Late runs go one at a time, also for a concurrent
+    /// job. They wait for no other run of such a job, because the scheduled times behind them would
+    /// wait too.
     fn has_room_for_due_time(&self, is_late: bool) -> bool {
         let mut runs = self.status.runs().iter();
         self.has_room() && !(is_late && runs.any(|run| run.cause == Cause::CatchUp))

@@ -49,7 +49,7 @@ impl Edit<'_> {
         self.close(id, Outcome::Succeeded);
     }
 
-    /// Gives one result to due times that had no run.
+    /// Gives one result to scheduled times that had no run.
     pub(super) fn record_unstarted(&mut self, spent: Spent, outcome: Outcome) {
         let record = Record {
             id: self.take_ids(spent.count),
@@ -117,7 +117,7 @@ impl Edit<'_> {
     fn add_to_history(&mut self, record: &Arc<Record>) {
         let status = &mut *self.status;
         let name = &status.job.name;
-        // A long series of skipped due times must not push the runs out of the history.
+        // A long series of skipped scheduled times must not push the runs out of the history.
         if let Some(last) = status.history.back_mut()
             && continues(last, record)
         {
@@ -145,7 +145,8 @@ impl Edit<'_> {
     }
 }
 
-/// Whether `next` has the due times right after those of `last`, with the same reason not to run.
+/// Whether `next` has the scheduled times right after those of `last`, with the same reason not to
+/// run.
 fn continues(last: &Record, next: &Record) -> bool {
     let is_same = match (&last.outcome, &next.outcome) {
         (Outcome::Missed(one), Outcome::Missed(other)) => discriminant(one) == discriminant(other),

@@ -2,7 +2,7 @@
 //!
 //! Each parent leaves one mark, so extra successes do not pile up. Parents with a common ancestor
 //! must also have reached the same run of that ancestor. Without this, a parent that failed once
-//! would stay a round behind for ever, and the child would start while the other parent still runs.
+//! would stay a round behind forever, and the child would start while the other parent still runs.
 
 use super::Edit;
 use crate::api::run::Round;

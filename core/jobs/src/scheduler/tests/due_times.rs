@@ -1,4 +1,4 @@
-//! Due times: on time, late, skipped and caught up.
+//! Scheduled times: on time, late, skipped and caught up.
 
 use super::*;
 use TaskState::Finished;
@@ -212,7 +212,7 @@ fn a_concurrent_job_catches_up_beside_its_other_runs() {
     for due in [300, 600] {
         let late = bench.offer();
         assert_eq!(late[0], id(due, 0, "a"));
-        // The due time that is not late follows the last late one at once.
+        // The scheduled time that is not late follows the last late one at once.
         assert_eq!(late[1..], [id(900, 0, "a")][..usize::from(due == 600)]);
         bench.update(&late[0], Finished);
     }

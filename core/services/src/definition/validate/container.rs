@@ -104,9 +104,9 @@ impl Rules<'_> {
         let volumes = self.app.persistent_volumes();
         for entry @ (name, constraint) in all {
             let mut own = volumes.iter().filter(|(path, _)| path == name);
-            let has_folder = own.any(|(_, space)| space.disk != DiskKind::Root);
+            let has_directory = own.any(|(_, space)| space.disk != DiskKind::Root);
             let message = "constraints of a volume need the type path or mount";
-            self.require(has_folder, path, message);
+            self.require(has_directory, path, message);
             let message = "constraints of a volume must have the field path, and LIKE or UNLIKE";
             self.require(
                 constraint.field == "path" && constraint.is_pattern(),

@@ -13,8 +13,8 @@ const CONTAINERS_MAX: usize = 32;
 const VOLUMES_MAX: usize = 100;
 const NAME_BYTES_MAX: usize = 63;
 const NAME_MESSAGE: &str = "must be 1 to 63 lower-case letters, digits and hyphens";
-/// The agent has folders with these names where a persistent volume would be linked.
-const SANDBOX_FOLDERS: [&str; 2] = ["containers", "tasks"];
+/// The agent has directories with these names where a persistent volume would be linked.
+const SANDBOX_DIRECTORIES: [&str; 2] = ["containers", "tasks"];
 
 /// How paths in an app begin, and what a pod has in their place.
 const POD_PATHS: [(&str, &str); 9] = [
@@ -141,7 +141,7 @@ impl Rules<'_> {
                 PodVolumeSource::Persistent => {
                     let exists = persistent.contains(&volume.name);
                     self.require(exists, &path("persistent"), "must have a size");
-                    let is_free = !SANDBOX_FOLDERS.contains(&volume.name.as_str());
+                    let is_free = !SANDBOX_DIRECTORIES.contains(&volume.name.as_str());
                     self.require(is_free, &path("name"), "must not be containers or tasks");
                 }
             }

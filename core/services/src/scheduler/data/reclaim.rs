@@ -94,7 +94,7 @@ impl Services {
         }
     }
 
-    /// Without a record, the app is from an earlier release, or from an open cluster.
+    /// Without a record, the app is from an earlier release, or from an insecure cluster.
     fn authors_of(&self, id: &PathId) -> &[Rights] {
         match (self.data.authors.get(id), self.shared.config.reclaim) {
             (Some(authors), _) => authors,

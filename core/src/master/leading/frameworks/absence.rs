@@ -70,7 +70,7 @@ impl Leading {
         let due = framework.ends_at.is_some_and(|at| at <= out.now.mono);
         assert!(
             due && framework.peer.is_none(),
-            "a scheduler that returns cancels the time-out"
+            "a scheduler that returns cancels the timeout"
         );
         let id = framework.id.clone();
         // If another operation about the framework is being stored, `resume` sets this timer again.
@@ -251,7 +251,7 @@ impl Leading {
         for (peer, held) in change.held {
             self.on_call(peer, held.subscriber, held.message, out);
         }
-        // No scheduler has received the new id, so its owner's record would stay for ever.
+        // No scheduler has received the new id, so its owner's record would stay forever.
         let is_unused = change.is_new && self.frameworks.find(id).is_none();
         if is_unused && self.frameworks.owner(id).is_some() && !self.frameworks.changes.contains(id)
         {

@@ -51,7 +51,7 @@ pub(super) const INVARIANTS: &[Invariant<Batch>] = &[
     },
     Invariant {
         id: "batch.no-job-forgotten",
-        why: "a job that has not ended runs, waits for an offer, or waits for its back-off",
+        why: "a job that has not ended runs, waits for an offer, or waits for its backoff",
         cost: Cost::Linear,
         holds: nobody_is_forgotten,
     },

@@ -30,7 +30,7 @@ pub(super) const INVARIANTS: &[Invariant<Service>] = &[
     },
     Invariant {
         id: "service.no-instance-forgotten",
-        why: "an instance without a task waits for an offer or for its back-off",
+        why: "an instance without a task waits for an offer or for its backoff",
         cost: Cost::Linear,
         holds: nobody_is_forgotten,
     },

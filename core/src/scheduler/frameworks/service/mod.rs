@@ -1,4 +1,4 @@
-//! Keeps a number of instances of a task running: spreads them, restarts them with back-off, and
+//! Keeps a number of instances of a task running: spreads them, restarts them with backoff, and
 //! scales them.
 //!
 //! An *instance* is a number below the wanted count; a *run* is one of its tasks. Every run has a

@@ -8,7 +8,7 @@ mod parameters;
 mod resources;
 mod volumes;
 
-pub(crate) use volumes::{Folder, Source};
+pub(crate) use volumes::{Directory, Source};
 
 use bollard::models::{ContainerCreateBody, HostConfig};
 use std::collections::{BTreeMap, HashMap};
@@ -76,8 +76,8 @@ pub struct Rules {
     /// Whether tasks may be root of the host. Only then they keep all of the engine's usual
     /// capabilities, can request `privileged` containers, and can mount any named volume.
     pub privileged: bool,
-    /// Folders of the host that tasks may mount, with all that is in them. Links in these paths
-    /// are followed, so none may be within a folder that tasks can write to.
+    /// Directories of the host that tasks may mount, with all that is in them. Links in these paths
+    /// are followed, so none may be within a directory that tasks can write to.
     pub host_paths: Vec<PathBuf>,
     /// The named volumes that tasks may mount. A `*` at the end stands for any rest of a name.
     pub volumes: Vec<String>,

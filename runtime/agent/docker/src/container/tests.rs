@@ -263,7 +263,7 @@ fn named(name: &str) -> Value {
 }
 
 #[test]
-fn paths_begin_at_the_innermost_folder_that_the_agent_names() {
+fn paths_begin_at_the_innermost_directory_that_the_agent_names() {
     let volumes = json!({"volumes": [
         {"mode": "RW", "container_path": "/a", "source": named("web-1")},
         {"mode": "RO", "container_path": "/b", "host_path": "/data/x/y"}]});
@@ -272,12 +272,12 @@ fn paths_begin_at_the_innermost_folder_that_the_agent_names() {
         &json!({"value": "x"}),
         &rules(),
     );
-    let folder = Folder {
+    let directory = Directory {
         root: "/data/x".into(),
         below: "y".into(),
         is_created: false,
     };
-    assert!(container.unwrap().sources == BTreeMap::from([(2, Source::Folder(folder))]));
+    assert!(container.unwrap().sources == BTreeMap::from([(2, Source::Directory(directory))]));
 }
 
 #[test]

@@ -12,19 +12,19 @@ use tepui_mesos::v1::container_info::DockerInfo;
 use tepui_mesos::v1::volume::source::{DockerVolume, Type, sandbox_path};
 use tepui_mesos::v1::volume::{self, Mode};
 
-/// A file or folder of the host that a container mounts.
+/// A file or directory of the host that a container mounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Folder {
-    /// A folder that the operator chose. Links in its own path are followed.
+pub(crate) struct Directory {
+    /// A directory that the operator chose. Links in its own path are followed.
     pub(crate) root: PathBuf,
     /// The path in it. Links there could lead anywhere, and are refused.
     pub(crate) below: PathBuf,
-    /// Whether the folders of that path are created if they are missing.
+    /// Whether the directories of that path are created if they are missing.
     pub(crate) is_created: bool,
 }
 
-impl Folder {
-    /// Whether it is the operator's folder itself, whose path no task can change.
+impl Directory {
+    /// Whether it is the operator's directory itself, whose path no task can change.
     pub(crate) fn is_root(&self) -> bool {
         let mut parts = self.below.components();
         parts.all(|part| part == Component::CurDir)
@@ -34,16 +34,16 @@ impl Folder {
 /// What a container gets from the agent's host.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Source {
-    Folder(Folder),
+    Directory(Directory),
     /// A file with this value.
     Secret(Vec<u8>),
 }
 
 /// What is mounted.
 enum Mounted {
-    Folder(Folder),
+    Directory(Directory),
     Secret(Vec<u8>),
-    /// A volume that the engine or its plug-in manages.
+    /// A volume that the engine or its plugin manages.
     Named(DockerVolume),
 }
 
@@ -70,8 +70,8 @@ pub(super) fn apply(
         };
         let mut read_only = mode == Mode::Ro;
         match mounted(volume, task, docker, rules)? {
-            Mounted::Folder(folder) => {
-                sources.insert(mounts.len(), Source::Folder(folder));
+            Mounted::Directory(directory) => {
+                sources.insert(mounts.len(), Source::Directory(directory));
                 // Engines before version 25 leave the disks writable that are mounted within it.
                 mount.bind_options = read_only.then(|| MountBindOptions {
                     non_recursive: Some(true),
@@ -106,7 +106,7 @@ fn mounted(
             "Only one of them should be set: 'host_path', 'image' and 'source'",
         )),
         (Some(path), None) if path.starts_with('/') => {
-            allowed(path, is_written, rules).map(Mounted::Folder)
+            allowed(path, is_written, rules).map(Mounted::Directory)
         }
         (Some(path), None) if !container_path.starts_with('/') => Err(format!(
             "Both host_path '{path}' and container_path '{container_path}' of a volume are relative"
@@ -116,7 +116,7 @@ fn mounted(
             name: Some(name.to_owned()),
             driver_options: None,
         })),
-        (Some(path), None) => in_sandbox(path, task).map(Mounted::Folder),
+        (Some(path), None) => in_sandbox(path, task).map(Mounted::Directory),
         (None, Some(source)) => from_source(source, (container_path, is_written), task, rules),
         (None, None) => Err(String::from("Host path or volume source is required")),
     }
@@ -140,7 +140,7 @@ fn from_source(
                 .host_path
                 .as_ref()
                 .and_then(|volume| volume.path.as_deref());
-            allowed(path.unwrap_or_default(), is_written, rules).map(Mounted::Folder)
+            allowed(path.unwrap_or_default(), is_written, rules).map(Mounted::Directory)
         }
         Some(Type::SandboxPath) => {
             let volume = source.sandbox_path.clone().unwrap_or_default();
@@ -154,7 +154,7 @@ fn from_source(
                     "'container_path' is relative for SANDBOX_PATH volume SELF type",
                 ));
             }
-            in_sandbox(&volume.path.unwrap_or_default(), task).map(Mounted::Folder)
+            in_sandbox(&volume.path.unwrap_or_default(), task).map(Mounted::Directory)
         }
         Some(Type::Secret) => {
             let secret = source.secret.as_ref();
@@ -174,7 +174,7 @@ fn from_source(
     }
 }
 
-fn in_sandbox(path: &str, task: &Task<'_>) -> Result<Folder, String> {
+fn in_sandbox(path: &str, task: &Task<'_>) -> Result<Directory, String> {
     let below = Path::new(path);
     if !below
         .components()
@@ -182,29 +182,29 @@ fn in_sandbox(path: &str, task: &Task<'_>) -> Result<Folder, String> {
     {
         return Err(format!("the volume '{path}' is outside of the sandbox"));
     }
-    Ok(Folder {
+    Ok(Directory {
         root: task.sandbox.to_owned(),
         below: below.to_owned(),
         is_created: true,
     })
 }
 
-/// A missing folder is only created for a task that may write to it.
-fn allowed(path: &str, is_written: bool, rules: &Rules) -> Result<Folder, String> {
+/// A missing directory is only created for a task that may write to it.
+fn allowed(path: &str, is_written: bool, rules: &Rules) -> Result<Directory, String> {
     let wanted = Path::new(path);
     let plain = |part: Component<'_>| matches!(part, Component::Normal(_) | Component::RootDir);
     let is_plain = wanted.is_absolute() && wanted.components().all(plain);
     let below = |root: &PathBuf| {
         let below = wanted.strip_prefix(root).ok()?;
-        Some(Folder {
+        Some(Directory {
             root: root.clone(),
             below: below.to_owned(),
             is_created: is_written,
         })
     };
-    let folders = rules.host_paths.iter().filter_map(below);
-    let folder = folders.max_by_key(|folder| folder.root.components().count());
-    folder.filter(|_| is_plain).ok_or_else(|| {
+    let directories = rules.host_paths.iter().filter_map(below);
+    let directory = directories.max_by_key(|directory| directory.root.components().count());
+    directory.filter(|_| is_plain).ok_or_else(|| {
         format!("this agent does not allow the volume '{path}': its operator must allow host paths")
     })
 }
@@ -231,7 +231,7 @@ fn named(volume: &DockerVolume, rules: &Rules) -> Result<Mount, String> {
         .collect();
     // The engine takes an empty name for its own driver.
     let driver = volume.driver.clone().filter(|driver| !driver.is_empty());
-    // The engine's own driver can mount any folder or device of the host.
+    // The engine's own driver can mount any directory or device of the host.
     if !options.is_empty() && driver.as_deref().is_none_or(|driver| driver == "local") {
         return Err(String::from(
             "options of Docker's own volume driver are not allowed: they give access to the host",

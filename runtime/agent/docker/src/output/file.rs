@@ -33,19 +33,20 @@ impl OutputFile {
     /// Opens or creates the file. `mark` is how much of it the engine's log does not repeat; `None`
     /// for all. `broke_off` is when the engine ended, in milliseconds since 1970, if it did.
     pub(super) fn open(
-        (folder, rotated): (&OwnedFd, Option<EndOfOutput>),
+        (directory, rotated): (&OwnedFd, Option<EndOfOutput>),
         name: &'static str,
         mark: Option<i64>,
         broke_off: Option<i64>,
     ) -> OutputFile {
-        let opened = open(folder, name);
+        let opened = open(directory, name);
         if let Err(error) = &opened {
             tracing::warn!("the output '{name}' of a container is lost: {error}");
         }
         let file = opened.ok();
         let found = file.as_ref().and_then(|file| {
             let length = LINE_BYTES_MAX.unsigned_abs();
-            let end = rotated.map_or_else(|| end_of(file, length), |end| end(folder, name, length));
+            let end =
+                rotated.map_or_else(|| end_of(file, length), |end| end(directory, name, length));
             let (size, end) = end.ok()?;
             Some((find(file, (size, &end), broke_off).ok()?, end))
         });
@@ -123,7 +124,7 @@ fn find(file: &File, (size, end): (u64, &[u8]), broke_off: Option<i64>) -> io::R
 }
 
 /// Opens a plain file without following links, which could lead to any file of the host.
-fn open(folder: &OwnedFd, name: &str) -> Result<File, Errno> {
+fn open(directory: &OwnedFd, name: &str) -> Result<File, Errno> {
     // Without NONBLOCK, a named pipe would block the agent.
     let flags = OFlags::RDWR
         | OFlags::APPEND
@@ -138,15 +139,15 @@ fn open(folder: &OwnedFd, name: &str) -> Result<File, Errno> {
             FileType::from_raw_mode(state.st_mode) == FileType::RegularFile && state.st_nlink == 1
         })
     };
-    let file = match openat(folder, name, flags, mode) {
+    let file = match openat(directory, name, flags, mode) {
         Ok(file) if is_plain(&file) => file,
         // Something else is in its place.
         _ => {
-            unlinkat(folder, name, AtFlags::empty())?;
-            openat(folder, name, flags | OFlags::EXCL, mode)?
+            unlinkat(directory, name, AtFlags::empty())?;
+            openat(directory, name, flags | OFlags::EXCL, mode)?
         }
     };
-    let around = fstat(folder)?;
+    let around = fstat(directory)?;
     // The task's user owns the sandbox.
     let _ = fchown(
         &file,
@@ -168,12 +169,12 @@ mod tests {
         let numbered: &dyn Fn(usize) -> String = &numbered;
         // In the last case, the engine needs a millisecond to log each line.
         for (line, first, pace) in [(numbered, 5_000, 0), (&same, 0, 0), (numbered, 0, 1)] {
-            let folder = tempfile::tempdir().unwrap();
-            let path = folder.path().join("stdout");
+            let directory = tempfile::tempdir().unwrap();
+            let path = directory.path().join("stdout");
             let all: String = (0..12_000).map(line).collect();
             std::fs::write(&path, &all[..50_002]).unwrap();
             let written = std::fs::metadata(&path).unwrap().modified().unwrap();
-            let opened = File::open(folder.path()).unwrap().into();
+            let opened = File::open(directory.path()).unwrap().into();
             let mut output = OutputFile::open((&opened, None), "stdout", Some(0), None);
             for number in first..12_000 {
                 let time = super::super::millis(written) + pace * i64::try_from(number).unwrap();
@@ -185,9 +186,9 @@ mod tests {
 
     #[test]
     fn a_deleted_file_does_not_grow() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("stdout");
-        let opened = File::open(folder.path()).unwrap().into();
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("stdout");
+        let opened = File::open(directory.path()).unwrap().into();
         let mut output = OutputFile::open((&opened, None), "stdout", None, None);
         output.write(b"kept\n", None);
         let reader = File::open(&path).unwrap();

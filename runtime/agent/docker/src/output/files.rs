@@ -15,7 +15,7 @@ use std::time::SystemTime;
 #[derive(Debug)]
 pub(super) struct Files {
     sandbox: Sandbox,
-    folder: OwnedFd,
+    directory: OwnedFd,
     files: [OutputFile; 2],
     mark: Mark,
 }
@@ -24,16 +24,16 @@ impl Files {
     /// Opens the files of a new container, or those of one that is known already. Blocks.
     pub(super) fn open(sandbox: Sandbox, is_known: bool) -> io::Result<Files> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let folder = openat(CWD, &sandbox.folder, flags, Mode::empty())?;
+        let directory = openat(CWD, &sandbox.directory, flags, Mode::empty())?;
         let mark = is_known.then(|| read_mark(&sandbox));
         let open = |name, index: usize| {
             let mark = mark.map(|mark| mark.lengths[index]);
-            OutputFile::open((&folder, sandbox.rotated), name, mark, None)
+            OutputFile::open((&directory, sandbox.rotated), name, mark, None)
         };
         let files = [open("stdout", 0), open("stderr", 1)];
         let mut opened = Files {
             sandbox,
-            folder,
+            directory,
             files,
             mark: mark.unwrap_or_default(),
         };
@@ -55,8 +55,8 @@ impl Files {
         let marks = self.mark.lengths;
         let broke_off = broke_off.map(millis);
         self.files = [0, 1].map(|index| {
-            let folder = (&self.folder, self.sandbox.rotated);
-            OutputFile::open(folder, names[index], Some(marks[index]), broke_off)
+            let directory = (&self.directory, self.sandbox.rotated);
+            OutputFile::open(directory, names[index], Some(marks[index]), broke_off)
         });
         self.mark.time
     }

@@ -48,9 +48,9 @@ pub type EndOfOutput = fn(&OwnedFd, &str, u64) -> io::Result<(u64, Vec<u8>)>;
 pub struct Sandbox {
     /// The task's sandbox on the host. Output is appended to `stdout` and `stderr` there. Nothing
     /// else may write to them while the container runs.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     /// A file by which a restarted agent continues the output. Tasks must not have access to it,
-    /// and its folder must exist.
+    /// and its directory must exist.
     pub record: PathBuf,
     /// Must be set if another process cuts old output out of the files.
     pub rotated: Option<EndOfOutput>,
@@ -69,7 +69,7 @@ pub(crate) struct Output {
 impl Output {
     /// Opens the files. `is_known` says that the container was followed before.
     pub(crate) async fn open(sandbox: Sandbox, is_known: bool) -> Result<Output, Error> {
-        let path = sandbox.folder.display().to_string();
+        let path = sandbox.directory.display().to_string();
         let record = sandbox.record.clone();
         let opening = tokio::task::spawn_blocking(move || Files::open(sandbox, is_known));
         let opened = opening

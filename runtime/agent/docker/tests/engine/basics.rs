@@ -16,7 +16,7 @@ async fn a_task_has_its_sandbox_environment_and_exit_status() {
     };
     let info = case.engine.info().await.unwrap();
     assert!(info.live_restore && !info.version.is_empty(), "{info:?}");
-    fs::write(case.sandbox("a").folder.join("stdout"), "fetched\n").unwrap();
+    fs::write(case.sandbox("a").directory.join("stdout"), "fetched\n").unwrap();
     let script = "printf 'a\\377b'; echo err >&2; echo $MESOS_SANDBOX $MESOS_CONTAINER_NAME; \
                   echo hi >$MESOS_SANDBOX/file; exit 3";
     let end = case.run("a", script).await;
@@ -166,7 +166,7 @@ async fn volumes_are_mounted_and_links_refused() {
     let Some(case) = Case::new("volumes").await else {
         return;
     };
-    let shared = case.folder.path().join("shared");
+    let shared = case.directory.path().join("shared");
     fs::create_dir(&shared).unwrap();
     fs::write(shared.join("file"), "data").unwrap();
     std::os::unix::fs::symlink("/etc", shared.join("link")).unwrap();
@@ -198,7 +198,7 @@ async fn volumes_are_mounted_and_links_refused() {
         "{refused}"
     );
 
-    // The folder becomes a link as soon as the agent has made it.
+    // The directory becomes a link as soon as the agent has made it.
     let (made, old) = (case.path("c", "made/here"), case.path("c", "old"));
     let container = case.container("c", "cat /own/file", json!({}), volume("", "RO"));
     let swap = async {

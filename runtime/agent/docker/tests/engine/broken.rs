@@ -52,8 +52,8 @@ async fn a_missing_engine_is_explained() {
         missing.contains("no socket /no/such.sock: install and start"),
         "{missing}"
     );
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("socket");
+    let directory = tempfile::tempdir().unwrap();
+    let socket = directory.path().join("socket");
     drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
     let stopped = Engine::connect(&socket, "me")
         .info()
@@ -93,10 +93,10 @@ async fn a_hanging_engine_delays_nothing_for_long() {
     );
     let pull = engine.pull(&container(), &Logins::default()).done().await;
     assert!(matches!(pull, Err(Error::Timeout { .. })));
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let sandbox = Sandbox {
-        folder: folder.path().to_owned(),
-        record: folder.path().join("record"),
+        directory: directory.path().to_owned(),
+        record: directory.path().join("record"),
         rotated: None,
     };
     let start = engine.start(container(), sandbox).await;
@@ -193,10 +193,10 @@ async fn a_status_that_a_restarted_engine_has_made_up_is_no_success() {
             line if line.contains("/events") => Answer::Bytes(events),
             _ => Answer::Bytes(ok!("")),
         });
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let sandbox = Sandbox {
-            folder: folder.path().to_owned(),
-            record: folder.path().join("record"),
+            directory: directory.path().to_owned(),
+            record: directory.path().join("record"),
             rotated: None,
         };
         let engine = Engine::connect(&fake.socket(), "me");

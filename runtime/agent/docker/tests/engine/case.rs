@@ -29,7 +29,7 @@ enum Turn {
 pub struct Case {
     pub host: &'static Host,
     pub engine: Engine,
-    pub folder: TempDir,
+    pub directory: TempDir,
     /// The agent's id, and the start of its containers' ids.
     pub name: &'static str,
     pub resources: Resources,
@@ -55,12 +55,12 @@ impl Case {
 
     fn with(name: &'static str, turn: Turn) -> Option<Case> {
         let host = tokio::task::block_in_place(host::host)?;
-        let folder = tempfile::tempdir().unwrap();
-        fs::create_dir(folder.path().join("records")).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        fs::create_dir(directory.path().join("records")).unwrap();
         Some(Case {
             host,
             engine: connect(host, name),
-            folder,
+            directory,
             name,
             resources: Resources {
                 cpus: 0.5,
@@ -88,7 +88,7 @@ impl Case {
         };
         extend(&mut container["docker"], of_docker);
         extend(&mut container, more);
-        let sandbox = self.sandbox(id).folder;
+        let sandbox = self.sandbox(id).directory;
         let task = Task {
             container_id: &format!("{}-{id}", self.name),
             framework_id: "framework",
@@ -101,18 +101,18 @@ impl Case {
             sandbox: &sandbox,
         };
         let rules = Rules {
-            host_paths: vec![self.folder.path().join("shared")],
+            host_paths: vec![self.directory.path().join("shared")],
             ..Rules::default()
         };
         Container::new(&task, &rules).unwrap()
     }
 
     pub fn sandbox(&self, id: &str) -> Sandbox {
-        let folder = self.folder.path().join(id);
-        fs::create_dir_all(&folder).unwrap();
+        let directory = self.directory.path().join(id);
+        fs::create_dir_all(&directory).unwrap();
         Sandbox {
-            folder,
-            record: self.folder.path().join("records").join(id),
+            directory,
+            record: self.directory.path().join("records").join(id),
             rotated: None,
         }
     }
@@ -143,7 +143,7 @@ impl Case {
     }
 
     pub fn path(&self, id: &str, name: &str) -> PathBuf {
-        self.folder.path().join(id).join(name)
+        self.directory.path().join(id).join(name)
     }
 
     pub fn read(&self, id: &str, name: &str) -> String {
@@ -153,7 +153,7 @@ impl Case {
     /// Checks that nothing is left: no container, no record.
     pub async fn finish(self) {
         assert_eq!(self.engine.recover().await.unwrap(), []);
-        let records = fs::read_dir(self.folder.path().join("records")).unwrap();
+        let records = fs::read_dir(self.directory.path().join("records")).unwrap();
         assert_eq!(records.count(), 0);
     }
 }

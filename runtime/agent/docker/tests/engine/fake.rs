@@ -18,7 +18,7 @@ pub enum Answer {
 }
 
 pub struct Fake {
-    folder: TempDir,
+    directory: TempDir,
     /// Receives the first line of each request whose client has gone while the engine hung.
     pub given_up: mpsc::UnboundedReceiver<String>,
 }
@@ -26,19 +26,22 @@ pub struct Fake {
 impl Fake {
     /// Answers each request by its first line, such as `GET /version HTTP/1.1`.
     pub fn start(answer: impl Fn(&str) -> Answer + Send + Copy + 'static) -> Fake {
-        let folder = tempfile::tempdir().unwrap();
-        let listener = UnixListener::bind(folder.path().join("socket")).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let listener = UnixListener::bind(directory.path().join("socket")).unwrap();
         let (report, given_up) = mpsc::unbounded_channel();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 tokio::spawn(serve(stream, answer, report.clone()));
             }
         });
-        Fake { folder, given_up }
+        Fake {
+            directory,
+            given_up,
+        }
     }
 
     pub fn socket(&self) -> PathBuf {
-        self.folder.path().join("socket")
+        self.directory.path().join("socket")
     }
 
     pub fn connect(&self) -> Engine {

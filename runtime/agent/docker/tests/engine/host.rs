@@ -28,7 +28,7 @@ const HOLD: &str = r#"dockerd() {
 
 /// The running engine.
 pub struct Host {
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     /// The script. Its input is closed when this program ends, which ends the engine.
     script: Child,
 }
@@ -47,12 +47,12 @@ pub fn host() -> Option<&'static Host> {
 }
 
 fn start() -> Host {
-    let folder = tempfile::tempdir().unwrap().keep();
+    let directory = tempfile::tempdir().unwrap().keep();
     let group = format!("tepui-docker-test-{}", std::process::id());
     let line = format!("{PREPARE}\n{HOLD}\n{SCRIPT}");
     let script = Command::new("unshare")
         .args(["--net", "--mount", "sh", "-c", &line, "sh"])
-        .args([folder.as_os_str(), group.as_ref()])
+        .args([directory.as_os_str(), group.as_ref()])
         // Ctrl-C ends this program, but not the script, which cleans up.
         .process_group(0)
         .stdin(Stdio::piped())
@@ -60,10 +60,10 @@ fn start() -> Host {
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    let host = Host { folder, script };
+    let host = Host { directory, script };
     let start = Instant::now();
     while UnixStream::connect(host.socket()).is_err() {
-        let log = || fs::read_to_string(host.folder.join("log")).unwrap_or_default();
+        let log = || fs::read_to_string(host.directory.join("log")).unwrap_or_default();
         assert!(
             start.elapsed() < Duration::from_secs(120),
             "no engine: {}",
@@ -90,7 +90,7 @@ impl Host {
     }
 
     pub fn socket(&self) -> PathBuf {
-        self.folder.join("docker.sock")
+        self.directory.join("docker.sock")
     }
 
     pub fn client(&self) -> Docker {
@@ -100,17 +100,17 @@ impl Host {
 
     /// Ends the engine. It stays away until [`Host::start_again`], so no check misses its absence.
     pub fn stop(&self) {
-        fs::write(self.folder.join("hold"), "").unwrap();
+        fs::write(self.directory.join("hold"), "").unwrap();
         self.signal(Signal::TERM);
     }
 
     pub fn start_again(&self) {
-        fs::remove_file(self.folder.join("hold")).unwrap();
+        fs::remove_file(self.directory.join("hold")).unwrap();
     }
 
     /// Signals the engine itself.
     pub fn signal(&self, signal: Signal) {
-        let pid = fs::read_to_string(self.folder.join("pid")).unwrap();
+        let pid = fs::read_to_string(self.directory.join("pid")).unwrap();
         let pid = Pid::from_raw(pid.trim().parse().unwrap()).unwrap();
         kill_process(pid, signal).unwrap();
     }

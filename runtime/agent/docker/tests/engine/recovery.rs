@@ -160,7 +160,7 @@ async fn containers_can_be_killed_while_the_engine_hangs() {
     health.wait_for(hangs).await.unwrap();
     let stopped = running.stop(Duration::from_secs(100)).await;
     let end = running.wait().await;
-    // A container that ends by itself is not reported as running for ever either.
+    // A container that ends by itself is not reported as running forever either.
     fs::write(case.path("b", "end"), "").unwrap();
     let own_end = ending.wait().await;
     case.host.signal(Signal::CONT);

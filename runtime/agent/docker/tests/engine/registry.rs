@@ -23,7 +23,7 @@ const LISTENING: &str = "0100007F:13BF 00000000:0000 0A";
 /// A registry in the engine's network. It ends with this value.
 struct Registry {
     process: Child,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl Drop for Registry {
@@ -35,8 +35,8 @@ impl Drop for Registry {
 
 impl Registry {
     async fn start(host: &Host) -> Registry {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name: &str| folder.path().join(name).display().to_string();
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name).display().to_string();
         fs::write(path("users"), USERS).unwrap();
         let settings = format!(
             "version: 0.1\nlog: {{level: error}}\nhttp: {{addr: {ADDRESS}}}\n\
@@ -64,7 +64,7 @@ impl Registry {
         until("the registry", is_open).await;
         Registry {
             process,
-            _folder: folder,
+            _directory: directory,
         }
     }
 }

@@ -110,8 +110,8 @@ mod tests {
 
     /// Writes an executable script. Another process writes it, because the kernel refuses to
     /// execute files that are open for writing, and children of parallel tests may inherit them.
-    fn script(folder: &Path, text: &str) -> String {
-        let path = folder.join("helper").to_str().unwrap().to_owned();
+    fn script(directory: &Path, text: &str) -> String {
+        let path = directory.join("helper").to_str().unwrap().to_owned();
         let write = "printf '#!/bin/sh\\n%s\\n' \"$2\" > \"$1\" && chmod 700 \"$1\"";
         let mut shell = std::process::Command::new("sh");
         let status = shell
@@ -124,7 +124,7 @@ mod tests {
 
     #[tokio::test]
     async fn answers_are_parsed() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let answer = |user: &str| {
             let json = format!(r#"{{"ServerURL":"x","Username":"{user}","Secret":"s"}}"#);
             format!("read registry; [ $registry = a.io ] && echo '{json}'")
@@ -149,7 +149,7 @@ mod tests {
             ),
         ];
         for (text, expected) in cases {
-            let program = script(folder.path(), &text);
+            let program = script(directory.path(), &text);
             let login = run(&program, "a.io", Duration::from_secs(30)).await;
             assert!(login == expected, "{text}");
         }
@@ -162,10 +162,10 @@ mod tests {
 
     #[tokio::test]
     async fn silent_programs_are_killed() {
-        let folder = tempfile::tempdir().unwrap();
-        let pid_file = folder.path().join("pid");
+        let directory = tempfile::tempdir().unwrap();
+        let pid_file = directory.path().join("pid");
         let text = format!("echo $$ > {}; exec sleep 1000", pid_file.display());
-        let program = script(folder.path(), &text);
+        let program = script(directory.path(), &text);
         let login = run(&program, "a.io", Duration::from_secs(1)).await;
         assert!(login.is_err_and(|error| error.contains("no answer")));
         // Missing if the program was killed before it could write it.

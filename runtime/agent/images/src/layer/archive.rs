@@ -15,7 +15,7 @@ const EXTENSION_MAX: u64 = 1 << 20;
 const EXTENSIONS_MAX: usize = 64;
 const ATTRIBUTE_PREFIX: &[u8] = b"SCHILY.xattr.";
 
-/// A file, folder or link in an archive.
+/// A file, directory or link in an archive.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) name: Vec<u8>,
@@ -83,8 +83,8 @@ impl<R: Read> Archive<R> {
                     let own_size = || field(&header.as_old().size, header.entry_size());
                     let size = extension.size.map_or_else(own_size, Ok)?;
                     let member = member(&header, extension)?;
-                    // Like Docker, ignore the size of links and folders. Otherwise the same archive
-                    // could be unpacked to other files than there.
+                    // Like Docker, ignore the size of links and directories. Otherwise the same
+                    // archive could be unpacked to other files than there.
                     let has_content = member.kind.is_file() || member.kind.is_contiguous();
                     self.set_size(if has_content { size } else { 0 })?;
                     return Ok(Some(member));
@@ -206,7 +206,7 @@ fn member(header: &Header, extension: Extension) -> io::Result<Member> {
     let old = header.as_old();
     let modified = || i64::try_from(header.mtime().ok()?).ok();
     let kind = match old.linkflag {
-        // The oldest tar format has no type for folders.
+        // The oldest tar format has no type for directories.
         [0] if name.ends_with(b"/") => EntryType::Directory,
         _ => header.entry_type(),
     };

@@ -1,7 +1,7 @@
 //! Unpacks a layer for overlayfs.
 //!
 //! Layers are not trusted, but are unpacked as root. The kernel resolves all names inside the
-//! layer's own folder, Landlock refuses writes outside it, and there are limits for bytes, files
+//! layer's own directory, Landlock refuses writes outside it, and there are limits for bytes, files
 //! and memory.
 
 mod archive;
@@ -35,11 +35,12 @@ const ARCHIVE_OVERHEAD_MAX: u64 = 4;
 pub(crate) struct Unpacked {
     /// The estimated size on the disk.
     pub(crate) bytes: u64,
-    /// The root folder is marked as opaque: the layer hides all lower layers. overlayfs ignores
-    /// this mark on root folders, so the lower layers must not be mounted.
+    /// The root directory is marked as opaque: the layer hides all lower layers. overlayfs ignores
+    /// this mark on root directories, so the lower layers must not be mounted.
     pub(crate) opaque: bool,
-    /// Folders without an entry in the archive, created for the files in them. Parents come first.
-    pub(crate) implied_folders: Vec<String>,
+    /// Directories without an entry in the archive, created for the files in them. Parents come
+    /// first.
+    pub(crate) implied_directories: Vec<String>,
 }
 
 /// Limits and hooks for unpacking.
@@ -51,8 +52,8 @@ pub(crate) struct Guard<'a> {
     pub(crate) make_room: &'a dyn Fn(u64) -> Result<(), Error>,
 }
 
-/// Unpacks `blob` to the new folder `target`. Verifies that the uncompressed archive has the digest
-/// `diff_id`.
+/// Unpacks `blob` to the new directory `target`. Verifies that the uncompressed archive has the
+/// digest `diff_id`.
 pub(crate) fn unpack(
     blob: File,
     diff_id: &Digest,
@@ -69,12 +70,12 @@ fn fenced<T: Send>(
     guard: &Guard<'_>,
     work: impl FnOnce(&Guard<'_>) -> Result<T, Error> + Send,
 ) -> Result<T, Error> {
-    let folder = fs::create_dir(target).and_then(|()| File::open(target));
-    let folder = folder.map_err(Error::storage("create a layer"))?;
-    let (folder, limits, cancelled) = (folder.as_fd(), guard.limits, guard.cancelled);
+    let directory = fs::create_dir(target).and_then(|()| File::open(target));
+    let directory = directory.map_err(Error::storage("create a layer"))?;
+    let (directory, limits, cancelled) = (directory.as_fd(), guard.limits, guard.cancelled);
     let ((ask, asked), (answer, answered)) = (sync_channel(1), sync_channel(1));
     let run = move || {
-        fence::write_only_in(folder).map_err(Error::storage("set up Landlock"))?;
+        fence::write_only_in(directory).map_err(Error::storage("set up Landlock"))?;
         // Making room deletes other layers, so the calling thread does it.
         let make_room = &|bytes| {
             ask.send(bytes).map_err(Error::storage("make room"))?;

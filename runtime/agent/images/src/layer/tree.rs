@@ -1,5 +1,5 @@
-//! Opens and creates folders inside a layer. The kernel resolves symbolic links as if the layer's
-//! folder was `/`, so that no name leads out of it.
+//! Opens and creates directories inside a layer. The kernel resolves symbolic links as if the
+//! layer's directory was `/`, so that no name leads out of it.
 
 use super::attributes::{self, OPAQUE};
 use super::refused;
@@ -14,7 +14,7 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::Path;
 use std::rc::Rc;
 
-/// Deleting a layer needs one file descriptor per level, so deeper folders are rejected.
+/// Deleting a layer needs one file descriptor per level, so deeper directories are rejected.
 const DEPTH_MAX: usize = 256;
 const PATH_LENGTH_MAX: usize = 4095;
 /// openat2 returns EAGAIN for links with `..` if any file on the host is renamed at the same time.
@@ -22,8 +22,8 @@ const TRIES_MAX: usize = 1000;
 
 /// The limit for [`Tree::implied`].
 const IMPLIED_MAX: usize = 1000;
-/// The mode of folders without an entry in the archive.
-const FOLDER_MODE: u32 = 0o755;
+/// The mode of directories without an entry in the archive.
+const DIRECTORY_MODE: u32 = 0o755;
 
 /// The parts of a member's name. Empty for the layer's own root.
 ///
@@ -43,7 +43,7 @@ pub(super) fn parts(name: &[u8]) -> io::Result<Vec<&[u8]>> {
         }
     }
     if parts.len() > DEPTH_MAX {
-        return Err(refused("it lies in too many folders"));
+        return Err(refused("it lies in too many directories"));
     }
     Ok(parts)
 }
@@ -52,16 +52,16 @@ pub(super) fn parts(name: &[u8]) -> io::Result<Vec<&[u8]>> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Found {
     Nothing,
-    Folder,
+    Directory,
     /// A whiteout, which hides the name in lower layers.
     Whiteout,
     Other,
 }
 
 /// Looks up a name without following a symbolic link.
-pub(super) fn look(folder: &OwnedFd, name: &[u8]) -> io::Result<Found> {
-    match statat(folder, name, AtFlags::SYMLINK_NOFOLLOW) {
-        Ok(stat) if is(&stat, FileType::Directory) => Ok(Found::Folder),
+pub(super) fn look(directory: &OwnedFd, name: &[u8]) -> io::Result<Found> {
+    match statat(directory, name, AtFlags::SYMLINK_NOFOLLOW) {
+        Ok(stat) if is(&stat, FileType::Directory) => Ok(Found::Directory),
         Ok(stat) if is(&stat, FileType::CharacterDevice) => Ok(Found::Whiteout),
         Ok(_) => Ok(Found::Other),
         Err(Errno::NOENT) => Ok(Found::Nothing),
@@ -73,50 +73,50 @@ fn is(stat: &Stat, kind: FileType) -> bool {
     FileType::from_raw_mode(stat.st_mode) == kind
 }
 
-/// Creates a folder unless it exists. Returns it opened for reading.
-pub(super) fn make_folder(parent: &OwnedFd, name: &[u8]) -> io::Result<OwnedFd> {
+/// Creates a directory unless it exists. Returns it opened for reading.
+pub(super) fn make_directory(parent: &OwnedFd, name: &[u8]) -> io::Result<OwnedFd> {
     let found = look(parent, name)?;
     match found {
-        Found::Folder => return open_folder(parent, name),
+        Found::Directory => return open_directory(parent, name),
         Found::Other => return Err(refused("a part of its name is a file or a broken link")),
         Found::Whiteout => unlinkat(parent, name, AtFlags::empty())?,
         Found::Nothing => {}
     }
-    mkdirat(parent, name, Mode::from_raw_mode(FOLDER_MODE))?;
-    let folder = open_folder(parent, name)?;
-    fchmod(&folder, Mode::from_raw_mode(FOLDER_MODE))?;
-    // The layer deletes the folder and creates it again: the old contents must stay hidden.
+    mkdirat(parent, name, Mode::from_raw_mode(DIRECTORY_MODE))?;
+    let directory = open_directory(parent, name)?;
+    fchmod(&directory, Mode::from_raw_mode(DIRECTORY_MODE))?;
+    // The layer deletes the directory and creates it again: the old contents must stay hidden.
     if found == Found::Whiteout {
-        attributes::set(&folder, OPAQUE, b"y")?;
+        attributes::set(&directory, OPAQUE, b"y")?;
     }
-    Ok(folder)
+    Ok(directory)
 }
 
-fn open_folder(parent: &OwnedFd, name: &[u8]) -> io::Result<OwnedFd> {
+fn open_directory(parent: &OwnedFd, name: &[u8]) -> io::Result<OwnedFd> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     Ok(openat(parent, name, flags, Mode::empty())?)
 }
 
-/// The folder of a layer.
+/// The directory of a layer.
 pub(super) struct Tree {
     root: Rc<OwnedFd>,
     /// The number of components in the path of `root`.
     root_depth: usize,
-    /// A cache for the folder that was used last. Most members are in the same folder as the
+    /// A cache for the directory that was used last. Most members are in the same directory as the
     /// previous one.
     last: Option<(Vec<u8>, Rc<OwnedFd>)>,
-    /// Folders without an entry in the archive, created for the members in them.
+    /// Directories without an entry in the archive, created for the members in them.
     implied: BTreeSet<Vec<u8>>,
-    /// How many such folders were created since the last call of [`Tree::count`].
+    /// How many such directories were created since the last call of [`Tree::count`].
     uncounted: u64,
 }
 
 impl Tree {
-    /// Opens the empty folder `target`.
+    /// Opens the empty directory `target`.
     pub(super) fn at(target: &Path) -> io::Result<Tree> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let root = openat(CWD, target, flags, Mode::empty())?;
-        fchmod(&root, Mode::from_raw_mode(FOLDER_MODE))?;
+        fchmod(&root, Mode::from_raw_mode(DIRECTORY_MODE))?;
         let root_depth = depth(&root)?;
         Ok(Tree {
             root: Rc::new(root),
@@ -136,27 +136,27 @@ impl Tree {
         self.last = None;
     }
 
-    /// Opens a folder. Creates it if it is missing.
-    pub(super) fn folder(&mut self, parts: &[&[u8]]) -> io::Result<Rc<OwnedFd>> {
+    /// Opens a directory. Creates it if it is missing.
+    pub(super) fn directory(&mut self, parts: &[&[u8]]) -> io::Result<Rc<OwnedFd>> {
         if parts.is_empty() {
             return Ok(self.root());
         }
         let path = parts.join(&b'/');
-        if let Some((last, folder)) = &self.last
+        if let Some((last, directory)) = &self.last
             && *last == path
         {
-            return Ok(Rc::clone(folder));
+            return Ok(Rc::clone(directory));
         }
-        let folder = Rc::new(match self.open(&path) {
+        let directory = Rc::new(match self.open(&path) {
             Err(error) if is_missing(&error) => self.make(parts)?,
             opened => opened?,
         });
-        self.last = Some((path, Rc::clone(&folder)));
-        Ok(folder)
+        self.last = Some((path, Rc::clone(&directory)));
+        Ok(directory)
     }
 
-    /// Opens an existing folder.
-    pub(super) fn existing_folder(&self, parts: &[&[u8]]) -> io::Result<Rc<OwnedFd>> {
+    /// Opens an existing directory.
+    pub(super) fn existing_directory(&self, parts: &[&[u8]]) -> io::Result<Rc<OwnedFd>> {
         if parts.is_empty() {
             return Ok(self.root());
         }
@@ -176,19 +176,20 @@ impl Tree {
             match open(ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS) {
                 Err(Errno::AGAIN) => {}
                 opened => {
-                    let folder = opened?;
-                    // Through links, an archive could nest folders deeper than its names are long.
-                    if depth(&folder)? > self.root_depth + DEPTH_MAX {
-                        return Err(refused("it lies in too many folders"));
+                    let directory = opened?;
+                    // Through links, an archive could nest directories deeper than its names are
+                    // long.
+                    if depth(&directory)? > self.root_depth + DEPTH_MAX {
+                        return Err(refused("it lies in too many directories"));
                     }
-                    return Ok(folder);
+                    return Ok(directory);
                 }
             }
         }
         Err(Errno::AGAIN.into())
     }
 
-    /// Creates all missing folders of a path.
+    /// Creates all missing directories of a path.
     fn make(&mut self, parts: &[&[u8]]) -> io::Result<OwnedFd> {
         let mut parent = self.root.try_clone()?;
         for end in 1..=parts.len() {
@@ -199,7 +200,7 @@ impl Tree {
                     if self.implied.len() < IMPLIED_MAX {
                         self.implied.insert(path);
                     }
-                    make_folder(&parent, parts[end - 1])?
+                    make_directory(&parent, parts[end - 1])?
                 }
                 opened => opened?,
             };
@@ -207,24 +208,24 @@ impl Tree {
         Ok(parent)
     }
 
-    /// Must be called for each folder that has an entry in the archive.
+    /// Must be called for each directory that has an entry in the archive.
     pub(super) fn describe(&mut self, path: &[u8]) {
         self.implied.remove(path);
     }
 
-    /// How many folders without an entry were created since the last call.
+    /// How many directories without an entry were created since the last call.
     pub(super) fn count(&mut self) -> u64 {
         std::mem::take(&mut self.uncounted)
     }
 
-    /// The folders without an entry in the archive.
+    /// The directories without an entry in the archive.
     pub(super) fn into_implied(self) -> Vec<String> {
         let names = self.implied.into_iter().map(String::from_utf8);
         names.filter_map(Result::ok).collect()
     }
 }
 
-/// NOTDIR may mean a whiteout in place of a folder, which can be replaced.
+/// NOTDIR may mean a whiteout in place of a directory, which can be replaced.
 fn is_missing(error: &io::Error) -> bool {
     matches!(
         Errno::from_io_error(error),
@@ -232,7 +233,7 @@ fn is_missing(error: &io::Error) -> bool {
     )
 }
 
-fn depth(folder: &OwnedFd) -> io::Result<usize> {
-    let path = std::fs::read_link(format!("/proc/self/fd/{}", folder.as_raw_fd()))?;
+fn depth(directory: &OwnedFd) -> io::Result<usize> {
+    let path = std::fs::read_link(format!("/proc/self/fd/{}", directory.as_raw_fd()))?;
     Ok(path.components().count())
 }

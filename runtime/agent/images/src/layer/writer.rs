@@ -1,9 +1,9 @@
-//! Writes the members of an archive to a layer's folder, in overlayfs' format.
+//! Writes the members of an archive to a layer's directory, in overlayfs' format.
 
 use super::archive::{Archive, Member};
 use super::attributes::{self, OPAQUE};
 use super::sparse::Sparse;
-use super::tree::{Found, Tree, look, make_folder, parts};
+use super::tree::{Found, Tree, look, make_directory, parts};
 use super::{Guard, Unpacked, refused};
 use crate::error::Error;
 use crate::image::ID_COUNT;
@@ -22,7 +22,7 @@ use tar::EntryType;
 
 /// The prefix of files that mark a deleted name.
 const WHITEOUT: &[u8] = b".wh.";
-/// The file that marks its folder as opaque.
+/// The file that marks its directory as opaque.
 const OPAQUE_MARK: &[u8] = b".wh..wh..opq";
 /// Other names with this prefix are metadata of AUFS.
 const NOTE: &[u8] = b".wh..wh.";
@@ -31,13 +31,13 @@ const BLOCK: u64 = 4096;
 const BUFFER: usize = 128 * 1024;
 /// Free space is checked each time that this many bytes were written.
 const PART: u64 = 64 << 20;
-/// The memory limit for [`Writer::folder_times`] and [`Writer::devices`] in bytes.
+/// The memory limit for [`Writer::directory_times`] and [`Writer::devices`] in bytes.
 const NAMES_MAX: usize = 16 << 20;
 const IDS: u64 = ID_COUNT as u64;
 /// The owner of files whose ids do not exist in containers.
 const NOBODY: u32 = 65534;
 
-/// Fills the folder of a layer.
+/// Fills the directory of a layer.
 pub(super) struct Writer<'a> {
     tree: Tree,
     guard: &'a Guard<'a>,
@@ -46,8 +46,8 @@ pub(super) struct Writer<'a> {
     /// Bytes that may be written before the next check of free space.
     room: u64,
     buffer: Vec<u8>,
-    /// Set at the end, because adding files to a folder changes its time.
-    folder_times: Vec<(Vec<u8>, i64)>,
+    /// Set at the end, because adding files to a directory changes its time.
+    directory_times: Vec<(Vec<u8>, i64)>,
     /// The names of the device nodes that were left out.
     devices: BTreeSet<Vec<u8>>,
     names: usize,
@@ -62,7 +62,7 @@ impl<'a> Writer<'a> {
             entries: 0,
             room: 0,
             buffer: vec![0; BUFFER],
-            folder_times: Vec::new(),
+            directory_times: Vec::new(),
             devices: BTreeSet::new(),
             names: 0,
         })
@@ -73,40 +73,40 @@ impl<'a> Writer<'a> {
         member: &Member,
         archive: &mut Archive<R>,
     ) -> io::Result<()> {
-        // A single long name can create many folders.
-        let folders = self.tree.count();
-        self.charge(folders * BLOCK)?;
-        self.entries += 1 + folders;
+        // A single long name can create many directories.
+        let directories = self.tree.count();
+        self.charge(directories * BLOCK)?;
+        self.entries += 1 + directories;
         if self.entries > self.guard.limits.layer_entries {
             return Err(refused("the layer has more files than this agent allows"));
         }
         let parts = parts(&member.name)?;
-        let Some((name, folder)) = parts.split_last() else {
+        let Some((name, directory)) = parts.split_last() else {
             return match member.kind {
-                EntryType::Directory => self.describe_folder(&self.tree.root(), member),
-                _ => Err(refused("the layer's root must be a folder")),
+                EntryType::Directory => self.describe_directory(&self.tree.root(), member),
+                _ => Err(refused("the layer's root must be a directory")),
             };
         };
         if *name == OPAQUE_MARK {
-            self.unpacked.opaque |= folder.is_empty();
-            let folder = self.tree.folder(folder)?;
-            // `folder` may be open with O_PATH, which does not allow to set attributes.
-            let folder = openat(
-                &*folder,
+            self.unpacked.opaque |= directory.is_empty();
+            let directory = self.tree.directory(directory)?;
+            // `directory` may be open with O_PATH, which does not allow to set attributes.
+            let directory = openat(
+                &*directory,
                 ".",
                 OFlags::RDONLY | OFlags::CLOEXEC,
                 Mode::empty(),
             )?;
-            return attributes::set(folder, OPAQUE, b"y");
+            return attributes::set(directory, OPAQUE, b"y");
         }
         if name.starts_with(NOTE) {
             return Ok(());
         }
         if let Some(hidden) = name.strip_prefix(WHITEOUT) {
-            let folder = self.tree.folder(folder)?;
-            return hide(&folder, hidden);
+            let directory = self.tree.directory(directory)?;
+            return hide(&directory, hidden);
         }
-        let parent = self.tree.folder(folder)?;
+        let parent = self.tree.directory(directory)?;
         if self.leaves_out(&parts, member)? {
             return Ok(());
         }
@@ -116,9 +116,9 @@ impl<'a> Writer<'a> {
                 if look(&parent, name)? == Found::Other {
                     self.replace(&parent, name)?;
                 }
-                let folder = make_folder(&parent, name)?;
+                let directory = make_directory(&parent, name)?;
                 self.remember_time(&parts, member);
-                self.describe_folder(&folder, member)
+                self.describe_directory(&directory, member)
             }
             EntryType::Regular | EntryType::Continuous => self.file(&parent, name, member, archive),
             EntryType::Link => self.hard_link(&parent, name, member),
@@ -135,15 +135,15 @@ impl<'a> Writer<'a> {
     }
 
     pub(super) fn finish(mut self) -> io::Result<Unpacked> {
-        for (path, seconds) in std::mem::take(&mut self.folder_times) {
+        for (path, seconds) in std::mem::take(&mut self.directory_times) {
             let parts = parts(&path)?;
-            // A later member may have replaced the folder.
-            if let Ok(folder) = self.tree.existing_folder(&parts) {
+            // A later member may have replaced the directory.
+            if let Ok(directory) = self.tree.existing_directory(&parts) {
                 let times = times(seconds);
-                utimensat(&*folder, ".", &times, AtFlags::empty())?;
+                utimensat(&*directory, ".", &times, AtFlags::empty())?;
             }
         }
-        self.unpacked.implied_folders = self.tree.into_implied();
+        self.unpacked.implied_directories = self.tree.into_implied();
         Ok(self.unpacked)
     }
 
@@ -186,11 +186,11 @@ impl<'a> Writer<'a> {
     fn replace(&mut self, parent: &OwnedFd, name: &[u8]) -> io::Result<()> {
         self.tree.forget();
         let flags = match look(parent, name)? {
-            Found::Folder => AtFlags::REMOVEDIR,
+            Found::Directory => AtFlags::REMOVEDIR,
             _ => AtFlags::empty(),
         };
         match unlinkat(parent, name, flags) {
-            Err(Errno::NOTEMPTY) => Err(refused("it replaces a folder of the same layer")),
+            Err(Errno::NOTEMPTY) => Err(refused("it replaces a directory of the same layer")),
             result => Ok(result?),
         }
     }
@@ -275,17 +275,17 @@ impl<'a> Writer<'a> {
 
     fn hard_link(&mut self, parent: &OwnedFd, name: &[u8], member: &Member) -> io::Result<()> {
         let path = parts(&member.link)?;
-        let Some((target, folder)) = path.split_last() else {
+        let Some((target, directory)) = path.split_last() else {
             return Err(refused("it is a hard link to the layer's root"));
         };
         let missing = |_| refused("it is a hard link to a file that the layer does not have");
-        let folder = self.tree.existing_folder(folder).map_err(missing)?;
-        if look(&folder, target)? != Found::Other {
+        let directory = self.tree.existing_directory(directory).map_err(missing)?;
+        if look(&directory, target)? != Found::Other {
             return Err(refused(
                 "it is a hard link to something that is no file of the layer",
             ));
         }
-        let link = || linkat(&*folder, *target, parent, name, AtFlags::empty());
+        let link = || linkat(&*directory, *target, parent, name, AtFlags::empty());
         match link() {
             // A link to itself: removing the name would delete the file.
             Err(Errno::EXIST) if path == parts(&member.name)? => Ok(()),
@@ -322,11 +322,11 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    fn describe_folder(&self, folder: &OwnedFd, member: &Member) -> io::Result<()> {
+    fn describe_directory(&self, directory: &OwnedFd, member: &Member) -> io::Result<()> {
         let owner = Owner::of(member);
-        fchown(folder, Some(owner.user), Some(owner.group))?;
-        fchmod(folder, owner.mode)?;
-        attributes::copy(folder, &member.attributes)
+        fchown(directory, Some(owner.user), Some(owner.group))?;
+        fchmod(directory, owner.mode)?;
+        attributes::copy(directory, &member.attributes)
     }
 
     fn remember_time(&mut self, parts: &[&[u8]], member: &Member) {
@@ -334,26 +334,32 @@ impl<'a> Writer<'a> {
         self.tree.describe(&path);
         self.names += path.len() + size_of::<(Vec<u8>, i64)>();
         if self.names <= NAMES_MAX {
-            self.folder_times.push((path, member.modified));
+            self.directory_times.push((path, member.modified));
         }
     }
 }
 
 /// Creates a whiteout. It applies to lower layers only: members of the same layer are kept,
 /// regardless of their order.
-fn hide(folder: &OwnedFd, name: &[u8]) -> io::Result<()> {
+fn hide(directory: &OwnedFd, name: &[u8]) -> io::Result<()> {
     if name.is_empty() || name == b"." || name == b".." {
         return Err(refused("it is a whiteout without a valid name"));
     }
-    match look(folder, name)? {
-        Found::Folder => {
-            let folder = make_folder(folder, name)?;
-            attributes::set(&folder, OPAQUE, b"y")
+    match look(directory, name)? {
+        Found::Directory => {
+            let directory = make_directory(directory, name)?;
+            attributes::set(&directory, OPAQUE, b"y")
         }
         Found::Whiteout | Found::Other => Ok(()),
         Found::Nothing => {
             let mode = Mode::empty();
-            Ok(mknodat(folder, name, FileType::CharacterDevice, mode, 0)?)
+            Ok(mknodat(
+                directory,
+                name,
+                FileType::CharacterDevice,
+                mode,
+                0,
+            )?)
         }
     }
 }

@@ -31,9 +31,9 @@ impl Trust {
 
     /// The client for a pull from the registry `host`, whose address is `url`.
     pub(super) fn http(&self, host: &str, url: &Url) -> Result<Arc<Http>, Error> {
-        let folder = self.folder_of(host);
+        let directory = self.directory_of(host);
         let file = self.certificates.as_deref().filter(|path| path.is_file());
-        let own = folder.as_deref().or(file);
+        let own = directory.as_deref().or(file);
         let prepare = match (self.is_insecure(url), own) {
             (false, None) => return Ok(Arc::clone(&self.usual)),
             (false, Some(_)) => connector,
@@ -41,9 +41,9 @@ impl Trust {
         };
         let timeouts = *self.usual.timeouts();
         match prepare(own) {
-            // Other programs fill Docker's folder, some with dead links. The registry may not need
-            // its files.
-            Err(error) if folder.is_some() => {
+            // Other programs fill Docker's directory, some with dead links. The registry may not
+            // need its files.
+            Err(error) if directory.is_some() => {
                 tracing::warn!("the certificates for {host} are not used: {error}");
                 client(prepare(None), timeouts, ADVICE_IF_DAMAGED)
             }
@@ -53,12 +53,12 @@ impl Trust {
 
     /// Whether the operator has named this server in particular.
     pub(super) fn has_settings_for(&self, url: &Url) -> bool {
-        self.is_insecure(url) || self.folder_of(&url.authority()).is_some()
+        self.is_insecure(url) || self.directory_of(&url.authority()).is_some()
     }
 
-    fn folder_of(&self, host: &str) -> Option<PathBuf> {
-        let folder = self.certificates.as_ref()?.join(host);
-        folder.exists().then_some(folder)
+    fn directory_of(&self, host: &str) -> Option<PathBuf> {
+        let directory = self.certificates.as_ref()?.join(host);
+        directory.exists().then_some(directory)
     }
 
     pub(super) fn may_be_plain(&self, url: &Url) -> bool {

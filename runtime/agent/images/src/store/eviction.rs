@@ -102,7 +102,8 @@ impl Store {
     }
 
     fn free_bytes(&self) -> Result<u64, Error> {
-        let disk = rustix::fs::statvfs(&self.folder).map_err(Error::storage("look at the disk"))?;
+        let disk =
+            rustix::fs::statvfs(&self.directory).map_err(Error::storage("look at the disk"))?;
         Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 
@@ -128,9 +129,11 @@ impl Store {
     ) -> Result<Evicted, Error> {
         let deleted = self.delete(&mut index, &choice);
         drop(index);
-        let folders = deleted.map_err(Error::storage("evict images"))?;
-        // Deleting large folders takes seconds. The index is not locked meanwhile.
-        folders.iter().for_each(|folder| staging::remove(folder));
+        let directories = deleted.map_err(Error::storage("evict images"))?;
+        // Deleting large directories takes seconds. The index is not locked meanwhile.
+        directories
+            .iter()
+            .for_each(|directory| staging::remove(directory));
         Ok(Evicted {
             images: choice.images,
             bytes: choice.bytes,
@@ -152,14 +155,14 @@ impl Store {
             self.images.remove(&digest.to_string())?;
             index.images.remove(digest);
         }
-        let mut folders = Vec::new();
+        let mut directories = Vec::new();
         for layer in &choice.layers {
-            let folder = self.staging_path();
-            fs::rename(self.layer_folder(layer), &folder)?;
+            let directory = self.staging_path();
+            fs::rename(self.layer_directory(layer), &directory)?;
             index.layers.remove(layer);
-            folders.push(folder);
+            directories.push(directory);
         }
-        Ok(folders)
+        Ok(directories)
     }
 
     /// Deletes interrupted downloads that are old, and others until `wanted` bytes are free.
@@ -167,7 +170,7 @@ impl Store {
     fn remove_downloads(&self, index: &Index, wanted: u64) -> u64 {
         let in_use = index.layers_in_use();
         let mut bytes = 0;
-        let Ok(entries) = fs::read_dir(self.folder.join("downloads")) else {
+        let Ok(entries) = fs::read_dir(self.directory.join("downloads")) else {
             return 0;
         };
         for entry in entries.flatten() {

@@ -28,8 +28,9 @@ pub(super) struct ReferenceRecord {
 pub(super) struct LayerRecord {
     pub(super) bytes: u64,
     pub(super) opaque: bool,
-    /// See [`Unpacked::implied_folders`](crate::layer::Unpacked::implied_folders).
-    pub(super) implied_folders: Vec<String>,
+    /// See [`Unpacked::implied_directories`](crate::layer::Unpacked::implied_folders).
+    #[serde(rename = "implied_folders")]
+    pub(super) implied_directories: Vec<String>,
 }
 
 /// The images that a container uses.
@@ -86,8 +87,8 @@ impl Index {
     }
 }
 
-/// Removes all but the highest of equal layers. overlayfs cannot mount the same folder twice, and
-/// the lower ones have no effect: the higher one contains the same files and whiteouts.
+/// Removes all but the highest of equal layers. overlayfs cannot mount the same directory twice,
+/// and the lower ones have no effect: the higher one contains the same files and whiteouts.
 pub(crate) fn without_repetition<T>(layers: Vec<T>, key: impl Fn(&T) -> Digest) -> Vec<T> {
     let mut seen = BTreeSet::new();
     let mut kept: Vec<T> = layers

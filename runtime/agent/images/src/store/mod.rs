@@ -10,8 +10,8 @@
 //! Layers are created in `staging` and then renamed, so that after a crash each layer is complete
 //! or absent. Records are written after what they refer to, and deleted before it.
 
+mod directories;
 mod eviction;
-mod folders;
 mod index;
 mod leases;
 mod listing;
@@ -55,19 +55,19 @@ pub(crate) enum Caller {
     Fingerprint(String),
 }
 
-/// A folder with images. All methods may block on the disk.
+/// A directory with images. All methods may block on the disk.
 #[derive(Debug)]
 pub(crate) struct Store {
-    folder: PathBuf,
+    directory: PathBuf,
     size_max: Option<u64>,
     free_min: u64,
     index: Mutex<Index>,
     images: Records,
     references: Records,
     leases: Records,
-    /// Locked while a layer of `folders` is made.
+    /// Locked while a layer of `directories` is made.
     correcting: Mutex<()>,
-    /// Names the next folder in `staging`.
+    /// Names the next directory in `staging`.
     staged: AtomicU64,
     /// The key for fingerprints of credentials. Without it, passwords could be guessed from a
     /// fingerprint.
@@ -92,7 +92,7 @@ impl Drop for Hold {
 impl Store {
     /// Locks and loads the store. Deletes incomplete layers.
     pub(crate) fn open(
-        folder: &Path,
+        directory: &Path,
         size_max: Option<u64>,
         free_min: u64,
     ) -> Result<Arc<Store>, Error> {
@@ -100,7 +100,7 @@ impl Store {
             let reason = "files of other users can only be made by root: run the agent as root";
             return Err(Error::storage("unpack images")(reason));
         }
-        let action = format!("open {}", folder.display());
+        let action = format!("open {}", directory.display());
         for name in [
             "layers",
             "images",
@@ -114,28 +114,28 @@ impl Store {
             let made = builder
                 .recursive(true)
                 .mode(0o700)
-                .create(folder.join(name));
+                .create(directory.join(name));
             made.map_err(Error::storage(&action))?;
         }
-        let lock = File::create(folder.join("lock")).map_err(Error::storage(&action))?;
+        let lock = File::create(directory.join("lock")).map_err(Error::storage(&action))?;
         flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|_| {
-            Error::storage(&action)("another agent uses this folder: give each agent its own")
+            Error::storage(&action)("another agent uses this directory: give each agent its own")
         })?;
-        staging::clear(folder).map_err(Error::storage(&action))?;
-        staging::try_marks(folder).map_err(|error| {
+        staging::clear(directory).map_err(Error::storage(&action))?;
+        staging::try_marks(directory).map_err(|error| {
             Error::storage(&action)(format!(
                 "its file system cannot store layers ({error}): use ext4, xfs or btrfs"
             ))
         })?;
-        let key = staging::key(folder).map_err(Error::storage(&action))?;
+        let key = staging::key(directory).map_err(Error::storage(&action))?;
         let store = Store {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             size_max,
             free_min,
             index: Mutex::default(),
-            images: Records::new(folder.join("images")),
-            references: Records::new(folder.join("references")),
-            leases: Records::volatile(folder.join("leases")),
+            images: Records::new(directory.join("images")),
+            references: Records::new(directory.join("references")),
+            leases: Records::volatile(directory.join("leases")),
             correcting: Mutex::default(),
             staged: AtomicU64::new(0),
             key: hmac::Key::new(hmac::HMAC_SHA256, &key),
@@ -148,7 +148,7 @@ impl Store {
     /// Loads all records. Deletes those that refer to missing layers or images.
     fn load(&self) -> std::io::Result<()> {
         let mut index = self.index.lock();
-        for entry in fs::read_dir(self.folder.join("layers"))? {
+        for entry in fs::read_dir(self.directory.join("layers"))? {
             let entry = entry?;
             let digest = entry.file_name().to_str().and_then(Digest::from_hex);
             let record = records::read::<LayerRecord>(&entry.path().join("layer.json"));
@@ -227,7 +227,7 @@ impl Store {
             store: Arc::clone(self),
             layers: record.layers,
         };
-        let path = |layer: &Digest| self.layer_folder(layer).join("fs");
+        let path = |layer: &Digest| self.layer_directory(layer).join("fs");
         let paths = layers.iter().map(path).collect();
         Some(Image::new(record.digest, paths, record.config, hold))
     }
@@ -245,8 +245,8 @@ impl Store {
         self.index.lock().layers.contains_key(diff_id)
     }
 
-    fn layer_folder(&self, diff_id: &Digest) -> PathBuf {
-        self.folder.join("layers").join(diff_id.hex())
+    fn layer_directory(&self, diff_id: &Digest) -> PathBuf {
+        self.directory.join("layers").join(diff_id.hex())
     }
 
     /// Moves an unpacked layer to its place.
@@ -259,10 +259,10 @@ impl Store {
         let record = LayerRecord {
             bytes: unpacked.bytes,
             opaque: unpacked.opaque,
-            implied_folders: unpacked.implied_folders,
+            implied_directories: unpacked.implied_directories,
         };
         let moved = records::write(&staging.path().join("layer.json"), &record)
-            .and_then(|()| staging.move_to(&self.layer_folder(diff_id)));
+            .and_then(|()| staging.move_to(&self.layer_directory(diff_id)));
         moved.map_err(Error::storage(format!("keep layer {diff_id}")))?;
         self.index.lock().layers.insert(*diff_id, record);
         Ok(())
@@ -275,7 +275,7 @@ impl Store {
         config: Config,
         mut layers: Vec<Digest>,
     ) -> Result<(), Error> {
-        let correction = self.correct_folders(&layers)?;
+        let correction = self.correct_directories(&layers)?;
         layers.extend(correction.iter().flat_map(|hold| &hold.layers));
         let record = ImageRecord {
             digest,

@@ -1,4 +1,4 @@
-//! Small JSON files: one folder for each kind of record, one file for each record.
+//! Small JSON files: one directory for each kind of record, one file for each record.
 
 use crate::digest::Digest;
 use serde::Serialize;
@@ -41,36 +41,36 @@ pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
 /// of the key.
 #[derive(Debug)]
 pub(super) struct Records {
-    folder: PathBuf,
+    directory: PathBuf,
     volatile: bool,
 }
 
 impl Records {
-    pub(super) fn new(folder: PathBuf) -> Records {
+    pub(super) fn new(directory: PathBuf) -> Records {
         Records {
-            folder,
+            directory,
             volatile: false,
         }
     }
 
     /// For records that must survive a crash of the agent but not of the host. Writing them does
     /// not wait for the disk.
-    pub(super) fn volatile(folder: PathBuf) -> Records {
+    pub(super) fn volatile(directory: PathBuf) -> Records {
         Records {
-            folder,
+            directory,
             volatile: true,
         }
     }
 
     fn path(&self, key: &str) -> PathBuf {
-        self.folder.join(Digest::of(key.as_bytes()).hex())
+        self.directory.join(Digest::of(key.as_bytes()).hex())
     }
 
     /// All records, each with the time of its last write or [`Records::touch`]. Deletes damaged
     /// files.
     pub(super) fn load<T: DeserializeOwned>(&self) -> io::Result<Vec<(T, SystemTime)>> {
         let mut records = Vec::new();
-        for entry in fs::read_dir(&self.folder)? {
+        for entry in fs::read_dir(&self.directory)? {
             let path = entry?.path();
             match read(&path) {
                 Some(record) => records.push((record, fs::metadata(&path)?.modified()?)),

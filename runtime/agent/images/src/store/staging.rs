@@ -1,4 +1,4 @@
-//! The folder `staging`, where layers are created and deleted.
+//! The directory `staging`, where layers are created and deleted.
 
 use super::{Store, records};
 use crate::digest::Digest;
@@ -13,7 +13,8 @@ use std::sync::atomic::Ordering;
 
 const KEY_LENGTH: usize = 32;
 
-/// A temporary folder. Dropping it deletes the folder unless it was moved, which may take seconds.
+/// A temporary directory. Dropping it deletes the directory unless it was moved, which may take
+/// seconds.
 #[derive(Debug)]
 pub(crate) struct Staging {
     path: PathBuf,
@@ -25,7 +26,7 @@ impl Staging {
         &self.path
     }
 
-    /// Flushes the folder to the disk, then renames it.
+    /// Flushes the directory to the disk, then renames it.
     pub(super) fn move_to(&self, target: &Path) -> io::Result<()> {
         // One call for the whole file system is much faster than one for each file.
         syncfs(File::open(&self.path)?)?;
@@ -53,18 +54,18 @@ impl Store {
     /// An unused path in `staging`.
     pub(super) fn staging_path(&self) -> PathBuf {
         let number = self.staged.fetch_add(1, Ordering::Relaxed);
-        self.folder.join("staging").join(number.to_string())
+        self.directory.join("staging").join(number.to_string())
     }
 
     /// The path of a partial download. It contains both digests, because a hostile image could list
     /// the same blob for two layers.
     pub(crate) fn download_path(&self, diff_id: &Digest, blob: &Digest) -> PathBuf {
         let name = format!("{}-{}", diff_id.hex(), blob.hex());
-        self.folder.join("downloads").join(name)
+        self.directory.join("downloads").join(name)
     }
 }
 
-/// Deletes a folder with everything in it.
+/// Deletes a directory with everything in it.
 pub(super) fn remove(path: &Path) {
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -75,16 +76,16 @@ pub(super) fn remove(path: &Path) {
 }
 
 /// Deletes what the previous agent did not finish.
-pub(super) fn clear(folder: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(folder.join("staging"))? {
+pub(super) fn clear(directory: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(directory.join("staging"))? {
         fs::remove_dir_all(entry?.path())?;
     }
     Ok(())
 }
 
 /// Checks that the file system supports what overlayfs needs: whiteouts and `trusted` attributes.
-pub(super) fn try_marks(folder: &Path) -> io::Result<()> {
-    let path = folder.join("staging").join("try");
+pub(super) fn try_marks(directory: &Path) -> io::Result<()> {
+    let path = directory.join("staging").join("try");
     fs::create_dir(&path)?;
     let file = File::open(&path)?;
     fsetxattr(&file, "trusted.overlay.opaque", b"y", XattrFlags::empty())?;
@@ -99,8 +100,8 @@ pub(super) fn try_marks(folder: &Path) -> io::Result<()> {
 }
 
 /// The store's secret key. Created when the store is first opened.
-pub(super) fn key(folder: &Path) -> io::Result<Vec<u8>> {
-    let path = folder.join("key");
+pub(super) fn key(directory: &Path) -> io::Result<Vec<u8>> {
+    let path = directory.join("key");
     if let Some(key) = records::read::<Vec<u8>>(&path).filter(|key| key.len() == KEY_LENGTH) {
         return Ok(key);
     }

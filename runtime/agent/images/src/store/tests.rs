@@ -17,13 +17,13 @@ fn digest(name: &str) -> Digest {
     Digest::of(name.as_bytes())
 }
 
-/// A store in `folder`, unless the test does not run as root.
-fn open(folder: &Path) -> Option<Arc<Store>> {
+/// A store in `directory`, unless the test does not run as root.
+fn open(directory: &Path) -> Option<Arc<Store>> {
     if !rustix::process::geteuid().is_root() {
         tepui_check::skip("the store needs root");
         return None;
     }
-    Some(Store::open(folder, None, 0).unwrap())
+    Some(Store::open(directory, None, 0).unwrap())
 }
 
 fn add_layer(store: &Arc<Store>, name: &str, opaque: bool) {
@@ -33,7 +33,7 @@ fn add_layer(store: &Arc<Store>, name: &str, opaque: bool) {
     let unpacked = Unpacked {
         bytes: 4096,
         opaque,
-        implied_folders: Vec::new(),
+        implied_directories: Vec::new(),
     };
     store.add_layer(&staging, &digest(name), unpacked).unwrap();
 }
@@ -52,8 +52,8 @@ fn add_image(store: &Arc<Store>, name: &str, layers: &[&str]) {
 
 #[test]
 fn images_and_leases_survive_a_restart() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(store) = open(folder.path()) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(store) = open(directory.path()) else {
         return;
     };
     add_image(&store, "image", &["low", "high"]);
@@ -62,7 +62,7 @@ fn images_and_leases_survive_a_restart() {
     store.lease("container", &image).unwrap();
     drop((image, store));
 
-    let store = open(folder.path()).unwrap();
+    let store = open(directory.path()).unwrap();
     let image = store.find(NAME, &Caller::Agent).unwrap();
     let contents: Vec<_> = image
         .layers
@@ -81,26 +81,30 @@ fn images_and_leases_survive_a_restart() {
         (vec![digest("image")], 2 * 4096)
     );
     assert!(store.find(NAME, &Caller::Agent).is_none());
-    for folder in ["layers", "images", "references", "leases", "staging"] {
-        let entries = fs::read_dir(store.folder.join(folder)).unwrap().count();
-        assert_eq!(entries, 0, "{folder}");
+    for directory in ["layers", "images", "references", "leases", "staging"] {
+        let entries = fs::read_dir(store.directory.join(directory))
+            .unwrap()
+            .count();
+        assert_eq!(entries, 0, "{directory}");
     }
 }
 
 #[test]
 fn one_agent_at_a_time() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(_store) = open(folder.path()) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(_store) = open(directory.path()) else {
         return;
     };
-    let error = Store::open(folder.path(), None, 0).unwrap_err().to_string();
+    let error = Store::open(directory.path(), None, 0)
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("another agent"), "{error}");
 }
 
 #[test]
 fn incomplete_files_do_not_count() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(store) = open(folder.path()) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(store) = open(directory.path()) else {
         return;
     };
     add_image(&store, "image", &["layer"]);
@@ -108,15 +112,15 @@ fn incomplete_files_do_not_count() {
     store.name(NAME, digest("broken"), Caller::Agent).unwrap();
     // What a crash may leave: half a layer in progress, a layer without its record, half a record.
     std::mem::forget(store.staging().unwrap());
-    let path = |name: &str| folder.path().join(name);
+    let path = |name: &str| directory.path().join(name);
     fs::remove_file(path("layers").join(digest("lost").hex()).join("layer.json")).unwrap();
     fs::write(path("images/1234.new"), "{").unwrap();
     fs::write(path("leases/1234"), "").unwrap();
     drop(store);
-    // The forgotten folder holds the store, and with it the lock.
+    // The forgotten directory holds the store, and with it the lock.
     fs::remove_file(path("lock")).unwrap();
 
-    let store = open(folder.path()).unwrap();
+    let store = open(directory.path()).unwrap();
     let images: Vec<_> = store.list().iter().map(|image| image.digest).collect();
     assert_eq!(images, [digest("image")]);
     assert_eq!(store.named(NAME), None);
@@ -128,15 +132,15 @@ fn incomplete_files_do_not_count() {
 
 #[test]
 fn private_images_are_for_those_with_the_credentials() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(store) = open(folder.path()) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(store) = open(directory.path()) else {
         return;
     };
     add_image(&store, "image", &["layer"]);
     let (alice, bob) = (store.fingerprint(b"alice"), store.fingerprint(b"bob"));
     store.name(NAME, digest("image"), alice.clone()).unwrap();
     drop(store);
-    let store = open(folder.path()).unwrap();
+    let store = open(directory.path()).unwrap();
     assert_eq!(store.fingerprint(b"alice"), alice);
     assert!(store.find(NAME, &alice).is_some());
     assert!(store.find(NAME, &bob).is_none());
@@ -152,8 +156,8 @@ fn private_images_are_for_those_with_the_credentials() {
 
 #[test]
 fn overlayfs_gets_each_visible_layer_once() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(store) = open(folder.path()) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(store) = open(directory.path()) else {
         return;
     };
     add_layer(&store, "opaque", true);
@@ -165,12 +169,12 @@ fn overlayfs_gets_each_visible_layer_once() {
 
 #[test]
 fn the_size_limit_evicts_and_a_full_disk_refuses() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(store) = open(folder.path()) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(store) = open(directory.path()) else {
         return;
     };
     drop(store);
-    let store = Store::open(folder.path(), Some(10_000), 0).unwrap();
+    let store = Store::open(directory.path(), Some(10_000), 0).unwrap();
     add_image(&store, "old", &["1", "2"]);
     let held = store.image(&digest("old")).unwrap();
     add_image(&store, "new", &["3"]);
@@ -179,15 +183,15 @@ fn the_size_limit_evicts_and_a_full_disk_refuses() {
     drop(held);
     assert_eq!(store.make_room(10_000).unwrap().images, [digest("old")]);
     drop(store);
-    let store = Store::open(folder.path(), None, u64::MAX / 2).unwrap();
+    let store = Store::open(directory.path(), None, u64::MAX / 2).unwrap();
     let error = store.make_room(1).unwrap_err().to_string();
     assert!(error.contains("reserved"), "{error}");
 }
 
 #[test]
 fn only_images_that_were_not_used_for_long_are_idle() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(store) = open(folder.path()) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(store) = open(directory.path()) else {
         return;
     };
     let none = BTreeSet::new();

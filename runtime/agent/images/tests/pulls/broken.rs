@@ -32,8 +32,8 @@ async fn pull_changed(
     expected: &str,
     mut change: impl FnMut(&Request, Reply) -> Option<Reply> + Send + 'static,
 ) -> Option<Result<Vec<Request>, String>> {
-    let folder = tempfile::tempdir().unwrap();
-    let mut options = options(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let mut options = options(directory.path());
     match expected {
         STALLED => options.timeouts.stall = Duration::from_secs(2),
         NO_ANSWER => options.timeouts.response = Duration::from_millis(600),
@@ -48,7 +48,7 @@ async fn pull_changed(
     let stored = images.list().len();
     assert_eq!(stored, usize::from(result.is_ok()));
     let entries = |name: &str| {
-        fs::read_dir(folder.path().join("store").join(name))
+        fs::read_dir(directory.path().join("store").join(name))
             .unwrap()
             .count()
     };
@@ -182,8 +182,8 @@ fn ask_for_token(realm: &str) -> Reply {
 
 #[tokio::test]
 async fn lies_about_layers_are_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut options = options(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let mut options = options(directory.path());
     options.limits.download_bytes = 1 << 20;
     let Some(images) = open(options) else {
         return;
@@ -214,8 +214,8 @@ async fn lies_about_layers_are_refused() {
 
 #[tokio::test]
 async fn an_index_leads_to_this_platform() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(images) = open(options(folder.path())) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(directory.path())) else {
         return;
     };
     let mut files = Files::default();

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// The child's folder and image.
+/// The child's directory and image.
 const CHILD: &str = "TEPUI_IMAGES_CRASH_TEST";
 const LAYERS: usize = 4;
 const SIZE: usize = 3 << 20;
@@ -19,20 +19,20 @@ async fn child() {
     let Ok(arguments) = std::env::var(CHILD) else {
         return tepui_check::skip("only another test can start this one");
     };
-    let (folder, name) = arguments.split_once(' ').unwrap();
-    let images = open(options(Path::new(folder))).unwrap();
+    let (directory, name) = arguments.split_once(' ').unwrap();
+    let images = open(options(Path::new(directory))).unwrap();
     pull(&images, name).await.unwrap();
 }
 
-fn entries(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+fn entries(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.map(|entry| entry.path()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_pulls_leave_only_complete_layers() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(images) = open(options(folder.path())) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(directory.path())) else {
         return;
     };
     drop(images);
@@ -42,7 +42,7 @@ async fn killed_pulls_leave_only_complete_layers() {
     files.image("1", &contents);
     let server = Server::start(move |request| files.reply(request));
     let name = format!("{}/a:1", server.address);
-    let store = folder.path().join("store");
+    let store = directory.path().join("store");
     let count = |name: &str| entries(&store.join(name)).len();
     // What the store must have when the agent is killed.
     let moments: [&dyn Fn() -> bool; 5] = [
@@ -55,7 +55,7 @@ async fn killed_pulls_leave_only_complete_layers() {
     for moment in moments {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "crash::child", "--ignored"])
-            .env(CHILD, format!("{} {name}", folder.path().display()))
+            .env(CHILD, format!("{} {name}", directory.path().display()))
             .stdout(Stdio::null())
             .spawn()
             .unwrap();
@@ -68,7 +68,7 @@ async fn killed_pulls_leave_only_complete_layers() {
         let _ = child.kill();
         child.wait().unwrap();
 
-        let images = open(options(folder.path())).unwrap();
+        let images = open(options(directory.path())).unwrap();
         assert_eq!(count("staging"), 0);
         for layer in entries(&store.join("layers")) {
             let content = fs::read(layer.join("fs/a")).unwrap();
@@ -78,7 +78,7 @@ async fn killed_pulls_leave_only_complete_layers() {
             assert_eq!(images.find(&image.digest).unwrap().layers.len(), LAYERS);
         }
     }
-    let images = open(options(folder.path())).unwrap();
+    let images = open(options(directory.path())).unwrap();
     assert_eq!(pull(&images, &name).await.unwrap().layers.len(), LAYERS);
     assert_eq!(
         (count("layers"), count("downloads"), count("staging")),

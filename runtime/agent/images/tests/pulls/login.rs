@@ -20,7 +20,7 @@ pub async fn pull_with(images: &Images, name: &str, config: &str) -> Result<Imag
 
 #[tokio::test]
 async fn a_registry_with_passwords() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     if !available(&TOOLS) {
         return;
     }
@@ -30,9 +30,9 @@ async fn a_registry_with_passwords() {
         registry.address
     );
     let wrong = config.replace(BASIC, "dGVzdGVyOndyb25n");
-    let file = folder.path().join("config.json");
+    let file = directory.path().join("config.json");
     fs::write(&file, &wrong).unwrap();
-    let mut options = options(folder.path());
+    let mut options = options(directory.path());
     options.docker_config = Some(file.clone());
     let Some(images) = open(options) else {
         return;
@@ -61,11 +61,11 @@ async fn a_registry_with_passwords() {
 
 #[tokio::test]
 async fn a_registry_with_a_certificate() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     if !available(&TOOLS) {
         return;
     }
-    let Some(images) = open(options(folder.path())) else {
+    let Some(images) = open(options(directory.path())) else {
         return;
     };
     let registry = Registry::with_tls();
@@ -73,20 +73,20 @@ async fn a_registry_with_a_certificate() {
     let error = pull(&images, &name).await.unwrap_err().to_string();
     assert!(error.contains("certificate"), "{error}");
     drop(images);
-    let mut options = options(folder.path());
-    options.certificates = Some(registry.folder.path().join("certificate.pem"));
+    let mut options = options(directory.path());
+    options.certificates = Some(registry.directory.path().join("certificate.pem"));
     let images = open(options).unwrap();
     pull(&images, &name).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_certificate_counts_for_the_registry_that_it_is_configured_for() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     if !available(&TOOLS) {
         return;
     }
-    let certificates = folder.path().join("certs.d");
-    let mut settings = options(folder.path());
+    let certificates = directory.path().join("certs.d");
+    let mut settings = options(directory.path());
     settings.certificates = Some(certificates.clone());
     settings.plain_http = vec![String::from("127.0.0.1:1")];
     let Some(images) = open(settings.clone()) else {
@@ -96,7 +96,7 @@ async fn a_certificate_counts_for_the_registry_that_it_is_configured_for() {
     let name = registry.push(Builder::new().write("/a", "1"), "a", &[]);
     let trust = |host: &str| {
         fs::create_dir_all(certificates.join(host)).unwrap();
-        let own = registry.folder.path().join("certificate.pem");
+        let own = registry.directory.path().join("certificate.pem");
         fs::copy(own, certificates.join(host).join("ca.crt")).unwrap();
     };
     trust("127.0.0.1:2");
@@ -117,16 +117,16 @@ async fn a_certificate_counts_for_the_registry_that_it_is_configured_for() {
 
 #[tokio::test]
 async fn damaged_certificates_do_not_matter_to_a_registry_that_needs_none() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut settings = options(folder.path());
-    settings.certificates = Some(folder.path().to_owned());
+    let directory = tempfile::tempdir().unwrap();
+    let mut settings = options(directory.path());
+    settings.certificates = Some(directory.path().to_owned());
     let Some(images) = open(settings) else {
         return;
     };
     let mut files = Files::default();
     files.image("1", &[b"1"]);
     let registry = Server::start(move |request| files.reply(request));
-    let own = folder.path().join(&registry.address);
+    let own = directory.path().join(&registry.address);
     fs::create_dir(&own).unwrap();
     std::os::unix::fs::symlink("missing", own.join("ca.crt")).unwrap();
     let name = format!("{}/a:1", registry.address);
@@ -174,8 +174,8 @@ fn with_tokens(files: Files) -> (Server, Server) {
 
 #[tokio::test]
 async fn tokens_are_fetched_and_renewed() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(images) = open(options(folder.path())) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(directory.path())) else {
         return;
     };
     let mut files = Files::default();
@@ -201,8 +201,8 @@ async fn tokens_are_fetched_and_renewed() {
 
 #[tokio::test]
 async fn identity_tokens_are_exchanged() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(images) = open(options(folder.path())) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(directory.path())) else {
         return;
     };
     let mut files = Files::default();
@@ -229,8 +229,8 @@ async fn identity_tokens_are_exchanged() {
 
 #[tokio::test]
 async fn redirects_get_no_secrets() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(images) = open(options(folder.path())) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(directory.path())) else {
         return;
     };
     let mut files = Files::default();
@@ -285,8 +285,8 @@ pub fn has_login(request: &Request) -> bool {
 
 #[tokio::test]
 async fn token_servers_may_be_busy_redirect_and_leave_a_field_empty() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(images) = open(options(folder.path())) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(directory.path())) else {
         return;
     };
     let elsewhere = Server::start(|_| Reply::ok(r#"{"token":"","access_token":"t"}"#));
@@ -319,8 +319,8 @@ async fn token_servers_may_be_busy_redirect_and_leave_a_field_empty() {
 
 #[tokio::test]
 async fn a_registry_that_is_redirected_to_gets_only_its_own_login() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(images) = open(options(folder.path())) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(directory.path())) else {
         return;
     };
     let second = issuing(|_| Reply::ok(r#"{"token":"t"}"#));

@@ -16,8 +16,8 @@ use tepui_images::{Error, Image, Images, Options, PullOptions, Timeouts};
 use tepui_testkit::registry as installed;
 
 /// Short pauses. A test that waits for a time limit shortens that one.
-fn options(folder: &Path) -> Options {
-    let mut options = Options::new(folder.join("store"));
+fn options(directory: &Path) -> Options {
+    let mut options = Options::new(directory.join("store"));
     options.free_min = 0;
     options.timeouts = Timeouts {
         connect: Duration::from_secs(5),
@@ -27,14 +27,14 @@ fn options(folder: &Path) -> Options {
     options
 }
 
-/// A store in `folder`, unless the tests do not run as root.
+/// A store in `directory`, unless the tests do not run as root.
 fn open(options: Options) -> Option<Images> {
     if !rustix::process::geteuid().is_root() {
         tepui_check::skip("images need root");
         return None;
     }
     // A process that another test is starting has a copy of a former store's lock for a moment.
-    if let Ok(lock) = File::open(options.folder.join("lock")) {
+    if let Ok(lock) = File::open(options.directory.join("lock")) {
         let start = Instant::now();
         while lock.try_lock().is_err() {
             assert!(start.elapsed() < Duration::from_secs(60), "still locked");

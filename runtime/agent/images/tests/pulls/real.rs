@@ -11,11 +11,11 @@ const TOOLS: [&str; 4] = ["docker-registry", "umoci", "skopeo", "busybox"];
 
 #[tokio::test]
 async fn an_image_runs() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     if !available(&TOOLS) {
         return;
     }
-    let Some(images) = open(options(folder.path())) else {
+    let Some(images) = open(options(directory.path())) else {
         return;
     };
     let registry = Registry::start();
@@ -27,7 +27,7 @@ async fn an_image_runs() {
         .write("/replaced/old", "x")
         .write("/etc/kept", "changed")
         .delete("/etc/deleted")
-        .replace_folder("/replaced", "new")
+        .replace_directory("/replaced", "new")
         .configure(&[
             "--config.entrypoint",
             "/bin/busybox",
@@ -64,7 +64,7 @@ async fn an_image_runs() {
     }
     // Both formats have the same layers.
     assert_eq!(images.list().len(), 2);
-    let layers = fs::read_dir(folder.path().join("store/layers"))
+    let layers = fs::read_dir(directory.path().join("store/layers"))
         .unwrap()
         .count();
     assert_eq!(layers, 7);
@@ -72,11 +72,11 @@ async fn an_image_runs() {
 
 #[tokio::test]
 async fn stored_images_need_no_registry() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     if !available(&TOOLS) {
         return;
     }
-    let Some(images) = open(options(folder.path())) else {
+    let Some(images) = open(options(directory.path())) else {
         return;
     };
     let registry = Registry::start();
@@ -107,11 +107,11 @@ async fn stored_images_need_no_registry() {
 /// Prints how long a large image takes. The time is not checked: the machine may be busy.
 #[tokio::test]
 async fn a_large_image() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     if !available(&TOOLS) {
         return;
     }
-    let Some(images) = open(options(folder.path())) else {
+    let Some(images) = open(options(directory.path())) else {
         return;
     };
     let large = Path::new("/usr/lib/python3");

@@ -29,14 +29,14 @@ fn with_password() -> Server {
 
 #[tokio::test]
 async fn an_insecure_registry_does_not_expose_the_login_for_another() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     if !available(&TOOLS) {
         return;
     }
     let second = Registry::with_tls_and_password();
     let first = pointing_to(format!("https://{}", second.address));
-    let mut settings = options(folder.path());
-    settings.certificates = Some(folder.path().to_owned());
+    let mut settings = options(directory.path());
+    settings.certificates = Some(directory.path().to_owned());
     settings.plain_http = vec![first.address.clone()];
     let Some(images) = open(settings) else {
         return;
@@ -48,9 +48,9 @@ async fn an_insecure_registry_does_not_expose_the_login_for_another() {
     let error = error.unwrap_err().to_string();
     assert!(error.contains("--registry_certificates"), "{error}");
 
-    let own = folder.path().join(&second.address);
+    let own = directory.path().join(&second.address);
     fs::create_dir(&own).unwrap();
-    let certificate = second.folder.path().join("certificate.pem");
+    let certificate = second.directory.path().join("certificate.pem");
     fs::copy(certificate, own.join("ca.crt")).unwrap();
     pull_with(&images, &name, &config).await.unwrap();
     // The certificate also counts after a registry without settings.
@@ -61,8 +61,8 @@ async fn an_insecure_registry_does_not_expose_the_login_for_another() {
 
 #[tokio::test]
 async fn an_image_stays_private_if_the_second_registry_needed_a_login() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(images) = open(options(folder.path())) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(directory.path())) else {
         return;
     };
     let second = with_password();
@@ -79,8 +79,8 @@ async fn an_image_stays_private_if_the_second_registry_needed_a_login() {
 
 #[tokio::test]
 async fn a_login_opens_only_repositories_of_another_host() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(images) = open(options(folder.path())) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(directory.path())) else {
         return;
     };
     let second = with_password();
@@ -93,8 +93,8 @@ async fn a_login_opens_only_repositories_of_another_host() {
 
 #[tokio::test]
 async fn a_renamed_repository_has_a_token_of_its_own() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(images) = open(options(folder.path())) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(directory.path())) else {
         return;
     };
     let mut files = Files::default();

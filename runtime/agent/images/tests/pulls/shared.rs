@@ -12,16 +12,16 @@ use std::time::Duration;
 use tar::EntryType;
 use tepui_images::{LayerProgress, Progress, PullOptions, Reference, Step};
 
-fn entries(folder: &Path, name: &str) -> usize {
-    fs::read_dir(folder.join("store").join(name))
+fn entries(directory: &Path, name: &str) -> usize {
+    fs::read_dir(directory.join("store").join(name))
         .unwrap()
         .count()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_pull_serves_all_and_ends_with_the_last() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(images) = open(options(folder.path())) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(directory.path())) else {
         return;
     };
     let mut files = Files::default();
@@ -52,7 +52,7 @@ async fn one_pull_serves_all_and_ends_with_the_last() {
     // The channel closes when the pull has ended.
     while progress.changed().await.is_ok() {}
     assert!(images.pulls().is_empty() && images.list().is_empty());
-    assert_eq!(entries(folder.path(), "downloads"), 1);
+    assert_eq!(entries(directory.path(), "downloads"), 1);
 
     // What was downloaded by then is used, and the small layer is not fetched again.
     open_now.store(true, Ordering::Relaxed);
@@ -71,13 +71,13 @@ async fn one_pull_serves_all_and_ends_with_the_last() {
             .any(|request| request.header("range").starts_with("bytes=1")),
         "{blobs:?}"
     );
-    assert_eq!(entries(folder.path(), "downloads"), 0);
+    assert_eq!(entries(directory.path(), "downloads"), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn images_with_common_layers_fetch_them_once() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(images) = open(options(folder.path())) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(directory.path())) else {
         return;
     };
     let mut files = Files::default();
@@ -91,7 +91,7 @@ async fn images_with_common_layers_fetch_them_once() {
     let (one, two) = (one.unwrap(), two.unwrap());
     assert_eq!((one.layers.len(), two.layers.len()), (2, 2));
     assert_eq!(one.layers[1], two.layers[0]);
-    assert_eq!(entries(folder.path(), "layers"), 3);
+    assert_eq!(entries(directory.path(), "layers"), 3);
     let requests = server.requests();
     let blobs = requests
         .iter()
@@ -102,8 +102,8 @@ async fn images_with_common_layers_fetch_them_once() {
 
 #[tokio::test]
 async fn images_are_pulled_leased_and_pruned() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(images) = open(options(folder.path())) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(directory.path())) else {
         return;
     };
     let mut files = Files::default();
@@ -133,14 +133,14 @@ async fn images_are_pulled_leased_and_pruned() {
     assert_eq!(left, names[..2]);
     images.release("container").unwrap();
     assert_eq!(images.prune(&[]).unwrap().images.len(), 2);
-    assert_eq!(entries(folder.path(), "layers"), 0);
+    assert_eq!(entries(directory.path(), "layers"), 0);
     assert!(pull(&images, &names[0]).await.is_err());
 }
 
 #[tokio::test]
 async fn a_busy_registry_is_asked_again() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(images) = open(options(folder.path())) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(directory.path())) else {
         return;
     };
     let mut files = Files::default();
@@ -178,9 +178,9 @@ fn archive(members: &[(&str, u32)]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn folders_without_an_entry_look_as_in_lower_layers() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(images) = open(options(folder.path())) else {
+async fn directories_without_an_entry_look_as_in_lower_layers() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(directory.path())) else {
         return;
     };
     let mut files = Files::default();

@@ -32,39 +32,39 @@ impl Bounds {
         for hierarchy in hierarchies {
             let own = hierarchy.own.as_deref().unwrap_or(&hierarchy.mount_point);
             let visible = own.ancestors();
-            let visible = visible.filter(|folder| folder.starts_with(&hierarchy.mount_point));
+            let visible = visible.filter(|directory| directory.starts_with(&hierarchy.mount_point));
             // The innermost group comes first, and the containers are in the outermost possible.
             let mut around: Vec<&Path> = visible.collect();
-            let may_create = |folder: &&Path| {
+            let may_create = |directory: &&Path| {
                 let wanted = Access::WRITE_OK | Access::EXEC_OK;
-                access(*folder, wanted).is_ok()
+                access(*directory, wanted).is_ok()
             };
             if let Some(place) = around.iter().rposition(may_create) {
                 around.drain(..place);
             }
-            for folder in around {
-                bounds.tighten(folder, hierarchy.version);
+            for directory in around {
+                bounds.tighten(directory, hierarchy.version);
             }
         }
         bounds
     }
 
     /// Applies the limits of one group.
-    fn tighten(&mut self, folder: &Path, version: Version) {
+    fn tighten(&mut self, directory: &Path, version: Version) {
         let (memory, cpus) = match version {
             Version::One => {
                 // Without a limit, the quota is negative.
-                let quota = number(&folder.join("cpu.cfs_quota_us"));
-                let period = number(&folder.join("cpu.cfs_period_us"));
-                let memory = number(&folder.join("memory.limit_in_bytes"));
+                let quota = number(&directory.join("cpu.cfs_quota_us"));
+                let period = number(&directory.join("cpu.cfs_period_us"));
+                let memory = number(&directory.join("memory.limit_in_bytes"));
                 (memory, quota.zip(period))
             }
             Version::Two => {
-                let text = fs::read_to_string(folder.join("cpu.max")).unwrap_or_default();
+                let text = fs::read_to_string(directory.join("cpu.max")).unwrap_or_default();
                 let mut numbers = text.split_whitespace().map(str::parse);
                 let quota = numbers.next().and_then(Result::ok);
                 let period = numbers.next().and_then(Result::ok);
-                (number(&folder.join("memory.max")), quota.zip(period))
+                (number(&directory.join("memory.max")), quota.zip(period))
             }
         };
         let memory = memory.filter(|bytes| *bytes < UNLIMITED);
@@ -95,22 +95,22 @@ mod tests {
         }
     }
 
-    fn write(folder: &Path, files: &[(&str, &str)]) -> PathBuf {
-        fs::create_dir_all(folder).unwrap();
+    fn write(directory: &Path, files: &[(&str, &str)]) -> PathBuf {
+        fs::create_dir_all(directory).unwrap();
         for (name, text) in files {
-            fs::write(folder.join(name), text).unwrap();
+            fs::write(directory.join(name), text).unwrap();
         }
-        folder.to_owned()
+        directory.to_owned()
     }
 
     #[test]
     fn the_limits_of_an_outer_container_count() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let limits = [
             ("memory.max", "1073741824\n"),
             ("cpu.max", "150000 100000\n"),
         ];
-        let root = write(&folder.path().join("2"), &limits);
+        let root = write(&directory.path().join("2"), &limits);
         // Containers are outside of the agent's own group, so its limits do not matter.
         write(
             &root.join("agent"),
@@ -126,16 +126,16 @@ mod tests {
 
     #[test]
     fn a_host_without_limits_has_none() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let one = write(
-            &folder.path().join("1"),
+            &directory.path().join("1"),
             &[
                 ("memory.limit_in_bytes", "9223372036854771712\n"),
                 ("cpu.cfs_quota_us", "-1\n"),
                 ("cpu.cfs_period_us", "100000\n"),
             ],
         );
-        let two = write(&folder.path().join("2"), &[("cpu.max", "max 100000\n")]);
+        let two = write(&directory.path().join("2"), &[("cpu.max", "max 100000\n")]);
         let found = [
             hierarchy(&one, Version::One, ""),
             hierarchy(&two, Version::Two, ""),

@@ -33,13 +33,13 @@ pub const NAME: &str = "devices";
 /// Loads and attaches programs.
 #[derive(Debug)]
 pub struct DevicePrograms {
-    /// The folder with one file for each attached program.
-    folder: PathBuf,
+    /// The directory with one file for each attached program.
+    directory: PathBuf,
     loaded: Mutex<BTreeMap<Vec<Device>, Ebpf>>,
 }
 
 impl DevicePrograms {
-    /// Prepares a folder with this name. `mounts` is `/proc/self/mountinfo`. Takes about 50 ms,
+    /// Prepares a directory with this name. `mounts` is `/proc/self/mountinfo`. Takes about 50 ms,
     /// because the library first tests what the kernel can do.
     ///
     /// # Errors
@@ -55,11 +55,11 @@ impl DevicePrograms {
                 PathBuf::from(BPF)
             }
         };
-        let folder = mounted.join(escape(name));
-        super::folder::make(&folder)
-            .map_err(|error| format!("cannot create {}: {error}", folder.display()))?;
+        let directory = mounted.join(escape(name));
+        super::directory::make(&directory)
+            .map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
         Ok(DevicePrograms {
-            folder,
+            directory,
             loaded: Mutex::new(BTreeMap::from([(usual, object)])),
         })
     }
@@ -118,7 +118,11 @@ impl DevicePrograms {
 
     /// Removes the files of groups that do not exist any more.
     pub fn sweep(&self) {
-        for entry in fs::read_dir(&self.folder).into_iter().flatten().flatten() {
+        for entry in fs::read_dir(&self.directory)
+            .into_iter()
+            .flatten()
+            .flatten()
+        {
             let name = entry.file_name().to_string_lossy().into_owned();
             if !Path::new(&unescape(&name)).exists() {
                 // It only costs a little memory of the kernel.
@@ -127,18 +131,18 @@ impl DevicePrograms {
         }
     }
 
-    /// Removes the folder, and the files of all groups that do not exist any more.
+    /// Removes the directory, and the files of all groups that do not exist any more.
     ///
     /// # Errors
     /// When a program is still attached.
     pub fn remove(&self) -> Result<(), String> {
         self.sweep();
-        fs::remove_dir(&self.folder)
-            .map_err(|error| format!("cannot remove {}: {error}", self.folder.display()))
+        fs::remove_dir(&self.directory)
+            .map_err(|error| format!("cannot remove {}: {error}", self.directory.display()))
     }
 
     fn file_of(&self, group: &Path) -> PathBuf {
-        self.folder.join(escape(&group.to_string_lossy()))
+        self.directory.join(escape(&group.to_string_lossy()))
     }
 }
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 #[derive(Debug)]
 pub struct OutOfMemory {
     event: OwnedFd,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl OutOfMemory {
@@ -22,10 +22,10 @@ impl OutOfMemory {
     ///
     /// # Errors
     /// When the kernel refuses.
-    pub(super) fn watch(folder: &Path) -> Result<OutOfMemory, String> {
+    pub(super) fn watch(directory: &Path) -> Result<OutOfMemory, String> {
         Ok(OutOfMemory {
-            event: subscribe(folder, "memory.oom_control", "")?,
-            folder: folder.to_owned(),
+            event: subscribe(directory, "memory.oom_control", "")?,
+            directory: directory.to_owned(),
         })
     }
 
@@ -44,7 +44,7 @@ impl OutOfMemory {
     #[must_use]
     pub fn happened(&self) -> bool {
         // The removal of a group is reported like an event.
-        count(&self.event) > 0 && self.folder.exists()
+        count(&self.event) > 0 && self.directory.exists()
     }
 }
 
@@ -68,8 +68,9 @@ pub struct MemoryPressure {
 }
 
 impl MemoryPressure {
-    pub(super) fn watch(folder: &Path) -> Result<MemoryPressure, String> {
-        let level = |name| Ok::<_, String>((subscribe(folder, "memory.pressure_level", name)?, 0));
+    pub(super) fn watch(directory: &Path) -> Result<MemoryPressure, String> {
+        let level =
+            |name| Ok::<_, String>((subscribe(directory, "memory.pressure_level", name)?, 0));
         Ok(MemoryPressure {
             levels: [level("low")?, level("medium")?, level("critical")?],
         })
@@ -85,14 +86,14 @@ impl MemoryPressure {
 }
 
 /// Asks the kernel to count the events of a control file in a new descriptor.
-fn subscribe(folder: &Path, file: &str, argument: &str) -> Result<OwnedFd, String> {
-    let path = folder.join(file);
+fn subscribe(directory: &Path, file: &str, argument: &str) -> Result<OwnedFd, String> {
+    let path = directory.join(file);
     let failed = |error: std::io::Error| format!("cannot watch {}: {error}", path.display());
     let flags = EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK;
     let event = eventfd(0, flags).map_err(|error| failed(error.into()))?;
     let control = File::open(&path).map_err(failed)?;
     let request = format!("{} {} {argument}", event.as_raw_fd(), control.as_raw_fd());
-    files::write(&folder.join("cgroup.event_control"), request.trim_end())?;
+    files::write(&directory.join("cgroup.event_control"), request.trim_end())?;
     Ok(event)
 }
 

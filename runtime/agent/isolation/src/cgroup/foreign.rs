@@ -1,14 +1,14 @@
-//! Control groups of containers that another program has made, for example Docker Engine. They are
-//! only measured.
+//! Cgroups of containers that another program has made, for example Docker Engine. They are only
+//! measured.
 
-use super::folder::Folder;
+use super::directory::Directory;
 use super::group::Group;
 use super::hierarchy::{Controller, Hierarchy, Version, hierarchies};
 use super::root::CONTROLLERS_2;
 use std::fs;
 use std::path::Path;
 
-/// Where the host's control groups are.
+/// Where the host's cgroups are.
 #[derive(Clone, Debug)]
 pub struct Hierarchies(Vec<Hierarchy>);
 
@@ -26,12 +26,12 @@ impl Hierarchies {
     #[must_use]
     pub fn group_of(&self, pid: u32, name: &str) -> Option<Group> {
         let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
-        let folders = self.0.iter().filter_map(|hierarchy| {
+        let directories = self.0.iter().filter_map(|hierarchy| {
             let path = hierarchy.path_of(&groups)?;
             // A process that was moved in some hierarchies only is in the root of the others, which
             // measures the whole host.
             let is_own = path.to_str().is_some_and(|path| path.contains(name));
-            is_own.then(|| Folder {
+            is_own.then(|| Directory {
                 controllers: match hierarchy.version {
                     Version::One => hierarchy.controllers.clone(),
                     Version::Two => controllers_of(&path),
@@ -40,9 +40,9 @@ impl Hierarchies {
                 path,
             })
         });
-        let folders: Vec<Folder> = folders.collect();
-        (!folders.is_empty()).then_some(Group {
-            folders,
+        let directories: Vec<Directory> = directories.collect();
+        (!directories.is_empty()).then_some(Group {
+            directories,
             shared: Vec::new(),
             device_program: None,
         })
@@ -70,7 +70,7 @@ mod tests {
         let me = std::process::id();
         assert_eq!(found.group_of(me, "no such group"), None);
         let Some(group) = found.group_of(me, "") else {
-            tepui_check::skip("this host has no control groups");
+            tepui_check::skip("this host has no cgroups");
             return;
         };
         let statistics = group.statistics(&Limits::new(1.0, 1 << 20));

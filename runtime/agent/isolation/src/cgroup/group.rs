@@ -1,7 +1,7 @@
-//! The control group of one container.
+//! The cgroup of one container.
 
+use super::directory::Directory;
 use super::event::{MemoryPressure, OutOfMemory};
-use super::folder::Folder;
 use super::hierarchy::{Controller, Version};
 use super::limits::Limits;
 use super::memory::{self, Limitation};
@@ -12,13 +12,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// One container's control group. Store it with the container: a restarted agent goes on with the
-/// stored one.
+/// One container's cgroup. Store it with the container: a restarted agent goes on with the stored
+/// one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
-    /// The container's own folders. The first one tracks its processes.
-    pub(super) folders: Vec<Folder>,
-    /// Files to enter folders that other containers are in too, such as those of the outer one.
+    /// The container's own directories. The first one tracks its processes.
+    #[serde(rename = "folders")]
+    pub(super) directories: Vec<Directory>,
+    /// Files to enter directories that other containers are in too, such as those of the outer one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) shared: Vec<PathBuf>,
     /// The file that keeps the program attached which restricts the container's devices.
@@ -31,10 +32,12 @@ impl Group {
     /// have only one thread.
     #[must_use]
     pub fn procs_files(&self) -> Vec<PathBuf> {
-        let mut own = Vec::from_iter(&self.folders);
+        let mut own = Vec::from_iter(&self.directories);
         // The first allocations in a new memory group are slow, so that is entered last.
-        own.sort_by_key(|folder| folder.version == Version::One && folder.has(Controller::Memory));
-        let own = own.into_iter().map(Folder::entry);
+        own.sort_by_key(|directory| {
+            directory.version == Version::One && directory.has(Controller::Memory)
+        });
+        let own = own.into_iter().map(Directory::entry);
         own.chain(self.shared.iter().cloned()).collect()
     }
 
@@ -44,20 +47,21 @@ impl Group {
     /// # Errors
     /// When the kernel refuses a value.
     pub fn update(&self, limits: &Limits) -> Result<(), String> {
-        let mut folders = self.folders.iter();
-        folders.try_for_each(|folder| limits.apply(folder, false))
+        let mut directories = self.directories.iter();
+        directories.try_for_each(|directory| limits.apply(directory, false))
     }
 
     /// Whether the group exists.
     #[must_use]
     pub fn exists(&self) -> bool {
-        self.tracker().is_some_and(|folder| folder.path.exists())
+        self.tracker()
+            .is_some_and(|directory| directory.path.exists())
     }
 
     /// Whether the group contains a process that is not a zombie. Nested containers count.
     #[must_use]
     pub fn is_populated(&self) -> bool {
-        self.tracker().is_some_and(Folder::is_populated)
+        self.tracker().is_some_and(Directory::is_populated)
     }
 
     /// Sends SIGKILL to all processes at once, also to those of nested containers. Does not wait.
@@ -74,7 +78,7 @@ impl Group {
     /// When some are left after `timeout`, for example because they hang in the kernel.
     pub fn end(&self, timeout: Duration) -> Result<(), String> {
         let tracker = self.tracker();
-        tracker.map_or(Ok(()), |folder| kill::end(folder, timeout))
+        tracker.map_or(Ok(()), |directory| kill::end(directory, timeout))
     }
 
     /// Removes the group and those of nested containers. A missing group is no error.
@@ -82,9 +86,14 @@ impl Group {
     /// # Errors
     /// When a process is still in it.
     pub fn remove(&self) -> Result<(), String> {
-        // The folder that tracks processes goes last. As long as it exists, a restarted agent can
-        // find what is left.
-        let removed: Vec<_> = self.folders.iter().rev().map(Folder::remove).collect();
+        // The directory that tracks processes goes last. As long as it exists, a restarted agent
+        // can find what is left.
+        let removed: Vec<_> = self
+            .directories
+            .iter()
+            .rev()
+            .map(Directory::remove)
+            .collect();
         removed.into_iter().collect::<Result<(), String>>()?;
         self.device_program
             .as_deref()
@@ -95,10 +104,10 @@ impl Group {
     #[must_use]
     pub fn statistics(&self, limits: &Limits) -> Statistics {
         let mut statistics = Statistics::of_limits(limits);
-        for folder in &self.folders {
-            statistics.add(folder);
+        for directory in &self.directories {
+            statistics.add(directory);
         }
-        let processes = self.tracker().map(|folder| folder.processes().len());
+        let processes = self.tracker().map(|directory| directory.processes().len());
         statistics.processes = processes.and_then(|count| u64::try_from(count).ok());
         statistics
     }
@@ -120,9 +129,9 @@ impl Group {
     /// # Errors
     /// When the kernel refuses.
     pub fn out_of_memory(&self) -> Result<Option<OutOfMemory>, String> {
-        let folder = self.with_events();
-        folder
-            .map(|folder| OutOfMemory::watch(&folder.path))
+        let directory = self.with_events();
+        directory
+            .map(|directory| OutOfMemory::watch(&directory.path))
             .transpose()
     }
 
@@ -131,9 +140,9 @@ impl Group {
     /// # Errors
     /// When the kernel refuses.
     pub fn memory_pressure(&self) -> Result<Option<MemoryPressure>, String> {
-        let folder = self.with_events();
-        folder
-            .map(|folder| MemoryPressure::watch(&folder.path))
+        let directory = self.with_events();
+        directory
+            .map(|directory| MemoryPressure::watch(&directory.path))
             .transpose()
     }
 
@@ -141,9 +150,9 @@ impl Group {
     /// version 2.
     #[must_use]
     pub fn id(&self) -> Option<u64> {
-        let mut folders = self.folders.iter();
-        let entry = folders
-            .find(|folder| folder.version == Version::Two)?
+        let mut directories = self.directories.iter();
+        let entry = directories
+            .find(|directory| directory.version == Version::Two)?
             .entry();
         Some(entry.parent()?.metadata().ok()?.ino())
     }
@@ -151,19 +160,21 @@ impl Group {
     /// The pids of all its processes, also those of nested containers.
     #[must_use]
     pub fn processes(&self) -> Vec<i32> {
-        self.tracker().map(Folder::processes).unwrap_or_default()
+        self.tracker().map(Directory::processes).unwrap_or_default()
     }
 
-    pub(super) fn tracker(&self) -> Option<&Folder> {
-        self.folders.first()
+    pub(super) fn tracker(&self) -> Option<&Directory> {
+        self.directories.first()
     }
 
-    pub(super) fn with(&self, controller: Controller) -> Option<&Folder> {
-        self.folders.iter().find(|folder| folder.has(controller))
+    pub(super) fn with(&self, controller: Controller) -> Option<&Directory> {
+        self.directories
+            .iter()
+            .find(|directory| directory.has(controller))
     }
 
-    fn with_events(&self) -> Option<&Folder> {
-        let folder = self.with(Controller::Memory);
-        folder.filter(|folder| folder.version == Version::One)
+    fn with_events(&self) -> Option<&Directory> {
+        let directory = self.with(Controller::Memory);
+        directory.filter(|directory| directory.version == Version::One)
     }
 }

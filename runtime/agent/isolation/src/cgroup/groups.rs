@@ -2,8 +2,8 @@
 
 use super::device::Device;
 use super::device_program::DevicePrograms;
+use super::directory::{Directory, make, names};
 use super::files::{try_write, write};
-use super::folder::{Folder, make, names};
 use super::group::Group;
 use super::hierarchy::{Controller, Hierarchy, Version, hierarchies};
 use super::limits::Limits;
@@ -32,22 +32,22 @@ const UNUSED_MAX: Duration = Duration::from_secs(3_600);
 /// Where containers have their groups.
 #[derive(Clone, Debug)]
 pub struct Groups {
-    /// The folders with the groups of all containers. The first one tracks processes.
-    folders: Vec<Folder>,
+    /// The directories with the groups of all containers. The first one tracks processes.
+    directories: Vec<Directory>,
     missing: BTreeMap<Controller, String>,
     programs: Option<Arc<DevicePrograms>>,
     unified: Option<Hierarchy>,
     /// The one group that all containers share in systemd's hierarchy of version 1. Without it they
     /// would stay in the agent's service, and end with it.
-    outside: Option<Folder>,
+    outside: Option<Directory>,
 }
 
 impl Groups {
-    /// Looks up which controllers the host has, and creates the folder `name` for containers
+    /// Looks up which controllers the host has, and creates the directory `name` for containers
     /// wherever this process may. Mesos' name is `mesos`. Agents on the same host need different
     /// names.
     ///
-    /// The folder is outside of the agent's own group, so that containers do not end with the
+    /// The directory is outside of the agent's own group, so that containers do not end with the
     /// agent's service. Only an ordinary user may have to create it there.
     #[must_use]
     pub fn find(name: &str) -> Groups {
@@ -65,7 +65,7 @@ impl Groups {
         let mounts = read("/proc/self/mountinfo");
         let found = hierarchies(&mounts, &read("/proc/self/cgroup"));
         let mut groups = Groups {
-            folders: Vec::new(),
+            directories: Vec::new(),
             missing: BTreeMap::new(),
             programs: None,
             unified: None,
@@ -84,13 +84,17 @@ impl Groups {
         let mut of_systemd = tracking().into_iter();
         let of_systemd = of_systemd.find(|found| found.version == Version::One);
         let outside = of_systemd.and_then(|found| root(&found, name, intent).ok());
-        groups.outside = outside.map(|path| Folder {
+        groups.outside = outside.map(|path| Directory {
             path,
             version: Version::One,
             controllers: Vec::new(),
         });
         for wanted in WANTED {
-            if !groups.folders.iter().any(|folder| folder.has(wanted)) {
+            if !groups
+                .directories
+                .iter()
+                .any(|directory| directory.has(wanted))
+            {
                 let reason = groups.missing.entry(wanted);
                 reason.or_insert_with(|| format!("this host has no controller '{wanted}'"));
             } else {
@@ -100,13 +104,16 @@ impl Groups {
         groups
     }
 
-    /// Creates the folder for containers in a hierarchy, if it is of any use.
+    /// Creates the directory for containers in a hierarchy, if it is of any use.
     fn add(&mut self, hierarchy: &Hierarchy, name: &str, intent: Intent) {
         let by_2 = self.is_tracked_by_2();
         // Version 2 measures CPU time and kills processes without any controller.
         let is_needed = |wanted: &Controller| {
             let tracks = matches!(wanted, Controller::CpuAccounting | Controller::Freezer);
-            let has = self.folders.iter().any(|folder| folder.has(*wanted));
+            let has = self
+                .directories
+                .iter()
+                .any(|directory| directory.has(*wanted));
             !(has || by_2 && tracks)
         };
         let mut controllers = hierarchy.controllers.clone();
@@ -134,28 +141,28 @@ impl Groups {
             // Old kernels do not count nested groups otherwise. New ones always do.
             let _ = try_write(&path.join("memory.use_hierarchy"), "1");
         }
-        let folder = Folder {
+        let directory = Directory {
             path,
             version: hierarchy.version,
             controllers,
         };
         // Without version 2, the freezer tracks processes, because it can stop and kill them.
-        if folder.has(Controller::Freezer) && !by_2 {
-            self.folders.insert(0, folder);
+        if directory.has(Controller::Freezer) && !by_2 {
+            self.directories.insert(0, directory);
         } else {
-            self.folders.push(folder);
+            self.directories.push(directory);
         }
     }
 
     fn is_tracked_by_2(&self) -> bool {
-        let tracker = self.folders.first();
-        tracker.is_some_and(|folder| folder.version == Version::Two)
+        let tracker = self.directories.first();
+        tracker.is_some_and(|directory| directory.version == Version::Two)
     }
 
     /// Version 2 restricts devices by programs, which need no controller.
     fn add_device_programs(&mut self, name: &str, mounts: &str, intent: Intent) {
-        let has_devices = |folder: &Folder| folder.has(Controller::Devices);
-        if self.folders.iter().any(has_devices) || !self.is_tracked_by_2() {
+        let has_devices = |directory: &Directory| directory.has(Controller::Devices);
+        if self.directories.iter().any(has_devices) || !self.is_tracked_by_2() {
             return;
         }
         let found = match intent {
@@ -165,7 +172,7 @@ impl Groups {
         match found {
             Ok(programs) => {
                 self.programs = programs.map(Arc::new);
-                self.folders[0].controllers.push(Controller::Devices);
+                self.directories[0].controllers.push(Controller::Devices);
             }
             Err(error) => {
                 self.missing.insert(Controller::Devices, error);
@@ -176,7 +183,7 @@ impl Groups {
     /// Whether the host lets this process create groups at all.
     #[must_use]
     pub fn is_usable(&self) -> bool {
-        !self.folders.is_empty()
+        !self.directories.is_empty()
     }
 
     /// Why containers cannot be limited by this controller; `None` if they can.
@@ -195,13 +202,13 @@ impl Groups {
         if !self.is_usable() {
             let reason = self.missing.values().next();
             let reason = reason.map_or("the host has none", String::as_str);
-            return Err(format!("cannot create a control group: {reason}"));
+            return Err(format!("cannot create a cgroup: {reason}"));
         }
         let mut group = self.named(id);
         // systemd removes groups that are empty, so this one may be gone since the last container.
         let outside = self.outside.iter();
-        let outside = outside.filter(|folder| make(&folder.path).is_ok());
-        group.shared.extend(outside.map(Folder::entry));
+        let outside = outside.filter(|directory| make(&directory.path).is_ok());
+        group.shared.extend(outside.map(Directory::entry));
         self.fill(group, Some(limits))
     }
 
@@ -217,7 +224,10 @@ impl Groups {
         limits: Option<&Limits>,
     ) -> Result<Group, String> {
         check_name(id)?;
-        let mut controllers = self.folders.iter().flat_map(|folder| &folder.controllers);
+        let mut controllers = self
+            .directories
+            .iter()
+            .flat_map(|directory| &directory.controllers);
         let shares = controllers.any(|controller| outer.with(*controller).is_none());
         if shares && limits.is_some() {
             return Err(format!(
@@ -225,35 +235,38 @@ impl Groups {
             ));
         }
         let mut nested = Group {
-            folders: Vec::new(),
+            directories: Vec::new(),
             shared: outer.shared.clone(),
             device_program: None,
         };
-        for (index, folder) in outer.folders.iter().enumerate() {
-            let mut own = folder.nested(id);
+        for (index, directory) in outer.directories.iter().enumerate() {
+            let mut own = directory.nested(id);
             if limits.is_some() {
-                enable_nested(folder)?;
+                enable_nested(directory)?;
             } else if index == 0 {
                 own.controllers.clear();
             } else {
-                nested.shared.push(folder.entry());
+                nested.shared.push(directory.entry());
                 continue;
             }
-            nested.folders.push(own);
+            nested.directories.push(own);
         }
         self.fill(nested, limits)
     }
 
-    /// Creates the folders of a group and sets its limits.
+    /// Creates the directories of a group and sets its limits.
     fn fill(&self, mut group: Group, limits: Option<&Limits>) -> Result<Group, String> {
         if group.is_populated() {
-            let path = group.folders.first().map(|folder| folder.path.display());
+            let path = group
+                .directories
+                .first()
+                .map(|directory| directory.path.display());
             let path = path.map(|path| path.to_string()).unwrap_or_default();
             return Err(format!("{path} has processes of another container"));
         }
-        let created = group.folders.iter().try_for_each(|folder| {
-            folder.create()?;
-            limits.map_or(Ok(()), |limits| limits.apply(folder, true))
+        let created = group.directories.iter().try_for_each(|directory| {
+            directory.create()?;
+            limits.map_or(Ok(()), |limits| limits.apply(directory, true))
         });
         let devices = limits.and_then(|limits| limits.devices.as_ref());
         let restricted = created.and_then(|()| match devices {
@@ -277,7 +290,9 @@ impl Groups {
     /// keeps the restriction.
     fn restrict(&self, group: &Group, devices: &[Device]) -> Result<Option<PathBuf>, String> {
         match (group.with(Controller::Devices), &self.programs) {
-            (Some(folder), Some(programs)) => programs.attach(&folder.path, devices).map(Some),
+            (Some(directory), Some(programs)) => {
+                programs.attach(&directory.path, devices).map(Some)
+            }
             (Some(_), None) => Ok(None),
             (None, _) => {
                 let reason = self.missing(Controller::Devices).unwrap_or_default();
@@ -299,20 +314,20 @@ impl Groups {
         former: &[Device],
         devices: &[Device],
     ) -> Result<(), String> {
-        let Some(folder) = group.with(Controller::Devices) else {
+        let Some(directory) = group.with(Controller::Devices) else {
             return Ok(());
         };
         if let Some(programs) = &self.programs {
-            return programs.attach(&folder.path, devices).map(drop);
+            return programs.attach(&directory.path, devices).map(drop);
         }
         let denied = former.iter().filter(|device| !devices.contains(device));
         for device in denied {
-            write(&folder.path.join("devices.deny"), &device.to_string())?;
+            write(&directory.path.join("devices.deny"), &device.to_string())?;
         }
         // The kernel passes on to inner groups only what it denies. New nested containers get the
-        // devices of the folder around them.
-        let folders = [folder.path.clone(), folder.between()];
-        for path in folders.iter().filter(|path| path.exists()) {
+        // devices of the directory around them.
+        let directories = [directory.path.clone(), directory.between()];
+        for path in directories.iter().filter(|path| path.exists()) {
             for device in devices {
                 write(&path.join("devices.allow"), &device.to_string())?;
             }
@@ -323,7 +338,11 @@ impl Groups {
     /// The group of this container, whether it exists or not.
     fn named(&self, id: &str) -> Group {
         Group {
-            folders: self.folders.iter().map(|folder| folder.child(id)).collect(),
+            directories: self
+                .directories
+                .iter()
+                .map(|directory| directory.child(id))
+                .collect(),
             shared: Vec::new(),
             device_program: None,
         }
@@ -333,12 +352,15 @@ impl Groups {
     /// that it has no record of.
     #[must_use]
     pub fn all(&self) -> BTreeMap<String, Group> {
-        let ids = self.folders.iter().flat_map(|folder| names(&folder.path));
+        let ids = self
+            .directories
+            .iter()
+            .flat_map(|directory| names(&directory.path));
         let ids: BTreeSet<String> = ids.filter(|id| check_name(id).is_ok()).collect();
         let with_program = |id: String| {
             let mut group = self.named(&id);
-            if let (Some(programs), Some(folder)) = (&self.programs, group.folders.first()) {
-                group.device_program = programs.attached_to(&folder.path);
+            if let (Some(programs), Some(directory)) = (&self.programs, group.directories.first()) {
+                group.device_program = programs.attached_to(&directory.path);
             }
             (id, group)
         };
@@ -359,7 +381,7 @@ impl Groups {
         }
     }
 
-    /// Removes the folders for containers.
+    /// Removes the directories for containers.
     ///
     /// # Errors
     /// When a container is still running.
@@ -367,8 +389,8 @@ impl Groups {
         if let Some((id, _)) = self.all().iter().find(|(_, group)| group.is_populated()) {
             return Err(format!("container {id} is still running"));
         }
-        let mut folders = self.outside.iter().chain(self.folders.iter().rev());
-        folders.try_for_each(Folder::remove)?;
+        let mut directories = self.outside.iter().chain(self.directories.iter().rev());
+        directories.try_for_each(Directory::remove)?;
         self.programs
             .as_ref()
             .map_or(Ok(()), |programs| programs.remove())
@@ -405,8 +427,10 @@ impl Groups {
 
 /// Whether the group was created long ago.
 fn is_old(group: &Group) -> bool {
-    let folder = group.tracker().map(|folder| fs::metadata(&folder.path));
-    let created = folder.and_then(|found| found.ok()?.modified().ok());
+    let directory = group
+        .tracker()
+        .map(|directory| fs::metadata(&directory.path));
+    let created = directory.and_then(|found| found.ok()?.modified().ok());
     let age = created.and_then(|created| created.elapsed().ok());
     age.is_some_and(|age| age > UNUSED_MAX)
 }

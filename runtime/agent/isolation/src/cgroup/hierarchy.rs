@@ -1,4 +1,4 @@
-//! Where the host's hierarchies of control groups are mounted, and what each of them controls.
+//! Where the host's hierarchies of cgroups are mounted, and what each of them controls.
 
 use crate::mountinfo::unescape;
 use serde::{Deserialize, Serialize};
@@ -119,8 +119,8 @@ fn all(mounts: &str, own: &str) -> Vec<Hierarchy> {
     found
 }
 
-/// Parses one line of `mountinfo`. `None` if it is not about control groups, or if the hierarchy
-/// is of no use.
+/// Parses one line of `mountinfo`. `None` if it is not about cgroups, or if the hierarchy is of no
+/// use.
 fn parse(line: &str, own: &str) -> Option<Hierarchy> {
     let (mount, source) = line.split_once(" - ")?;
     let mount: Vec<&str> = mount.split(' ').collect();
@@ -155,8 +155,8 @@ fn parse(line: &str, own: &str) -> Option<Hierarchy> {
 }
 
 impl Hierarchy {
-    /// The folder of a process's group. `groups` is the `/proc/<pid>/cgroup` of the process. `None`
-    /// if the group is not visible below the mount point.
+    /// The directory of a process's group. `groups` is the `/proc/<pid>/cgroup` of the process.
+    /// `None` if the group is not visible below the mount point.
     pub fn path_of(&self, groups: &str) -> Option<PathBuf> {
         let name = match (self.version, self.controllers.first()) {
             (Version::One, Some(controller)) => controller.name_1(),

@@ -1,6 +1,6 @@
 //! How much a container reads from and writes to block devices.
 
-use super::folder::Folder;
+use super::directory::Directory;
 use super::hierarchy::Version;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -46,10 +46,10 @@ pub struct BlockIoValue {
 type ByDevice = BTreeMap<Option<DeviceNumber>, BlockIo>;
 
 /// Reads the statistics of a group.
-pub fn read(folder: &Folder) -> BlockIoStatistics {
-    let text = |name| fs::read_to_string(folder.path.join(name)).unwrap_or_default();
+pub fn read(directory: &Directory) -> BlockIoStatistics {
+    let text = |name| fs::read_to_string(directory.path.join(name)).unwrap_or_default();
     let mut devices = ByDevice::new();
-    match folder.version {
+    match directory.version {
         Version::One => {
             for (device, value) in parse_1(&text("blkio.throttle.io_serviced")) {
                 devices.entry(device).or_default().io_serviced.push(value);

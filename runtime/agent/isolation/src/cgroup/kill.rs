@@ -1,7 +1,7 @@
 //! Ends all processes of a group.
 
+use super::directory::Directory;
 use super::files::{try_write, write};
-use super::folder::Folder;
 use super::hierarchy::{Controller, Version};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
@@ -16,13 +16,13 @@ const FREEZE_MAX: Duration = Duration::from_millis(200);
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
-/// Sends SIGKILL to all processes in the folder and below it.
+/// Sends SIGKILL to all processes in the directory and below it.
 ///
 /// # Errors
 /// When the kernel refuses.
-pub fn kill(folder: &Folder) -> Result<(), String> {
-    if folder.version == Version::Two {
-        let path = folder.path.join("cgroup.kill");
+pub fn kill(directory: &Directory) -> Result<(), String> {
+    if directory.version == Version::Two {
+        let path = directory.path.join("cgroup.kill");
         match try_write(&path, "1") {
             // Kernels before 5.14 lack the file.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -30,64 +30,64 @@ pub fn kill(folder: &Folder) -> Result<(), String> {
             Ok(()) => return Ok(()),
         }
     }
-    if !folder.path.exists() {
+    if !directory.path.exists() {
         return Ok(());
     }
     // A frozen process can neither fork nor end, so the pids below stay valid.
-    freeze(folder, true)?;
-    for pid in folder.processes() {
+    freeze(directory, true)?;
+    for pid in directory.processes() {
         if let Some(pid) = Pid::from_raw(pid) {
             // The process may have ended, if it could not be frozen in time.
             let _ = kill_process(pid, Signal::KILL);
         }
     }
-    freeze(folder, false)
+    freeze(directory, false)
 }
 
 /// Kills all processes and waits until they have ended.
 ///
 /// # Errors
 /// When some are left after `timeout`, for example because they hang in the kernel.
-pub fn end(folder: &Folder, timeout: Duration) -> Result<(), String> {
+pub fn end(directory: &Directory, timeout: Duration) -> Result<(), String> {
     let began = Instant::now();
     let mut pause = PAUSE_MIN;
-    while folder.is_populated() {
+    while directory.is_populated() {
         if began.elapsed() > timeout {
-            let left = folder.processes();
-            let path = folder.path.display();
+            let left = directory.processes();
+            let path = directory.path.display();
             return Err(format!("the processes {left:?} in {path} do not end"));
         }
-        kill(folder)?;
+        kill(directory)?;
         thread::sleep(pause);
         pause = (pause * 2).min(PAUSE_MAX);
     }
     Ok(())
 }
 
-/// Stops or continues all processes in the folder and below it.
-fn freeze(folder: &Folder, stop: bool) -> Result<(), String> {
-    let (file, value) = match (folder.version, stop) {
+/// Stops or continues all processes in the directory and below it.
+fn freeze(directory: &Directory, stop: bool) -> Result<(), String> {
+    let (file, value) = match (directory.version, stop) {
         (Version::One, true) => ("freezer.state", "FROZEN"),
         (Version::One, false) => ("freezer.state", "THAWED"),
         (Version::Two, true) => ("cgroup.freeze", "1"),
         (Version::Two, false) => ("cgroup.freeze", "0"),
     };
-    if folder.version == Version::One && !folder.has(Controller::Freezer) {
+    if directory.version == Version::One && !directory.has(Controller::Freezer) {
         return Ok(());
     }
-    write(&folder.path.join(file), value)?;
+    write(&directory.path.join(file), value)?;
     let began = Instant::now();
-    while stop && !is_frozen(folder) && began.elapsed() < FREEZE_MAX {
+    while stop && !is_frozen(directory) && began.elapsed() < FREEZE_MAX {
         thread::sleep(PAUSE_MIN);
     }
     Ok(())
 }
 
-fn is_frozen(folder: &Folder) -> bool {
-    let (file, line) = match folder.version {
+fn is_frozen(directory: &Directory) -> bool {
+    let (file, line) = match directory.version {
         Version::One => ("freezer.state", "FROZEN"),
         Version::Two => ("cgroup.events", "frozen 1"),
     };
-    let state = fs::read_to_string(folder.path.join(file));
+    let state = fs::read_to_string(directory.path.join(file));
     state.is_ok_and(|state| state.lines().any(|found| found == line))
 }

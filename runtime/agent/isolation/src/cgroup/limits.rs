@@ -1,8 +1,8 @@
 //! What a container may use at most, and how these limits are set.
 
 use super::device::Device;
+use super::directory::Directory;
 use super::files::{write, write_each, write_if_exists};
-use super::folder::Folder;
 use super::hierarchy::{Controller, Version};
 use super::memory;
 use serde::{Deserialize, Serialize};
@@ -74,26 +74,26 @@ impl Limits {
         exceeds.then_some(1_000 - thousandths)
     }
 
-    /// Sets all limits that the folder controls. `is_new` says that nothing is in it yet.
-    pub(super) fn apply(&self, folder: &Folder, is_new: bool) -> Result<(), String> {
-        if folder.has(Controller::Memory) {
-            memory::apply(folder, self, is_new)?;
+    /// Sets all limits that the directory controls. `is_new` says that nothing is in it yet.
+    pub(super) fn apply(&self, directory: &Directory, is_new: bool) -> Result<(), String> {
+        if directory.has(Controller::Memory) {
+            memory::apply(directory, self, is_new)?;
         }
-        if folder.has(Controller::Pids) {
+        if directory.has(Controller::Pids) {
             let most = self.processes_max;
             let most = most.map_or(String::from("max"), |most| most.to_string());
-            write(&folder.path.join("pids.max"), &most)?;
+            write(&directory.path.join("pids.max"), &most)?;
         }
-        if folder.has(Controller::Cpu) {
-            self.apply_cpus(folder, is_new)?;
+        if directory.has(Controller::Cpu) {
+            self.apply_cpus(directory, is_new)?;
         }
-        if folder.has(Controller::Devices) && folder.version == Version::One && is_new {
-            self.apply_devices(folder)?;
+        if directory.has(Controller::Devices) && directory.version == Version::One && is_new {
+            self.apply_devices(directory)?;
         }
         Ok(())
     }
 
-    fn apply_cpus(&self, folder: &Folder, is_new: bool) -> Result<(), String> {
+    fn apply_cpus(&self, directory: &Directory, is_new: bool) -> Result<(), String> {
         let (weight_1, weight_2) = if self.revocable {
             REVOCABLE_WEIGHT
         } else {
@@ -102,7 +102,7 @@ impl Limits {
         let quota = self
             .cpus_max
             .map(|cpus| (cpus * PERIOD_MICROS).max(QUOTA_MICROS_MIN) as u64);
-        let path = |name| folder.path.join(name);
+        let path = |name| directory.path.join(name);
         let write_quota: fn(&Path, &str) -> Result<(), String> = match quota {
             Some(_) => write,
             // A new group has no quota. For each write, the kernel would check all other groups.
@@ -110,7 +110,7 @@ impl Limits {
             // A kernel without quotas lacks the files for them.
             None => write_if_exists,
         };
-        match folder.version {
+        match directory.version {
             Version::One => {
                 let shares = (self.cpus * weight_1).clamp(2.0, 262_144.0) as u64;
                 write(&path("cpu.shares"), &shares.to_string())?;
@@ -127,12 +127,12 @@ impl Limits {
         }
     }
 
-    fn apply_devices(&self, folder: &Folder) -> Result<(), String> {
+    fn apply_devices(&self, directory: &Directory) -> Result<(), String> {
         let Some(devices) = &self.devices else {
             return Ok(());
         };
-        write(&folder.path.join("devices.deny"), "a")?;
-        let file = folder.path.join("devices.allow");
+        write(&directory.path.join("devices.deny"), "a")?;
+        let file = directory.path.join("devices.allow");
         let allow = |devices: &[Device]| write_each(&file, devices.iter().map(Device::to_string));
         allow(&Device::with_usual(devices)).or_else(|_| {
             // An agent in a container lacks some of the usual devices, and cannot pass them on.

@@ -1,7 +1,7 @@
 //! Memory limits, and what to report when a container has reached its own.
 
+use super::directory::Directory;
 use super::files::{number, numbers, try_write, write, write_if_exists};
-use super::folder::Folder;
 use super::hierarchy::Version;
 use super::limits::Limits;
 use std::fs;
@@ -22,19 +22,19 @@ pub struct Limitation {
     pub memory_bytes: u64,
 }
 
-/// Sets the limits of a folder. Later changes only ever raise the hard limit, as in Mesos: the
+/// Sets the limits of a directory. Later changes only ever raise the hard limit, as in Mesos: the
 /// container may use more than the new limit already, and would end.
-pub fn apply(folder: &Folder, limits: &Limits, is_new: bool) -> Result<(), String> {
+pub fn apply(directory: &Directory, limits: &Limits, is_new: bool) -> Result<(), String> {
     let request = limits.memory_bytes.max(BYTES_MIN);
     let most = limits.memory_max_bytes.map(|most| most.max(BYTES_MIN));
-    match folder.version {
-        Version::One => apply_1(&folder.path, request, most, is_new),
-        Version::Two => apply_2(&folder.path, request, most, is_new),
+    match directory.version {
+        Version::One => apply_1(&directory.path, request, most, is_new),
+        Version::Two => apply_2(&directory.path, request, most, is_new),
     }
 }
 
-fn apply_1(folder: &Path, request: u64, most: Option<u64>, is_new: bool) -> Result<(), String> {
-    let path = |name| folder.join(name);
+fn apply_1(directory: &Path, request: u64, most: Option<u64>, is_new: bool) -> Result<(), String> {
+    let path = |name| directory.join(name);
     write(&path("memory.soft_limit_in_bytes"), &request.to_string())?;
     let limit = path("memory.limit_in_bytes");
     // The sum of memory and swap. The file is missing if the kernel does not count swap.
@@ -54,8 +54,8 @@ fn apply_1(folder: &Path, request: u64, most: Option<u64>, is_new: bool) -> Resu
     }
 }
 
-fn apply_2(folder: &Path, request: u64, most: Option<u64>, is_new: bool) -> Result<(), String> {
-    let path = |name| folder.join(name);
+fn apply_2(directory: &Path, request: u64, most: Option<u64>, is_new: bool) -> Result<(), String> {
+    let path = |name| directory.join(name);
     // Protect the request only where the container may use more. If all memory of a host were
     // protected, the kernel could not reclaim any.
     let exceeds = most.is_none_or(|most| most > request);
@@ -83,15 +83,15 @@ fn is_raised(limit: &Path, most: Option<u64>) -> bool {
 /// Whether the kernel killed a process of the container because memory ran out. Call this after
 /// the container's end, because the last kill may still be missing before, and before the group is
 /// removed.
-pub fn limitation(folder: &Folder) -> Option<Limitation> {
-    match folder.version {
-        Version::One => limitation_1(&folder.path),
-        Version::Two => limitation_2(&folder.path),
+pub fn limitation(directory: &Directory) -> Option<Limitation> {
+    match directory.version {
+        Version::One => limitation_1(&directory.path),
+        Version::Two => limitation_2(&directory.path),
     }
 }
 
-fn limitation_1(folder: &Path) -> Option<Limitation> {
-    let path = |name| folder.join(name);
+fn limitation_1(directory: &Path) -> Option<Limitation> {
+    let path = |name| directory.join(name);
     let control = numbers(&path("memory.oom_control"));
     // `memory.failcnt` is no sign of a kill: the kernel also counts requests for memory that
     // succeeded after it had freed some.
@@ -109,8 +109,8 @@ fn limitation_1(folder: &Path) -> Option<Limitation> {
     })
 }
 
-fn limitation_2(folder: &Path) -> Option<Limitation> {
-    let path = |name: &str| folder.join(name);
+fn limitation_2(directory: &Path) -> Option<Limitation> {
+    let path = |name: &str| directory.join(name);
     let count = |file: &str, name: &str| numbers(&path(file)).get(name).copied().unwrap_or(0);
     if count("memory.events", "oom_kill") == 0 {
         return None;

@@ -1,8 +1,8 @@
-//! Control groups: they limit a container, measure it, and end it as a whole.
+//! Cgroups: they limit a container, measure it, and end it as a whole.
 //!
-//! A host has one hierarchy of groups for each controller (version 1), one for all of them
-//! (version 2), or both at once. So a container's [`Group`] consists of one folder in each
-//! hierarchy that is of use:
+//! A host has one hierarchy of groups for each controller (version 1), one for all of them (version
+//! 2), or both at once. So a container's [`Group`] consists of one directory in each hierarchy that
+//! is of use:
 //!
 //! ```text
 //! /sys/fs/cgroup/memory/mesos/<id>            version 1, the processes are directly in it
@@ -24,9 +24,9 @@ mod bounds;
 mod device;
 mod device_code;
 mod device_program;
+mod directory;
 mod event;
 mod files;
-mod folder;
 mod foreign;
 mod group;
 mod groups;

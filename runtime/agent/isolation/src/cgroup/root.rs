@@ -1,7 +1,7 @@
-//! The folder with the groups of all containers: where it is, and what it can control.
+//! The directory with the groups of all containers: where it is, and what it can control.
 
+use super::directory::{Directory, make, names};
 use super::files::try_write;
-use super::folder::{Folder, make, names};
 use super::hierarchy::{Controller, Hierarchy, Version};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
@@ -18,10 +18,10 @@ pub const CONTROLLERS_2: [Controller; 4] = [
     Controller::Io,
 ];
 
-/// The longest name of a file or folder in Linux.
+/// The longest name of a file or directory in Linux.
 const NAME_BYTES_MAX: usize = 255;
 
-/// The group for the processes that were in the group around the folder for containers.
+/// The group for the processes that were in the group around the directory for containers.
 const MOVED: &str = "tepui-moved";
 
 /// How often the processes of a group are moved. They can fork meanwhile.
@@ -30,13 +30,13 @@ const MOVES_MAX: usize = 100;
 /// Whether the host may be changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Intent {
-    /// Create folders and enable controllers.
+    /// Create directories and enable controllers.
     Prepare,
     /// Only find out what [`Intent::Prepare`] would achieve.
     Survey,
 }
 
-/// Finds or creates the folder for containers: at the hierarchy's root or, for an ordinary user,
+/// Finds or creates the directory for containers: at the hierarchy's root or, for an ordinary user,
 /// in the outermost group that belongs to that user.
 ///
 /// # Errors
@@ -44,12 +44,13 @@ pub enum Intent {
 pub fn root(hierarchy: &Hierarchy, name: &str, intent: Intent) -> Result<PathBuf, String> {
     let own = hierarchy.own.as_deref().unwrap_or(&hierarchy.mount_point);
     let visible = own.ancestors();
-    let visible = visible.filter(|folder| folder.starts_with(&hierarchy.mount_point));
+    let visible = visible.filter(|directory| directory.starts_with(&hierarchy.mount_point));
     let parents: Vec<&Path> = visible.collect();
     let mut refused = None;
     for parent in parents.into_iter().rev() {
         let path = parent.join(name);
-        let writable = |folder: &Path| Ok(access(folder, Access::WRITE_OK | Access::EXEC_OK)?);
+        let writable =
+            |directory: &Path| Ok(access(directory, Access::WRITE_OK | Access::EXEC_OK)?);
         let usable = match intent {
             Intent::Prepare => make(&path).and_then(|()| writable(&path)),
             Intent::Survey if path.exists() => writable(&path),
@@ -97,22 +98,24 @@ pub fn enable(
 /// Moves all processes of a group into a group within it. In a container, and in a service with
 /// `Delegate=yes`, the agent starts in the group around the containers. The kernel refuses `memory`
 /// for such a group. It accepts `cpu`, but then no process can enter the groups within.
-fn vacate(folder: &Path) -> Result<(), String> {
+fn vacate(directory: &Path) -> Result<(), String> {
     // Only the host's root lacks this file. It may have both processes and controllers.
-    let Ok(kind) = fs::read_to_string(folder.join("cgroup.type")) else {
+    let Ok(kind) = fs::read_to_string(directory.join("cgroup.type")) else {
         return Ok(());
     };
     if kind.trim() == "domain threaded" {
         // An older agent has enabled controllers here. If this fails, so does the move below.
-        let inner = names(folder).into_iter().map(|name| folder.join(name));
-        for group in inner.chain([folder.to_owned()]) {
+        let inner = names(directory)
+            .into_iter()
+            .map(|name| directory.join(name));
+        for group in inner.chain([directory.to_owned()]) {
             let _ = try_write(&group.join("cgroup.subtree_control"), "-cpu -pids");
         }
     }
-    let (path, leaf) = (folder.display(), folder.join(MOVED));
+    let (path, leaf) = (directory.display(), directory.join(MOVED));
     let failed = |error| format!("cannot move the processes in {path} to {MOVED}: {error}");
     for _ in 0..MOVES_MAX {
-        let pids = fs::read_to_string(folder.join("cgroup.procs")).map_err(failed)?;
+        let pids = fs::read_to_string(directory.join("cgroup.procs")).map_err(failed)?;
         if pids.is_empty() {
             return Ok(());
         }
@@ -134,7 +137,7 @@ fn vacate(folder: &Path) -> Result<(), String> {
 ///
 /// # Errors
 /// When the kernel refuses.
-pub fn enable_nested(outer: &Folder) -> Result<(), String> {
+pub fn enable_nested(outer: &Directory) -> Result<(), String> {
     if outer.version == Version::One {
         return Ok(());
     }
@@ -156,38 +159,38 @@ fn lists(file: &Path, controller: Controller) -> bool {
     names.split_whitespace().any(|name| name == wanted)
 }
 
-fn check_available(folder: &Path, controller: Controller) -> Result<(), String> {
-    if lists(&folder.join("cgroup.controllers"), controller) {
+fn check_available(directory: &Path, controller: Controller) -> Result<(), String> {
+    if lists(&directory.join("cgroup.controllers"), controller) {
         return Ok(());
     }
-    let path = folder.display();
+    let path = directory.display();
     Err(format!(
         "the controller '{controller}' is not available in {path}"
     ))
 }
 
 /// Checks that [`enable_in`] has the right to do its work.
-fn may_enable(folder: &Path, controller: Controller) -> Result<(), String> {
-    let control = folder.join("cgroup.subtree_control");
+fn may_enable(directory: &Path, controller: Controller) -> Result<(), String> {
+    let control = directory.join("cgroup.subtree_control");
     if lists(&control, controller) {
         return Ok(());
     }
-    access(&control, Access::WRITE_OK).map_err(|error| not_enabled(folder, controller, &error))
+    access(&control, Access::WRITE_OK).map_err(|error| not_enabled(directory, controller, &error))
 }
 
-/// Enables a controller for the groups in a folder of version 2.
-fn enable_in(folder: &Path, controller: Controller) -> Result<(), String> {
-    check_available(folder, controller)?;
-    let control = folder.join("cgroup.subtree_control");
+/// Enables a controller for the groups in a directory of version 2.
+fn enable_in(directory: &Path, controller: Controller) -> Result<(), String> {
+    check_available(directory, controller)?;
+    let control = directory.join("cgroup.subtree_control");
     if lists(&control, controller) {
         return Ok(());
     }
     let written = try_write(&control, &format!("+{controller}"));
-    written.map_err(|error| not_enabled(folder, controller, &error))
+    written.map_err(|error| not_enabled(directory, controller, &error))
 }
 
-fn not_enabled(folder: &Path, controller: Controller, error: &dyn Display) -> String {
-    let path = folder.display();
+fn not_enabled(directory: &Path, controller: Controller, error: &dyn Display) -> String {
+    let path = directory.display();
     format!("cannot enable the controller '{controller}' in {path}: {error}")
 }
 
@@ -198,7 +201,7 @@ fn not_enabled(folder: &Path, controller: Controller, error: &dyn Display) -> St
 pub fn check_name(name: &str) -> Result<(), String> {
     let is_path = matches!(name, "" | "." | "..") || name.contains(['/', '\0', '\n']);
     if is_path || name.len() > NAME_BYTES_MAX {
-        return Err(format!("'{name}' is no name for a control group"));
+        return Err(format!("'{name}' is no name for a cgroup"));
     }
     Ok(())
 }
@@ -208,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_cannot_lead_out_of_the_folder() {
+    fn names_cannot_lead_out_of_the_directory() {
         for name in ["", ".", "..", "a/b", "a\nb", &"x".repeat(256)] {
             assert!(check_name(name).is_err(), "{name}");
         }

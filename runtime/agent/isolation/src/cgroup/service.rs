@@ -7,8 +7,8 @@ use super::root::{Intent, root};
 use std::fs;
 use std::path::Path;
 
-/// The group of the keepers of all agents. It is beside the folders for containers, because every
-/// group within those is taken for a container.
+/// The group of the keepers of all agents. It is beside the directories for containers, because
+/// every group within those is taken for a container.
 const KEEPERS: &str = "tepui-keepers";
 
 /// The hierarchies by which a service manager can find this process.
@@ -34,7 +34,7 @@ pub fn leave_service(pid: u32) -> Result<(), String> {
     left.into_iter().collect()
 }
 
-/// The service of this process, if containers in the folder `name` cannot leave it. Changes
+/// The service of this process, if containers in the directory `name` cannot leave it. Changes
 /// nothing.
 #[must_use]
 pub fn enclosing_service(name: &str) -> Option<String> {
@@ -51,9 +51,10 @@ pub fn enclosing_service(name: &str) -> Option<String> {
 /// The group of the innermost unit around `group`, if that is a service. A scope, such as that of a
 /// terminal, is not restarted.
 fn service_of(group: &Path) -> Option<&Path> {
-    let is = |folder: &Path, kind: &str| folder.extension().is_some_and(|found| found == kind);
+    let is =
+        |directory: &Path, kind: &str| directory.extension().is_some_and(|found| found == kind);
     let mut around = group.ancestors();
-    let unit = around.find(|folder| is(folder, "service") || is(folder, "scope"))?;
+    let unit = around.find(|directory| is(directory, "service") || is(directory, "scope"))?;
     is(unit, "service").then_some(unit)
 }
 

@@ -1,7 +1,7 @@
 //! What a container uses, under the names of Mesos' `/monitor/statistics`.
 
+use super::directory::Directory;
 use super::files::{number, numbers};
-use super::folder::Folder;
 use super::hierarchy::{Controller, Version};
 use super::io::{self, BlockIoStatistics};
 use super::limits::Limits;
@@ -77,27 +77,27 @@ impl Statistics {
         }
     }
 
-    /// Adds all that the folder measures.
-    pub(super) fn add(&mut self, folder: &Folder) {
-        if folder.version == Version::Two {
-            self.add_cpu_time_2(&folder.path);
-        } else if folder.has(Controller::CpuAccounting) {
-            self.add_cpu_time_1(&folder.path);
+    /// Adds all that the directory measures.
+    pub(super) fn add(&mut self, directory: &Directory) {
+        if directory.version == Version::Two {
+            self.add_cpu_time_2(&directory.path);
+        } else if directory.has(Controller::CpuAccounting) {
+            self.add_cpu_time_1(&directory.path);
         }
-        if folder.version == Version::One && folder.has(Controller::Cpu) {
-            self.add_throttling_1(&folder.path);
+        if directory.version == Version::One && directory.has(Controller::Cpu) {
+            self.add_throttling_1(&directory.path);
         }
-        if folder.has(Controller::Pids) {
-            self.threads = number(&folder.path.join("pids.current"));
+        if directory.has(Controller::Pids) {
+            self.threads = number(&directory.path.join("pids.current"));
         }
-        if folder.has(Controller::Memory) {
-            match folder.version {
-                Version::One => self.add_memory_1(&folder.path),
-                Version::Two => self.add_memory_2(&folder.path),
+        if directory.has(Controller::Memory) {
+            match directory.version {
+                Version::One => self.add_memory_1(&directory.path),
+                Version::Two => self.add_memory_2(&directory.path),
             }
         }
-        if folder.has(Controller::Io) {
-            self.blkio_statistics = Some(io::read(folder));
+        if directory.has(Controller::Io) {
+            self.blkio_statistics = Some(io::read(directory));
         }
     }
 

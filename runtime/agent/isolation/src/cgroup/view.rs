@@ -1,5 +1,5 @@
-//! What a container with a root file system of its own sees of its control group. Programs such as
-//! the JVM read their limits there.
+//! What a container with a root file system of its own sees of its cgroup. Programs such as the JVM
+//! read their limits there.
 
 use super::group::Group;
 use super::hierarchy::{Controller, Version};
@@ -7,7 +7,7 @@ use crate::spec::{Bind, Mount, Tmpfs};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Where programs look for control groups.
+/// Where programs look for cgroups.
 const TOP: &str = "/sys/fs/cgroup";
 
 /// The hierarchies of version 1 that a container sees, and whether the JVM needs them: it ignores
@@ -29,7 +29,7 @@ impl Group {
         let limited = limited.or_else(|| self.with(Controller::Cpu))?;
         let top = Path::new(TOP);
         if limited.version == Version::Two {
-            // The processes are in a folder below this one, which has no limits.
+            // The processes are in a directory below this one, which has no limits.
             return Some(vec![read_only(&limited.path, top)]);
         }
         let inherited = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
@@ -39,7 +39,7 @@ impl Group {
             let own = controller.and_then(|controller| self.with(controller));
             if let Some(own) = own.filter(|own| own.version == Version::One) {
                 mounts.push(read_only(&own.path, &target));
-            } else if is_needed && let Some(source) = folder_in(&inherited, name) {
+            } else if is_needed && let Some(source) = directory_in(&inherited, name) {
                 // The container stays in the agent's group here, which may contain groups of
                 // others. It is covered, and so only appears in the list of mounts.
                 mounts.extend([read_only(&source, &target), empty(&target)]);
@@ -49,17 +49,17 @@ impl Group {
     }
 }
 
-/// The folder of a process's group in the hierarchy of version 1 with this name. `groups` is the
+/// The directory of a process's group in the hierarchy of version 1 with this name. `groups` is the
 /// `/proc/<pid>/cgroup` of the process.
-fn folder_in(groups: &str, name: &str) -> Option<PathBuf> {
+fn directory_in(groups: &str, name: &str) -> Option<PathBuf> {
     let group = groups.lines().find_map(|line| {
         let (names, path) = line.split_once(':')?.1.split_once(":/")?;
         names.split(',').any(|one| one == name).then_some(path)
     })?;
     let hierarchy = Path::new(TOP).join(name);
     // If the agent runs in a container, only its own group may be mounted.
-    let folders = [hierarchy.join(group), hierarchy];
-    folders.into_iter().find(|folder| folder.is_dir())
+    let directories = [hierarchy.join(group), hierarchy];
+    directories.into_iter().find(|directory| directory.is_dir())
 }
 
 fn read_only(source: &Path, target: &Path) -> Mount {
@@ -71,7 +71,7 @@ fn read_only(source: &Path, target: &Path) -> Mount {
     })
 }
 
-/// A folder that belongs to root of the host, so that the container cannot write to it.
+/// A directory that belongs to root of the host, so that the container cannot write to it.
 fn empty(target: &Path) -> Mount {
     Mount::Tmpfs(Tmpfs {
         target: target.to_owned(),
@@ -82,13 +82,13 @@ fn empty(target: &Path) -> Mount {
 
 #[cfg(test)]
 mod tests {
-    use super::super::folder::Folder;
+    use super::super::directory::Directory;
     use super::*;
 
     #[test]
-    fn version_2_shows_the_folder_with_the_limits() {
+    fn version_2_shows_the_directory_with_the_limits() {
         let group = |controllers| Group {
-            folders: vec![Folder {
+            directories: vec![Directory {
                 path: PathBuf::from("/groups/a"),
                 version: Version::Two,
                 controllers,

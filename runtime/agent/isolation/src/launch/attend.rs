@@ -43,7 +43,7 @@ impl Signals {
                     Ok(Some((pid, status))) if pid == child => return exit_status(status),
                     Ok(Some(_)) => {}
                     Ok(None) => break,
-                    // It cannot end unseen. If it did, do not wait for ever.
+                    // It cannot end unseen. If it did, do not wait forever.
                     Err(_) => return NOT_STARTED,
                 }
             }
@@ -148,7 +148,7 @@ fn group_of(process: Pid) -> Option<Pid> {
 }
 
 /// Kills the orphans that this process has adopted, and their descendants. Without a pid namespace
-/// or a control group, nothing else shows that they belong to the container.
+/// or a cgroup, nothing else shows that they belong to the container.
 pub(super) fn end_orphans() {
     /// A fork bomb may outrun the kills. The agent goes on with what is left.
     const ROUNDS_MAX: usize = 400;

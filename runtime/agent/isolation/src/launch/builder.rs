@@ -140,13 +140,13 @@ fn sealed_copy(path: &Path) -> io::Result<OwnedFd> {
 /// layer, which is mounted nowhere.
 fn write_protected(path: &Path) -> io::Result<OwnedFd> {
     let real = fs::canonicalize(path)?;
-    let (Some(folder), Some(name)) = (real.parent(), real.file_name()) else {
+    let (Some(directory), Some(name)) = (real.parent(), real.file_name()) else {
         return Err(io::ErrorKind::InvalidInput.into());
     };
     // An overlay needs two layers. `/dev` exists everywhere, and is never looked into: the file is
-    // in the first one. If the folder's name has a colon or more than 250 bytes, the kernel refuses
-    // it.
-    let mut layers = folder.as_os_str().to_owned();
+    // in the first one. If the directory's name has a colon or more than 250 bytes, the kernel
+    // refuses it.
+    let mut layers = directory.as_os_str().to_owned();
     layers.push(":/dev");
     let overlay = fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
     fsconfig_set_string(&overlay, "lowerdir", &layers)?;

@@ -38,7 +38,7 @@ pub struct Inherited<'a> {
     /// `NAME=value`, which is shown as the environment of the container's helper processes.
     pub label: &'a OsStr,
     /// Its working directory.
-    pub folder: BorrowedFd<'a>,
+    pub directory: BorrowedFd<'a>,
     /// The program's output. A regular file is filled through a pipe. The program's user becomes
     /// the owner of the pipe.
     pub stdout: BorrowedFd<'a>,
@@ -100,13 +100,17 @@ fn request(
 ) -> io::Result<Result<(Process, Waiting), String>> {
     let Inherited {
         label,
-        folder,
+        directory,
         stdout,
         stderr,
     } = inherited;
     let (mut ours, theirs) = UnixStream::pair()?;
     let label = &label.as_bytes()[..label.len().min(LABEL_BYTES_MAX)];
-    send(launcher, label, &[theirs.as_fd(), folder, stdout, stderr])?;
+    send(
+        launcher,
+        label,
+        &[theirs.as_fd(), directory, stdout, stderr],
+    )?;
     drop(theirs);
     ours.set_read_timeout(Some(PATIENCE))?;
     let mut bytes = [0; 512];
@@ -176,13 +180,17 @@ pub(super) fn serve(environment: &mut [u8]) -> Result<(), String> {
 }
 
 /// Becomes a supervisor, as if the agent had started it with [`Helper::launch`].
-fn supervise([line, folder, stdout, stderr]: [OwnedFd; 4], label: &[u8], shown: &mut [u8]) -> u8 {
+fn supervise(
+    [line, directory, stdout, stderr]: [OwnedFd; 4],
+    label: &[u8],
+    shown: &mut [u8],
+) -> u8 {
     let inherit = || {
         // This closes the launcher's socket.
         dup2_stdin(&line)?;
         dup2_stdout(stdout)?;
         dup2_stderr(stderr)?;
-        fchdir(folder)?;
+        fchdir(directory)?;
         set_name(supervisor::ROLE.name)
     };
     let inherited = inherit().cannot("prepare a supervisor");

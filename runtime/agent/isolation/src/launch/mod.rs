@@ -4,8 +4,8 @@
 //! agent starts its own binary again, as the **launcher**. For each container, that forks into up
 //! to three processes with a single thread:
 //!
-//! 1. The **supervisor** is the agent's child. It enters the control groups, writes the pid file,
-//!    copies the output, and later stores the exit status. It stays on the host's side.
+//! 1. The **supervisor** is the agent's child. It enters the cgroups, writes the pid file, copies
+//!    the output, and later stores the exit status. It stays on the host's side.
 //! 2. The **init** makes the namespaces and mounts. It is process 1 of the container, passes
 //!    signals on to the program, and reaps orphans. It ends with the program or, after SIGTERM,
 //!    with the last process. In a container without namespaces, the supervisor does this work.
@@ -42,7 +42,7 @@ pub use launcher::Inherited;
 pub use mounts::uncover;
 pub use record::stat_line;
 pub use report::{Report, Started};
-pub use support::{ImagePlaces, Part, Support, host_support, nearest_folder};
+pub use support::{ImagePlaces, Part, Support, host_support, nearest_directory};
 pub use terminal::{resize, terminal_of};
 
 use crate::spec::Process;

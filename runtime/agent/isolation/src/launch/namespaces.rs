@@ -33,8 +33,7 @@ pub(super) fn enter(spec: &ContainerSpec) -> Result<(), String> {
         }
     }
     new.set(CloneFlags::CLONE_NEWNS, spec.has_own_mounts());
-    // The container's own control groups look like the top ones. An image has no use for the
-    // others.
+    // The container's own cgroups look like the top ones. An image has no use for the others.
     new.set(CloneFlags::CLONE_NEWCGROUP, spec.root.is_some());
     unshare(new).cannot("make namespaces")?;
     if let Some(name) = &spec.hostname {

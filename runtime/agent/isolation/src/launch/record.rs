@@ -135,8 +135,8 @@ mod tests {
 
     #[test]
     fn a_pid_file_has_the_callers_fields_and_the_process() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("c.1");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("c.1");
         for fields in [json!({}), json!({"sandbox": "/s", "outlives": true})] {
             let file = PidFile::new(path.clone(), &fields).unwrap();
             let _ = fs::remove_file(&path);
@@ -153,13 +153,13 @@ mod tests {
             assert_eq!(read["sandbox"], fields["sandbox"]);
         }
         assert!(PidFile::new(path, &1).is_err());
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
     }
 
     #[test]
     fn the_announcement_becomes_the_status_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let [path, status] = ["c", "c.status"].map(|name| folder.path().join(name));
+        let directory = tempfile::tempdir().unwrap();
+        let [path, status] = ["c", "c.status"].map(|name| directory.path().join(name));
         fs::write(&path, "longer than a status").unwrap();
         let announcement = File::open(&path).unwrap();
         let file = PidFile::new(path, &json!({})).unwrap();
@@ -169,6 +169,6 @@ mod tests {
         write_status(&status, 137).unwrap();
         assert_eq!(fs::read_to_string(&status).unwrap(), "137\n");
         assert_eq!(io::read_to_string(announcement).unwrap(), "137\n");
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 2);
     }
 }

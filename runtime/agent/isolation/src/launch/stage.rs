@@ -264,7 +264,7 @@ pub(super) fn close_others() {
     let numbers = names.filter_map(|name| name.to_str()?.parse::<RawFd>().ok());
     let others: Vec<RawFd> = numbers.filter(|number| *number > 2).collect();
     for number in others {
-        // This list includes the folder that was read. It is closed already.
+        // This list includes the directory that was read. It is closed already.
         let _ = nix::unistd::close(number);
     }
 }

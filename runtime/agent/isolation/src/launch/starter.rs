@@ -68,7 +68,7 @@ fn become_program(
         setpgid(None, None).cannot("start a process group")?;
     }
     connect(stage, terminal)?;
-    enter_folder(spec)?;
+    enter_directory(spec)?;
     umask(Mode::from_raw_mode(0o022));
     privileges::assume(account.map(|account| &account.ids), spec.capabilities)?;
     stage.end_with_parent()?;
@@ -76,9 +76,9 @@ fn become_program(
         set_no_new_privs(true).cannot("set no_new_privs")?;
     }
     if spec.is_fenced {
-        let folder = rustix::fs::open(".", OFlags::PATH | OFlags::CLOEXEC, Mode::empty());
-        let folder = folder.cannot("open the working directory")?;
-        crate::fence::write_only_in(folder.as_fd()).cannot("set up Landlock")?;
+        let directory = rustix::fs::open(".", OFlags::PATH | OFlags::CLOEXEC, Mode::empty());
+        let directory = directory.cannot("open the working directory")?;
+        crate::fence::write_only_in(directory.as_fd()).cannot("set up Landlock")?;
     }
     let mut command = command(spec, account.and_then(|account| account.home.as_deref()));
     if let Some(report) = stage.report() {
@@ -146,26 +146,27 @@ pub(super) fn start_sharing_memory(
 }
 
 /// Enters the program's working directory.
-fn enter_folder(spec: &ContainerSpec) -> Result<(), String> {
-    let folder = spec.program.working_dir.as_deref();
-    let what = folder.map(|folder| format!("enter {}", folder.display()));
+fn enter_directory(spec: &ContainerSpec) -> Result<(), String> {
+    let directory = spec.program.working_dir.as_deref();
+    let what = directory.map(|directory| format!("enter {}", directory.display()));
     let what = what.unwrap_or_default();
     let mut mounts = spec.mounts.iter();
     let has_cover = mounts.any(|mount| matches!(mount, Mount::Cover { .. }));
     if spec.root.is_none() && spec.join.is_none() && !has_cover {
-        return folder.map_or(Ok(()), set_current_dir).cannot(what);
+        return directory.map_or(Ok(()), set_current_dir).cannot(what);
     }
-    // This process came from a folder of the host. It would still be there, and relative paths and
-    // links to `/proc/self/cwd` would lead out of the container.
-    set_current_dir("/").cannot("enter the container's root folder")?;
-    let Some(folder) = folder else {
+    // This process came from a directory of the host. It would still be there, and relative paths
+    // and links to `/proc/self/cwd` would lead out of the container.
+    set_current_dir("/").cannot("enter the container's root directory")?;
+    let Some(directory) = directory else {
         return Ok(());
     };
     // Links in /proc can lead to the open files of other processes, so they are not followed.
     let mut resolve = ResolveFlags::empty();
-    // This process is still root, so a task's link could lead it into a folder closed to the task.
+    // This process is still root, so a task's link could lead it into a directory closed to the
+    // task.
     resolve.set(ResolveFlags::NO_SYMLINKS, has_cover);
-    let found = Tree::of_host()?.open_with(folder, OFlags::PATH | OFlags::DIRECTORY, resolve);
+    let found = Tree::of_host()?.open_with(directory, OFlags::PATH | OFlags::DIRECTORY, resolve);
     found.and_then(fchdir).cannot(what)
 }
 

@@ -29,13 +29,13 @@ const UNFIT: [(u32, &str); 4] = [
     (0xfe53_4d42, "SMB"),
 ];
 
-/// Where the files of images are. What works depends on their file systems. The folders need not
-/// exist yet.
+/// Where the files of images are. What works depends on their file systems. The directories need
+/// not exist yet.
 #[derive(Clone, Debug, Default)]
 pub struct ImagePlaces {
-    /// The folder with the layers.
+    /// The directory with the layers.
     pub layers: PathBuf,
-    /// The folder with what containers write.
+    /// The directory with what containers write.
     pub written: PathBuf,
 }
 
@@ -110,7 +110,8 @@ fn try_all(places: &ImagePlaces, ids: IdMap) -> BTreeMap<Part, String> {
         (Part::Networks, CloneFlags::CLONE_NEWNET),
         (Part::Pids, CloneFlags::CLONE_NEWPID),
     ];
-    // This comes first: the kernel refuses it once something is mounted on top of the root folder.
+    // This comes first: the kernel refuses it once something is mounted on top of the root
+    // directory.
     let namespace = can_make_user_namespace(ids);
     let mounts = explain(unshare(CloneFlags::CLONE_NEWNS));
     let overlay = mounts.clone().and_then(|()| can_mount_images(places));
@@ -156,11 +157,11 @@ fn can_switch_users() -> Result<(), String> {
     }
 }
 
-/// The folder, or the innermost one around it that exists.
+/// The directory, or the innermost one around it that exists.
 #[must_use]
-pub fn nearest_folder(folder: &Path) -> PathBuf {
-    let folder = absolute(folder).unwrap_or_default();
-    let found = folder.ancestors().find(|folder| folder.is_dir());
+pub fn nearest_directory(directory: &Path) -> PathBuf {
+    let directory = absolute(directory).unwrap_or_default();
+    let found = directory.ancestors().find(|directory| directory.is_dir());
     found.unwrap_or(Path::new("/")).to_owned()
 }
 
@@ -177,16 +178,16 @@ fn can_mount_images(places: &ImagePlaces) -> Result<(), String> {
             "pivot_root is refused: in a container, switch its Seccomp filter off",
         ));
     }
-    let layers = nearest_folder(&places.layers);
-    check_file_system(&nearest_folder(&places.written), "--work_dir")?;
+    let layers = nearest_directory(&places.layers);
+    check_file_system(&nearest_directory(&places.written), "--work_dir")?;
     check_file_system(&layers, "--docker_store_dir")?;
     try_layer(&layers, None)
 }
 
-/// `flag` is the one that moves the folder.
-fn check_file_system(folder: &Path, flag: &str) -> Result<(), String> {
-    let path = folder.display();
-    let kind = statfs(folder).cannot(format_args!("examine {path}"))?;
+/// `flag` is the one that moves the directory.
+fn check_file_system(directory: &Path, flag: &str) -> Result<(), String> {
+    let path = directory.display();
+    let kind = statfs(directory).cannot(format_args!("examine {path}"))?;
     let is_kind = |(number, _): &&(u32, &str)| u32::try_from(kind.f_type) == Ok(*number);
     match UNFIT.iter().find(is_kind) {
         Some((_, name)) => Err(format!(
@@ -209,7 +210,7 @@ fn can_make_user_namespace(ids: IdMap) -> Result<OwnedFd, String> {
 
 /// Call this after [`can_mount_images`].
 fn can_map_ids(places: &ImagePlaces, namespace: &OwnedFd) -> Result<(), String> {
-    let layers = nearest_folder(&places.layers);
+    let layers = nearest_directory(&places.layers);
     try_layer(&layers, Some(namespace)).map_err(|_| {
         let path = layers.display();
         format!(
@@ -268,14 +269,14 @@ mod tests {
         if !geteuid().is_root() {
             return tepui_check::skip("needs root");
         }
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let of = |layers: &Path| {
-            let (layers, written) = (layers.to_owned(), folder.path().to_owned());
+            let (layers, written) = (layers.to_owned(), directory.path().to_owned());
             let support = host_support(ImagePlaces { layers, written }, IDS);
             assert_eq!(support.of(Part::Overlay), Ok(()));
             support.of(Part::IdMaps)
         };
-        assert_eq!(of(folder.path()), Ok(()));
+        assert_eq!(of(directory.path()), Ok(()));
         // The kernel refuses for this file system what older ones refuse for all.
         let why = of(Path::new("/dev/pts")).unwrap_err();
         assert!(why.contains("Linux 5.19"), "{why}");

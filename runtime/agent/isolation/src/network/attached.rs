@@ -1,4 +1,4 @@
-//! What the plug-ins gave a container: interfaces, addresses, name servers.
+//! What the plugins gave a container: interfaces, addresses, name servers.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -43,7 +43,7 @@ pub struct Dns {
 }
 
 impl Interface {
-    /// Reads the result of the last plug-in of a network.
+    /// Reads the result of the last plugin of a network.
     pub(super) fn parse(network: &str, name: &str, result: &Value) -> Interface {
         let dns = result.get("dns").cloned().unwrap_or_default();
         Interface {
@@ -68,7 +68,7 @@ pub(super) fn addresses(result: &Value) -> Vec<IpAddr> {
     texts.filter_map(without_prefix).collect()
 }
 
-/// Whether the address belongs to an interface in the container. Plug-ins also list those on the
+/// Whether the address belongs to an interface in the container. Plugins also list those on the
 /// host.
 fn is_inside(result: &Value, ip: &Value) -> bool {
     let index = ip.get("interface").and_then(Value::as_u64);

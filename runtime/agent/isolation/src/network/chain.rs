@@ -1,4 +1,4 @@
-//! Runs the plug-ins of a network one after the other.
+//! Runs the plugins of a network one after the other.
 
 use super::attached::addresses;
 use super::config::{MESOS, NetworkConfig, is_name};
@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::net::IpAddr;
 
-/// The capability of plug-ins that map ports.
+/// The capability of plugins that map ports.
 const PORT_MAPPINGS: &str = "portMappings";
 
-/// Plug-ins of the CNI project that create interfaces, and ignore Mesos' arguments.
+/// Plugins of the CNI project that create interfaces, and ignore Mesos' arguments.
 const WITHOUT_PORTS: [&str; 8] = [
     "bridge",
     "ptp",
@@ -30,7 +30,7 @@ pub struct Joined {
     pub request: Join,
     /// The name of the interface in the container.
     pub interface: String,
-    /// The latest answer of a plug-in. `None` if the agent died before the first one came.
+    /// The latest answer of a plugin. `None` if the agent died before the first one came.
     pub result: Option<Value>,
 }
 
@@ -38,7 +38,7 @@ impl Joined {
     /// Checks what can be checked before anything is done.
     ///
     /// # Errors
-    /// When a plug-in is not installed, or port mappings would have no effect.
+    /// When a plugin is not installed, or port mappings would have no effect.
     pub fn verify(&self, plugins: &Plugins) -> Result<(), String> {
         for plugin in &self.config.plugins {
             let kind = plugin.get("type").and_then(Value::as_str);
@@ -53,8 +53,8 @@ impl Joined {
         self.check_ports()
     }
 
-    /// Chooses the newest of the file's versions that all its plug-ins support. If there is none,
-    /// the plug-in that refuses the container explains why.
+    /// Chooses the newest of the file's versions that all its plugins support. If there is none,
+    /// the plugin that refuses the container explains why.
     pub fn choose_version(&mut self, plugins: &Plugins) {
         let mut left = std::mem::take(&mut self.config.offered);
         if left.len() < 2 {
@@ -89,10 +89,10 @@ impl Joined {
     }
 
     /// Attaches the container. `store` is called whenever the result has changed, before the next
-    /// plug-in runs: plug-ins such as `firewall` can only undo their part if they get it again.
+    /// plugin runs: plugins such as `firewall` can only undo their part if they get it again.
     ///
     /// # Errors
-    /// When a plug-in fails. The caller must then call [`Joined::delete`], because earlier plug-ins
+    /// When a plugin fails. The caller must then call [`Joined::delete`], because earlier plugins
     /// have done their part.
     pub fn add(
         &mut self,
@@ -111,10 +111,10 @@ impl Joined {
         Ok(())
     }
 
-    /// Detaches the container: all plug-ins undo their part, the last one first. May be repeated.
+    /// Detaches the container: all plugins undo their part, the last one first. May be repeated.
     ///
     /// # Errors
-    /// When plug-ins fail. The others are called nevertheless.
+    /// When plugins fail. The others are called nevertheless.
     pub fn delete(&self, plugins: &Plugins, target: &Target) -> Result<(), String> {
         let result = self.result.as_ref().filter(|_| self.has_version(0, 4));
         let mut errors = Vec::new();
@@ -129,7 +129,7 @@ impl Joined {
         }
     }
 
-    /// Lets the plug-ins check that the container is still attached as it was.
+    /// Lets the plugins check that the container is still attached as it was.
     ///
     /// # Errors
     /// When it is not.
@@ -147,14 +147,14 @@ impl Joined {
         Ok(())
     }
 
-    /// The plug-in `portmap` 1.1 also looks for IPv6 rules of containers without such an address.
-    /// It has found the other rules then.
+    /// The plugin `portmap` 1.1 also looks for IPv6 rules of containers without such an address. It
+    /// has found the other rules then.
     fn is_false_alarm(&self, error: &str) -> bool {
         let result = self.result.as_ref().map(addresses).unwrap_or_default();
         error.contains("could not check ipv6 dnat") && result.iter().all(IpAddr::is_ipv4)
     }
 
-    /// The configuration of one plug-in for this container.
+    /// The configuration of one plugin for this container.
     fn prepare(&self, plugin: &Map<String, Value>, result: Option<&Value>) -> Map<String, Value> {
         let mut config = plugin.clone();
         config.insert(String::from("name"), Value::from(self.config.name.clone()));
@@ -162,7 +162,7 @@ impl Joined {
             config.insert(String::from("cniVersion"), Value::from(version.clone()));
         }
         if self.has_version(1, 0) {
-            // Since then, this field is only for the caller of the plug-in.
+            // Since then, this field is only for the caller of the plugin.
             config.remove("capabilities");
         }
         if maps_ports(plugin) && !self.request.port_mappings.is_empty() {
@@ -190,14 +190,14 @@ impl Joined {
             return Ok(());
         }
         Err(format!(
-            "the network '{}' cannot map ports: add the plug-in 'portmap' with the capability \
+            "the network '{}' cannot map ports: add the plugin 'portmap' with the capability \
              'portMappings' to {}",
             self.config.name,
             self.config.file.display()
         ))
     }
 
-    /// Whether the plug-ins' interface has at least this version.
+    /// Whether the plugins' interface has at least this version.
     fn has_version(&self, major: u32, minor: u32) -> bool {
         let version = self.config.version.as_deref().unwrap_or("0.1.0");
         let mut parts = version.split('.').map(|part| part.parse().unwrap_or(0));

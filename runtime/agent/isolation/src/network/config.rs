@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The version of a list of plug-ins that names none: the oldest that supports lists.
+/// The version of a list of plugins that names none: the oldest that supports lists.
 const VERSION_OF_LISTS: &str = "0.3.1";
 
-/// The versions of the plug-ins' interface that a file can offer, the newest first.
+/// The versions of the plugins' interface that a file can offer, the newest first.
 const VERSIONS: [&str; 7] = [
     "1.1.0", "1.0.0", "0.4.0", "0.3.1", "0.3.0", "0.2.0", "0.1.0",
 ];
@@ -21,7 +21,7 @@ pub const MESOS: &str = "org.apache.mesos";
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The network that users of Docker expect. The operator can replace it by a file with this name.
-/// Its addresses are used neither by Docker nor by Podman. Plug-ins from 0.8 on have this version.
+/// Its addresses are used neither by Docker nor by Podman. Plugins from 0.8 on have this version.
 const BRIDGE: &str = r#"{ "cniVersion": "0.4.0", "name": "bridge", "plugins": [
     { "type": "bridge", "bridge": "tepui0", "isGateway": true, "ipMasq": true, "hairpinMode": true,
       "ipam": { "type": "host-local", "ranges": [[{ "subnet": "10.249.0.0/16" }]],
@@ -30,23 +30,23 @@ const BRIDGE: &str = r#"{ "cniVersion": "0.4.0", "name": "bridge", "plugins": [
     { "type": "firewall" }
 ] }"#;
 
-/// A network and the plug-ins that attach containers to it, in their order.
+/// A network and the plugins that attach containers to it, in their order.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NetworkConfig {
     pub name: String,
-    /// The version of the plug-ins' interface. `None` if the file names none.
+    /// The version of the plugins' interface. `None` if the file names none.
     pub version: Option<String>,
     /// The versions to choose from, the newest first. Only the choice is stored.
     #[serde(skip)]
     pub offered: Vec<&'static str>,
-    /// Whether the plug-ins cannot check a container.
+    /// Whether the plugins cannot check a container.
     pub is_check_disabled: bool,
     /// Each with at least a `type`.
     pub plugins: Vec<Map<String, Value>>,
     pub file: PathBuf,
 }
 
-/// All networks of a folder by their names, and why some of its files are unusable.
+/// All networks of a directory by their names, and why some of its files are unusable.
 #[derive(Clone, Debug, Default)]
 pub struct Configurations {
     pub networks: BTreeMap<String, NetworkConfig>,
@@ -54,22 +54,22 @@ pub struct Configurations {
 }
 
 impl Configurations {
-    /// The networks of a folder, and the one that always exists.
-    pub fn read(folder: &Path) -> Configurations {
-        let mut found = Configurations::of_files(folder);
+    /// The networks of a directory, and the one that always exists.
+    pub fn read(directory: &Path) -> Configurations {
+        let mut found = Configurations::of_files(directory);
         let bridge = parse(BRIDGE, Path::new("the agent"));
         let bridge = bridge.expect("a constant that reads");
         found.networks.entry(bridge.name.clone()).or_insert(bridge);
         found
     }
 
-    /// Reads all files of a folder, in the order of their names. Hidden files are ignored.
-    fn of_files(folder: &Path) -> Configurations {
+    /// Reads all files of a directory, in the order of their names. Hidden files are ignored.
+    fn of_files(directory: &Path) -> Configurations {
         let mut found = Configurations::default();
-        let entries = match fs::read_dir(folder) {
+        let entries = match fs::read_dir(directory) {
             Ok(entries) => entries,
             Err(error) => {
-                let problem = format!("cannot read the folder {}: {error}", folder.display());
+                let problem = format!("cannot read the directory {}: {error}", directory.display());
                 found.problems.push(problem);
                 return found;
             }
@@ -118,7 +118,7 @@ fn read(path: &Path) -> Result<NetworkConfig, String> {
     parse(&text, path)
 }
 
-/// Parses a file with one plug-in, or with a list of `plugins`.
+/// Parses a file with one plugin, or with a list of `plugins`.
 fn parse(text: &str, file: &Path) -> Result<NetworkConfig, String> {
     let parsed: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
     let Value::Object(mut fields) = parsed else {
@@ -145,15 +145,13 @@ fn parse(text: &str, file: &Path) -> Result<NetworkConfig, String> {
         Some(Value::Array(plugins)) if !plugins.is_empty() => {
             let objects = plugins.into_iter().map(|plugin| match plugin {
                 Value::Object(plugin) => Ok(plugin),
-                other => Err(format!("invalid plug-in {other}: it is not a JSON object")),
+                other => Err(format!("invalid plugin {other}: it is not a JSON object")),
             });
             let version = version.or_else(|| Some(String::from(VERSION_OF_LISTS)));
             (objects.collect::<Result<Vec<_>, String>>()?, version)
         }
         Some(_) => {
-            return Err(String::from(
-                "'plugins' must be a list with a plug-in in it",
-            ));
+            return Err(String::from("'plugins' must be a list with a plugin in it"));
         }
     };
     plugins.iter().try_for_each(check)?;
@@ -187,10 +185,10 @@ fn offered(list: Option<Value>, single: Option<&str>) -> Result<Vec<&'static str
 
 fn check(plugin: &Map<String, Value>) -> Result<(), String> {
     match plugin.get("type") {
-        // The type is the name of a file in the folder of the plug-ins.
+        // The type is the name of a file in the directory of the plugins.
         Some(Value::String(kind)) if is_name(kind) => {}
-        Some(other) => return Err(format!("invalid 'type' {other} of a plug-in")),
-        None => return Err(String::from("the 'type' of a plug-in is missing")),
+        Some(other) => return Err(format!("invalid 'type' {other} of a plugin")),
+        None => return Err(String::from("the 'type' of a plugin is missing")),
     }
     match plugin.get("args") {
         None => Ok(()),
@@ -236,14 +234,14 @@ mod tests {
                 r#"{"name": "a", "cniVersions": 1}"#,
                 "invalid 'cniVersions' 1",
             ),
-            (r#"{"name": "a"}"#, "the 'type' of a plug-in is missing"),
+            (r#"{"name": "a"}"#, "the 'type' of a plugin is missing"),
             (
                 r#"{"name": "a", "type": "../sh"}"#,
                 r#"invalid 'type' "../sh" of a plug-in"#,
             ),
             (
                 r#"{"name": "a", "plugins": []}"#,
-                "'plugins' must be a list with a plug-in in it",
+                "'plugins' must be a list with a plugin in it",
             ),
             (
                 r#"{"name": "a", "type": "x", "args": {"org.apache.mesos": 1}}"#,
@@ -256,8 +254,8 @@ mod tests {
 
     #[test]
     fn problems_name_the_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let write = |name: &str, text: &str| fs::write(folder.path().join(name), text).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| fs::write(directory.path().join(name), text).unwrap();
         write("1.conf", r#"{"name": "a", "type": "bridge"}"#);
         write(
             "2.conflist",
@@ -265,7 +263,7 @@ mod tests {
         );
         write("3.conf", "{");
         write(".hidden", "{");
-        let found = Configurations::read(folder.path());
+        let found = Configurations::read(directory.path());
         assert_eq!(found.networks["a"].plugins[0]["type"], "bridge");
         assert_eq!(found.problems.len(), 2, "{:?}", found.problems);
         assert!(found.problems[0].contains("2.conflist: the network 'a' is already in"));

@@ -1,6 +1,6 @@
-//! The firewall rules that plug-ins do not add, or do not remove.
+//! The firewall rules that plugins do not add, or do not remove.
 //!
-//! The plug-ins write the container's id into the comments of their rules, and so does the agent.
+//! The plugins write the container's id into the comments of their rules, and so does the agent.
 
 use super::plugin::search_path;
 use super::program::{Children, Output, run};
@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// The chains that all containers share.
 const SHARED: &str = "CNI-HOSTPORT-";
 
-/// The chain of the plug-in `firewall`. It begins with the operator's own rules, in `CNI-ADMIN`.
+/// The chain of the plugin `firewall`. It begins with the operator's own rules, in `CNI-ADMIN`.
 const OF_PLUGIN: &str = "CNI-FORWARD";
 
 fn call(
@@ -40,7 +40,7 @@ fn restore(children: &dyn Children, family: &str, script: &str) -> Result<Output
 }
 
 /// Lets other hosts reach the mapped ports of a container with this address. Docker and ufw drop
-/// forwarded packets by default, and the plug-in `firewall` admits no new connections.
+/// forwarded packets by default, and the plugin `firewall` admits no new connections.
 ///
 /// # Errors
 /// When the host drops such packets, and the rules cannot be added.
@@ -82,7 +82,7 @@ pub fn admit(children: &dyn Children, container: &str, address: IpAddr) -> Resul
     }
 }
 
-/// Removes the container's rules from a table: `nat` has those of plug-ins, `filter` those of
+/// Removes the container's rules from a table: `nat` has those of plugins, `filter` those of
 /// [`admit`].
 ///
 /// # Errors

@@ -1,4 +1,4 @@
-//! The request to join a network, and how it reaches the plug-ins.
+//! The request to join a network, and how it reaches the plugins.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ pub struct Join {
     /// Ports of the host that lead to the container.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub port_mappings: Vec<PortMapping>,
-    /// For plug-ins that use them.
+    /// For plugins that use them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub labels: Vec<Label>,
 }
@@ -39,7 +39,7 @@ pub struct Label {
 }
 
 impl Join {
-    /// The port mappings as the plug-in `portmap` expects them.
+    /// The port mappings as the plugin `portmap` expects them.
     pub(super) fn runtime_port_mappings(&self) -> Value {
         let mappings = self.port_mappings.iter().map(|mapping| {
             let protocol = mapping.protocol.as_deref().unwrap_or("tcp");
@@ -52,7 +52,7 @@ impl Join {
         mappings.collect()
     }
 
-    /// The same request as plug-ins written for Mesos expect it.
+    /// The same request as plugins written for Mesos expect it.
     pub(super) fn mesos_arguments(&self) -> Value {
         let mut network_info = json!({ "name": self.name });
         if !self.port_mappings.is_empty() {

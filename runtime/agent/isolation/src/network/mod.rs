@@ -1,20 +1,20 @@
-//! Networks of containers, through CNI plug-ins as distributions package them.
+//! Networks of containers, through CNI plugins as distributions package them.
 //!
 //! Each container with networks has a network namespace of its own, which exists before the
-//! container starts and outlives it: a plug-in can only undo its work while the namespace is there.
-//! The state folder has one folder for each container:
+//! container starts and outlives it: a plugin can only undo its work while the namespace is there.
+//! The state directory has one directory for each container:
 //!
 //! ```text
-//! <state folder>/<container id>/ns            the namespace, which the launcher joins
-//! <state folder>/<container id>/record.json   what was attached, and how
+//! <state directory>/<container id>/ns            the namespace, which the launcher joins
+//! <state directory>/<container id>/record.json   what was attached, and how
 //! ```
 //!
 //! - [`Networks`]: attaches and detaches containers, and cleans up after an agent that died.
 //! - [`Join`]: the request to join one network. [`Attached`]: the container's addresses.
 //! - [`EtcFiles`]: the container's `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf`.
-//! - [`Children`]: how plug-ins are started.
+//! - [`Children`]: how plugins are started.
 //!
-//! All functions block, for 40 to 150 ms for each network, and at most until a plug-in's timeout.
+//! All functions block, for 40 to 150 ms for each network, and at most until a plugin's timeout.
 
 mod attached;
 mod chain;

@@ -16,29 +16,29 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-/// The namespace's file in a container's folder.
+/// The namespace's file in a container's directory.
 const NAMESPACE: &str = "ns";
 
-/// The record's file in a container's folder.
+/// The record's file in a container's directory.
 const RECORD: &str = "record.json";
 
-/// The file that is in a container's folder while plug-ins attach it.
+/// The file that is in a container's directory while plugins attach it.
 const ATTACHING: &str = "attaching";
 
-/// The file that is in a container's folder while plug-ins detach it.
+/// The file that is in a container's directory while plugins detach it.
 const DETACHING: &str = "detaching";
 
 /// Where the parts of networks are.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Settings {
-    /// The folder with the configuration files of networks, `--network_cni_config_dir`.
+    /// The directory with the configuration files of networks, `--network_cni_config_dir`.
     pub config_dir: PathBuf,
-    /// The folders with plug-ins, `--network_cni_plugins_dir`.
+    /// The directories with plugins, `--network_cni_plugins_dir`.
     pub plugins_dirs: Vec<PathBuf>,
-    /// The folder for the state of containers. It must be on disk: addresses that containers had
+    /// The directory for the state of containers. It must be on disk: addresses that containers had
     /// before a reboot can only be released with it.
     pub state_dir: PathBuf,
-    /// How long one plug-in may take. Then it is killed.
+    /// How long one plugin may take. Then it is killed.
     pub plugin_timeout: Duration,
 }
 
@@ -47,7 +47,7 @@ pub struct Settings {
 pub struct Networks {
     settings: Settings,
     children: Arc<dyn Children>,
-    /// Containers that are being detached. Plug-ins must not do so twice at the same time.
+    /// Containers that are being detached. Plugins must not do so twice at the same time.
     detaching: Arc<(Mutex<BTreeSet<String>>, Condvar)>,
 }
 
@@ -73,7 +73,7 @@ impl Detaching {
         }
     }
 
-    /// Calls the plug-ins. Blocks for as long as they need.
+    /// Calls the plugins. Blocks for as long as they need.
     ///
     /// # Errors
     /// As [`Networks::detach`].
@@ -113,18 +113,18 @@ impl Networks {
     /// container of the same name is being detached.
     ///
     /// # Errors
-    /// When a network does not exist or one of its plug-ins fails. Nothing is left then.
+    /// When a network does not exist or one of its plugins fails. Nothing is left then.
     pub fn attach(&self, container: &str, requests: &[Join]) -> Result<Attached, String> {
-        let folder = self.folder(container)?;
+        let directory = self.directory(container)?;
         let joined = self.plan(requests)?;
         drop(Detaching::begin(self, container));
-        let failed = |error| format!("cannot create {}: {error}", folder.display());
+        let failed = |error| format!("cannot create {}: {error}", directory.display());
         fs::create_dir_all(&self.settings.state_dir).map_err(failed)?;
-        fs::create_dir(&folder).map_err(failed)?;
-        let marked = fs::write(folder.join(ATTACHING), "").map_err(failed);
-        let attached = marked.and_then(|()| self.join(container, &folder, joined));
-        // If the file stays, it only costs a search for plug-ins.
-        let _ = fs::remove_file(folder.join(ATTACHING));
+        fs::create_dir(&directory).map_err(failed)?;
+        let marked = fs::write(directory.join(ATTACHING), "").map_err(failed);
+        let attached = marked.and_then(|()| self.join(container, &directory, joined));
+        // If the file stays, it only costs a search for plugins.
+        let _ = fs::remove_file(directory.join(ATTACHING));
         if attached.is_err() {
             // The first error tells more. If this fails too, the next agent repeats it.
             let _ = self.detach(container);
@@ -164,17 +164,17 @@ impl Networks {
     fn join(
         &self,
         container: &str,
-        folder: &Path,
+        directory: &Path,
         joined: Vec<Joined>,
     ) -> Result<Attached, String> {
-        let namespace = folder.join(NAMESPACE);
+        let namespace = directory.join(NAMESPACE);
         namespace::create(&namespace)?;
         let mut record = Record::default();
         for mut network in joined {
-            // Write the record first. If the agent dies now, the next one undoes what the plug-ins
+            // Write the record first. If the agent dies now, the next one undoes what the plugins
             // have done.
             record.joined.push(network.clone());
-            record.write(&folder.join(RECORD))?;
+            record.write(&directory.join(RECORD))?;
             let interface = network.interface.clone();
             let target = Target {
                 container,
@@ -184,7 +184,7 @@ impl Networks {
             network.add(&self.plugins(), &target, |network| {
                 record.joined.pop();
                 record.joined.push(network.clone());
-                record.write(&folder.join(RECORD))
+                record.write(&directory.join(RECORD))
             })?;
             for address in network.published() {
                 firewall::admit(&*self.children, container, address)?;
@@ -199,23 +199,23 @@ impl Networks {
     /// # Errors
     /// When its record is invalid.
     pub fn recover(&self, container: &str) -> Result<Option<Attached>, String> {
-        let folder = self.folder(container)?;
-        let namespace = folder.join(NAMESPACE);
+        let directory = self.directory(container)?;
+        let namespace = directory.join(NAMESPACE);
         if self.is_detaching(container) || !namespace::exists(&namespace) {
             return Ok(None);
         }
-        let record = Record::read(&folder.join(RECORD))?;
+        let record = Record::read(&directory.join(RECORD))?;
         Ok(Some(attached(namespace, &record)))
     }
 
-    /// Lets the plug-ins check that a container is still attached as it was.
+    /// Lets the plugins check that a container is still attached as it was.
     ///
     /// # Errors
     /// When it is not, for example because its firewall rules were removed.
     pub fn check(&self, container: &str) -> Result<(), String> {
-        let folder = self.folder(container)?;
-        let namespace = folder.join(NAMESPACE);
-        for network in Record::read(&folder.join(RECORD))?.joined {
+        let directory = self.directory(container)?;
+        let namespace = directory.join(NAMESPACE);
+        for network in Record::read(&directory.join(RECORD))?.joined {
             let target = Target {
                 container,
                 namespace: Some(&namespace),
@@ -230,26 +230,27 @@ impl Networks {
     /// its processes have ended. May be repeated; a container without networks is no error.
     ///
     /// # Errors
-    /// When a plug-in fails. The container's record then remains, so that the call can be repeated.
+    /// When a plugin fails. The container's record then remains, so that the call can be repeated.
     pub fn detach(&self, container: &str) -> Result<(), String> {
         Detaching::begin(self, container).finish()
     }
 
     fn detach_now(&self, container: &str) -> Result<(), String> {
-        let folder = self.folder(container)?;
-        if !folder.exists() {
+        let directory = self.directory(container)?;
+        if !directory.exists() {
             return Ok(());
         }
-        let was_interrupted = folder.join(ATTACHING).exists() || folder.join(DETACHING).exists();
+        let was_interrupted =
+            directory.join(ATTACHING).exists() || directory.join(DETACHING).exists();
         if was_interrupted {
             orphans::wait(container, self.settings.plugin_timeout);
         }
         // A full disk must not keep a container attached.
-        let _ = fs::write(folder.join(DETACHING), "");
-        let namespace = folder.join(NAMESPACE);
+        let _ = fs::write(directory.join(DETACHING), "");
+        let namespace = directory.join(NAMESPACE);
         let is_there = namespace::exists(&namespace);
-        let record = Record::read(&folder.join(RECORD));
-        // Without the namespace, plug-ins forget the rules for its addresses. Without a valid
+        let record = Record::read(&directory.join(RECORD));
+        // Without the namespace, plugins forget the rules for its addresses. Without a valid
         // record, they cannot be called at all. One that was killed may have removed the addresses,
         // but not their rules.
         let is_incomplete = !is_there || record.is_err() || was_interrupted;
@@ -273,10 +274,10 @@ impl Networks {
         if !errors.is_empty() {
             return Err(errors.join("; "));
         }
-        let removed = namespace::remove(&namespace).and_then(|()| fs::remove_dir_all(&folder));
+        let removed = namespace::remove(&namespace).and_then(|()| fs::remove_dir_all(&directory));
         match removed {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(format!("cannot remove {}: {error}", folder.display()))
+                Err(format!("cannot remove {}: {error}", directory.display()))
             }
             _ => Ok(()),
         }
@@ -303,13 +304,13 @@ impl Networks {
 
     fn plugins(&self) -> Plugins<'_> {
         Plugins {
-            folders: &self.settings.plugins_dirs,
+            directories: &self.settings.plugins_dirs,
             timeout: self.settings.plugin_timeout,
             children: &*self.children,
         }
     }
 
-    fn folder(&self, container: &str) -> Result<PathBuf, String> {
+    fn directory(&self, container: &str) -> Result<PathBuf, String> {
         if !is_name(container) {
             return Err(format!(
                 "'{container}' cannot join networks: its id may only contain letters, digits, \

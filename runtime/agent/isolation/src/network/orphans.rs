@@ -1,4 +1,4 @@
-//! Plug-ins that go on after the agent that started them has died. What they add after the next
+//! Plugins that go on after the agent that started them has died. What they add after the next
 //! agent has detached their container would stay forever.
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 /// The pause between two searches.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Waits until no plug-in works for a container any more. Kills those that do after `patience`.
+/// Waits until no plugin works for a container any more. Kills those that do after `patience`.
 pub fn wait(container: &str, patience: Duration) {
     let deadline = Instant::now() + patience;
     let variable = format!("CNI_CONTAINERID={container}");

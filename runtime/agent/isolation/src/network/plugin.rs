@@ -1,4 +1,4 @@
-//! Calls one plug-in: a program that gets its task from its environment and standard input.
+//! Calls one plugin: a program that gets its task from its environment and standard input.
 
 use super::program::{Children, run};
 use serde_json::{Map, Value};
@@ -7,23 +7,23 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-/// Where plug-ins find `iptables`, in addition to the agent's own path.
+/// Where plugins find `iptables`, in addition to the agent's own path.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// The longest part of a plug-in's output in an error message.
+/// The longest part of a plugin's output in an error message.
 const QUOTE_CHARS_MAX: usize = 500;
 
-/// How plug-ins are run.
+/// How plugins are run.
 #[derive(Clone, Copy, Debug)]
 pub struct Plugins<'a> {
-    /// The folders with the plug-ins, in the order of the search.
-    pub folders: &'a [PathBuf],
-    /// How long a plug-in may take.
+    /// The directories with the plugins, in the order of the search.
+    pub directories: &'a [PathBuf],
+    /// How long a plugin may take.
     pub timeout: Duration,
     pub children: &'a dyn Children,
 }
 
-/// What a plug-in is asked to do.
+/// What a plugin is asked to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Add,
@@ -31,7 +31,7 @@ pub enum Action {
     Check,
 }
 
-/// The interface of a container that a plug-in works on.
+/// The interface of a container that a plugin works on.
 #[derive(Clone, Copy, Debug)]
 pub struct Target<'a> {
     pub container: &'a str,
@@ -41,10 +41,10 @@ pub struct Target<'a> {
 }
 
 impl Plugins<'_> {
-    /// Runs the plug-in of this `type` and returns its answer, which is null unless it has one.
+    /// Runs the plugin of this `type` and returns its answer, which is null unless it has one.
     ///
     /// # Errors
-    /// When the plug-in is missing, fails, or does not end in time.
+    /// When the plugin is missing, fails, or does not end in time.
     pub fn call(
         &self,
         action: Action,
@@ -61,8 +61,8 @@ impl Plugins<'_> {
         let failed = |reason: &str| {
             let (container, network) = (target.container, text("name"));
             format!(
-                "the plug-in '{kind}' cannot {task} container {container}, \
-                 network '{network}': {reason}"
+                "the plugin '{kind}' cannot {task} container {container}, network '{network}': \
+                 {reason}"
             )
         };
         let program = self.find(kind).map_err(|error| failed(&error))?;
@@ -84,7 +84,7 @@ impl Plugins<'_> {
         }
     }
 
-    /// The versions of the interface that a plug-in supports. `None` if it does not answer.
+    /// The versions of the interface that a plugin supports. `None` if it does not answer.
     pub fn versions(&self, kind: &str) -> Option<Vec<String>> {
         let mut command = Command::new(self.find(kind).ok()?);
         command
@@ -101,17 +101,20 @@ impl Plugins<'_> {
         serde_json::from_value(answer.get("supportedVersions")?.clone()).ok()
     }
 
-    /// The program of a plug-in.
+    /// The program of a plugin.
     ///
     /// # Errors
     /// When it is not installed.
     pub fn find(&self, kind: &str) -> Result<PathBuf, String> {
-        let candidates = self.folders.iter().map(|folder| folder.join(kind));
+        let candidates = self
+            .directories
+            .iter()
+            .map(|directory| directory.join(kind));
         let found = candidates.into_iter().find(|path| path.is_file());
         found.ok_or_else(|| {
-            let folders: Vec<_> = self.folders.iter().map(|path| path.display()).collect();
+            let directories: Vec<_> = self.directories.iter().map(|path| path.display()).collect();
             format!(
-                "the plug-in '{kind}' is not in {folders:?}: install the CNI plug-ins \
+                "the plugin '{kind}' is not in {directories:?}: install the CNI plugins \
                  (containernetworking-plugins), or set --network_cni_plugins_dir"
             )
         })
@@ -123,7 +126,7 @@ impl Plugins<'_> {
             Action::Delete => "DEL",
             Action::Check => "CHECK",
         };
-        let folders = env::join_paths(self.folders).unwrap_or_default();
+        let directories = env::join_paths(self.directories).unwrap_or_default();
         let namespace = target.namespace.unwrap_or(Path::new(""));
         let mut command = Command::new(program);
         command
@@ -133,13 +136,13 @@ impl Plugins<'_> {
             .env("CNI_CONTAINERID", target.container)
             .env("CNI_NETNS", namespace)
             .env("CNI_IFNAME", target.interface)
-            .env("CNI_PATH", folders)
+            .env("CNI_PATH", directories)
             .current_dir("/");
         command
     }
 }
 
-/// The folders with programs, for the variable `PATH`.
+/// The directories with programs, for the variable `PATH`.
 pub fn search_path() -> String {
     match env::var("PATH") {
         Ok(own) if !own.is_empty() => format!("{own}:{PATH}"),

@@ -27,7 +27,7 @@ impl Record {
         }
     }
 
-    /// Replaces the file as a whole. It survives a power cut, because plug-ins reserve addresses on
+    /// Replaces the file as a whole. It survives a power cut, because plugins reserve addresses on
     /// disk that must be released after it.
     ///
     /// # Errors

@@ -19,10 +19,10 @@ const REQUEST: u16 = 1;
 const TCP: u8 = 6;
 const LISTENING: u8 = 10;
 
-/// The attribute with the id of the control group.
+/// The attribute with the id of the cgroup.
 const CGROUP_ID: u16 = 21;
 
-/// The id of the topmost control group.
+/// The id of the topmost cgroup.
 const TOP_GROUP: u64 = 1;
 
 /// A client's socket.
@@ -32,8 +32,8 @@ pub struct ClientSocket {
     pub cookie: u64,
     /// The number in `socket:[..]` among the open files of its processes.
     pub inode: u32,
-    /// The control group (version 2) of the process that opened it. `None` for the topmost one,
-    /// which some kernels also report if they do not track groups.
+    /// The cgroup (version 2) of the process that opened it. `None` for the topmost one, which some
+    /// kernels also report if they do not track groups.
     pub cgroup_id: Option<u64>,
 }
 

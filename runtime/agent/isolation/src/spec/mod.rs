@@ -34,10 +34,10 @@ pub struct ContainerSpec {
     /// The file that receives the program's exit status when the container has ended: a decimal
     /// number, the exit code or 128 + signal. It is missing if the supervisor was killed.
     pub status_file: Option<PathBuf>,
-    /// The `cgroup.procs` file of each control group to enter.
+    /// The `cgroup.procs` file of each cgroup to enter.
     pub cgroups: Vec<PathBuf>,
     /// A running container to enter. Its namespaces and file system are used. The program, its
-    /// user, control groups and restrictions are those of this record: repeat the container's.
+    /// user, cgroups and restrictions are those of this record: repeat the container's.
     pub join: Option<Process>,
     /// Which namespaces the container has of its own.
     pub namespaces: Namespaces,

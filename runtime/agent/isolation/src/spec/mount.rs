@@ -6,9 +6,10 @@ use std::path::PathBuf;
 /// A container's own root file system.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Root {
-    /// A folder of the host. With an id map, its files must belong to the mapped ids.
-    Folder {
-        /// The folder.
+    /// A directory of the host. With an id map, its files must belong to the mapped ids.
+    #[serde(rename = "Folder")]
+    Directory {
+        /// The directory.
         path: PathBuf,
         /// Whether the program can change nothing outside of its mounts.
         read_only: bool,
@@ -16,11 +17,11 @@ pub enum Root {
     /// Layers of an image, with a private one for what the container writes. With an id map, the
     /// files of the layers must belong to the ids within the container.
     Overlay {
-        /// Folders, the lowest layer first.
+        /// Directories, the lowest layer first.
         layers: Vec<PathBuf>,
-        /// An empty folder for what the container writes. It becomes readable for the container.
+        /// An empty directory for what the container writes. It becomes readable for the container.
         upper: PathBuf,
-        /// Another empty folder, in the same file system as `upper`, for overlayfs itself.
+        /// Another empty directory, in the same file system as `upper`, for overlayfs itself.
         work: PathBuf,
         /// Whether the program can change nothing outside of its mounts.
         read_only: bool,
@@ -30,7 +31,7 @@ pub enum Root {
 impl Root {
     pub(crate) fn is_read_only(&self) -> bool {
         match self {
-            Root::Folder { read_only, .. } | Root::Overlay { read_only, .. } => *read_only,
+            Root::Directory { read_only, .. } | Root::Overlay { read_only, .. } => *read_only,
         }
     }
 }
@@ -40,9 +41,9 @@ impl Root {
 /// only. Otherwise they must exist. Nothing can be mounted over `/proc` or files in it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Mount {
-    /// A file or folder of the host.
+    /// A file or directory of the host.
     Bind(Bind),
-    /// An empty folder in memory.
+    /// An empty directory in memory.
     Tmpfs(Tmpfs),
     /// A file that exists only in memory.
     Secret(Secret),
@@ -53,25 +54,26 @@ pub enum Mount {
         /// What is in the file.
         text: String,
     },
-    /// A folder that hides the one of the host. Only root can write to it. With such a mount, the
-    /// program's working directory must have no links in its path.
+    /// A directory that hides the one of the host. Only root can write to it. With such a mount,
+    /// the program's working directory must have no links in its path.
     Cover {
         /// The absolute path in the container.
         target: PathBuf,
-        /// Empty folders in it, relative to `target`, as mount points for what stays visible.
-        folders: Vec<PathBuf>,
+        /// Empty directories in it, relative to `target`, as mount points for what stays visible.
+        #[serde(rename = "folders")]
+        directories: Vec<PathBuf>,
     },
 }
 
-/// A file or folder of the host in a container.
+/// A file or directory of the host in a container.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Bind {
     /// Its path on the host.
     pub source: PathBuf,
-    /// A folder of the host that `source` is relative to, and that links in `source` cannot leave.
-    /// Needed if other users can change the folders on the way to the source.
+    /// A directory of the host that `source` is relative to, and that links in `source` cannot
+    /// leave. Needed if other users can change the directories on the way to the source.
     pub within: Option<PathBuf>,
-    /// Whether links in `source` are refused, also those that stay `within` the folder.
+    /// Whether links in `source` are refused, also those that stay `within` the directory.
     pub refuses_links: bool,
     /// The absolute path in the container.
     pub target: PathBuf,
@@ -82,20 +84,20 @@ pub struct Bind {
     pub read_only: bool,
     /// Whether it includes what is mounted below it on the host.
     pub recursive: bool,
-    /// Whether the program's user becomes the owner of the folder and all that is in it. If the
-    /// user owns the folder already, its contents stay as they are. Otherwise a folder with
+    /// Whether the program's user becomes the owner of the directory and all that is in it. If the
+    /// user owns the directory already, its contents stay as they are. Otherwise a directory with
     /// millions of files takes a minute or more.
     pub owned: bool,
 }
 
-/// An empty folder in memory.
+/// An empty directory in memory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Tmpfs {
     /// The absolute path in the container.
     pub target: PathBuf,
     /// How much it can hold.
     pub bytes: u64,
-    /// The permissions of the folder.
+    /// The permissions of the directory.
     pub mode: u32,
 }
 

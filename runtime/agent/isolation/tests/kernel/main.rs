@@ -1,4 +1,4 @@
-//! Control groups and networks, with the real kernel.
+//! Cgroups and networks, with the real kernel.
 
 mod cgroup;
 mod network;

@@ -61,8 +61,11 @@ fn a_program_that_cannot_be_started_is_reported() {
 #[test]
 fn the_program_ends_by_signals_and_its_status_is_stored() {
     for mut spec in both("trap 'echo bye; exit 3' TERM; echo up; while :; do sleep 0.01; done") {
-        let folder = tempfile::tempdir().unwrap();
-        let (pid_file, status_file) = (folder.path().join("pid"), folder.path().join("status"));
+        let directory = tempfile::tempdir().unwrap();
+        let (pid_file, status_file) = (
+            directory.path().join("pid"),
+            directory.path().join("status"),
+        );
         let fields = serde_json::json!({"sandbox": "/somewhere"});
         fs::write(&pid_file, "").unwrap();
         spec.pid_file = Some(PidFile::new(pid_file.clone(), &fields).unwrap());
@@ -84,9 +87,9 @@ fn the_program_ends_by_signals_and_its_status_is_stored() {
 
 #[test]
 fn a_supervisor_that_has_claimed_its_container_outlives_the_agent() {
-    let folder = tempfile::tempdir().unwrap();
-    let [pid_file, first, second] = ["pid", "1", "2"].map(|name| folder.path().join(name));
-    // The supervisor waits at each of these pipes as if it were a slow control group.
+    let directory = tempfile::tempdir().unwrap();
+    let [pid_file, first, second] = ["pid", "1", "2"].map(|name| directory.path().join(name));
+    // The supervisor waits at each of these pipes as if it were a slow cgroup.
     for pipe in [&first, &second] {
         nix::unistd::mkfifo(pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
     }
@@ -110,8 +113,8 @@ fn a_supervisor_that_has_claimed_its_container_outlives_the_agent() {
 
 #[test]
 fn no_process_outlives_a_container_without_namespaces() {
-    let folder = tempfile::tempdir().unwrap();
-    let pid_file = folder.path().join("pid");
+    let directory = tempfile::tempdir().unwrap();
+    let pid_file = directory.path().join("pid");
     fs::write(&pid_file, "").unwrap();
     let mut spec = shell("env -i setsid sleep 1000 >/dev/null 2>&1 & echo $!");
     spec.pid_file = Some(PidFile::new(pid_file, &serde_json::json!({})).unwrap());
@@ -221,7 +224,7 @@ fn control_groups_are_entered_first() {
         .lines()
         .find_map(|line| line.strip_prefix("cgroup2 "));
     let Some(parent) = unified.and_then(|rest| rest.split(' ').next()) else {
-        return tepui_check::skip("needs control groups of version 2");
+        return tepui_check::skip("needs cgroups of version 2");
     };
     let parent = std::path::Path::new(parent);
     let group = parent.join(format!("tepui-test-{}", std::process::id()));
@@ -229,10 +232,7 @@ fn control_groups_are_entered_first() {
         return;
     }
     if fs::create_dir(&group).is_err() {
-        tepui_check::skip(format!(
-            "cannot create a control group in {}",
-            parent.display()
-        ));
+        tepui_check::skip(format!("cannot create a cgroup in {}", parent.display()));
         return;
     }
     let spec = ContainerSpec {

@@ -17,10 +17,10 @@ fn helper_processes_load_nothing_that_a_task_mounts() {
     if !is_root() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("ld.so.preload"), "/of/the/task.so\n").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("ld.so.preload"), "/of/the/task.so\n").unwrap();
     let found = run(&ContainerSpec {
-        mounts: vec![Mount::Bind(bind(folder.path(), "/etc"))],
+        mounts: vec![Mount::Bind(bind(directory.path(), "/etc"))],
         ..separate("true")
     });
     // Only the program itself looks for the library.
@@ -33,10 +33,10 @@ fn programs_that_enter_a_container_are_loaded_on_the_host() {
     if !is_root() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("ld.so.preload"), "/of/the/task.so\n").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("ld.so.preload"), "/of/the/task.so\n").unwrap();
     let spec = ContainerSpec {
-        mounts: vec![Mount::Bind(bind(folder.path(), "/etc"))],
+        mounts: vec![Mount::Bind(bind(directory.path(), "/etc"))],
         ..separate("echo up; exec sleep 1000")
     };
     let mut container = start(&spec, None);
@@ -57,14 +57,14 @@ fn programs_that_enter_a_container_are_loaded_on_the_host() {
 }
 
 #[test]
-fn the_init_keeps_no_folder_open() {
+fn the_init_keeps_no_directory_open() {
     if !is_root() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let volume = Bind {
         owned: true,
-        ..bind(folder.path(), "/data")
+        ..bind(directory.path(), "/data")
     };
     let image = Image::new();
     let spec = ContainerSpec {
@@ -75,7 +75,7 @@ fn the_init_keeps_no_folder_open() {
     assert_eq!(container.line(), "up");
     let init = first_process(container.supervisor.id()).unwrap().pid;
     for pid in [container.supervisor.id(), init] {
-        until("a folder is open", || {
+        until("a directory is open", || {
             let files = fs::read_dir(format!("/proc/{pid}/fd")).unwrap().flatten();
             let mut kinds = files.map(|file| fs::metadata(file.path()));
             !kinds.any(|kind| kind.is_ok_and(|kind| kind.is_dir()))
@@ -92,11 +92,11 @@ fn a_working_directory_is_in_the_container() {
     }
     let layer = tempfile::tempdir().unwrap();
     symlink("/proc/self/cwd", layer.path().join("link")).unwrap();
-    let image = |folder: &str| {
+    let image = |directory: &str| {
         let mut image = Image::new();
         image.layers.push(layer.path().to_owned());
         let mut spec = image.run("readlink /proc/self/cwd; ls; exit 3");
-        spec.program.working_dir = Some(PathBuf::from(folder));
+        spec.program.working_dir = Some(PathBuf::from(directory));
         (image, spec)
     };
     let (_image, spec) = image("../../../../../../../..");
@@ -125,9 +125,9 @@ fn a_working_directory_is_in_the_container() {
 }
 
 #[test]
-fn an_open_folder_of_the_agent_does_not_reach_programs() {
+fn an_open_directory_of_the_agent_does_not_reach_programs() {
     // It is not marked to be closed when this process starts others.
-    let folder = open("/", OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty()).unwrap();
+    let directory = open("/", OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty()).unwrap();
     let script = "ls /proc/self/fd; [ -e /proc/$$/fd/2 ] && echo up; exec sleep 1000";
     let image = Image::new();
     let mut specs = vec![shell(script)];
@@ -153,7 +153,7 @@ fn an_open_folder_of_the_agent_does_not_reach_programs() {
         container.signal(Signal::TERM);
         container.finish();
     }
-    drop(folder);
+    drop(directory);
 }
 
 #[test]
@@ -161,9 +161,9 @@ fn nothing_takes_the_place_of_proc() {
     if !is_root() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    fs::create_dir(folder.path().join("self")).unwrap();
-    let link = folder.path().join("link");
+    let directory = tempfile::tempdir().unwrap();
+    fs::create_dir(directory.path().join("self")).unwrap();
+    let link = directory.path().join("link");
     symlink("/proc", &link).unwrap();
     let image = Image::new();
     for target in ["/proc", "/proc/self", link.to_str().unwrap()] {
@@ -172,7 +172,7 @@ fn nothing_takes_the_place_of_proc() {
                 continue;
             }
             let spec = ContainerSpec {
-                mounts: vec![Mount::Bind(bind(folder.path(), target))],
+                mounts: vec![Mount::Bind(bind(directory.path(), target))],
                 ..spec
             };
             let error = run(&spec).error.unwrap();
@@ -186,8 +186,8 @@ fn a_volume_does_not_redirect_the_source_of_another() {
     if !is_root() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name);
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
     for name in ["shared/data", "task", "private", "point"] {
         fs::create_dir_all(path(name)).unwrap();
     }
@@ -209,8 +209,11 @@ fn mounts_of_a_container_do_not_appear_on_the_host() {
     if !is_root() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let (source, point) = (folder.path().join("source"), folder.path().join("point"));
+    let directory = tempfile::tempdir().unwrap();
+    let (source, point) = (
+        directory.path().join("source"),
+        directory.path().join("point"),
+    );
     for path in [source.join("a"), source.join("b"), point.clone()] {
         fs::create_dir_all(path).unwrap();
     }
@@ -231,7 +234,7 @@ fn mounts_of_a_container_do_not_appear_on_the_host() {
     let count = mounts.matches(source).count();
     mount(&["umount", "-R", source]);
     assert_eq!(found.code, 0, "{found:?}");
-    // The folder was bound to itself, so its only line has the path twice.
+    // The directory was bound to itself, so its only line has the path twice.
     assert_eq!(count, 2, "{mounts}");
 }
 
@@ -261,8 +264,8 @@ fn the_helper_is_protected_wherever_its_file_is() {
         return;
     }
     // The kernel does not accept this name as a layer.
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("a:b");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("a:b");
     fs::create_dir(&path).unwrap();
     let path = path.join("helper");
     fs::copy(env!("CARGO_BIN_EXE_tepui-container"), &path).unwrap();

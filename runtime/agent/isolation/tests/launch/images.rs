@@ -123,7 +123,7 @@ fn links_in_an_image_do_not_lead_out() {
     if !is_root() {
         return;
     }
-    // The container would read the process files of another folder.
+    // The container would read the process files of another directory.
     let layer = tempfile::tempdir().unwrap();
     fs::set_permissions(layer.path(), fs::Permissions::from_mode(0o755)).unwrap();
     symlink("/tmp", layer.path().join("proc")).unwrap();
@@ -139,10 +139,10 @@ fn any_number_of_layers_is_stacked_in_order() {
     if !is_root() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut image = Image::new();
     for number in 0..COUNT {
-        let layer = folder
+        let layer = directory
             .path()
             .join(format!("{}{number}", "long-name-".repeat(12)));
         fs::create_dir(&layer).unwrap();
@@ -155,7 +155,7 @@ fn any_number_of_layers_is_stacked_in_order() {
 }
 
 #[test]
-fn a_root_file_system_can_be_read_only_or_a_folder() {
+fn a_root_file_system_can_be_read_only_or_a_directory() {
     if !is_root() {
         return;
     }
@@ -167,7 +167,7 @@ fn a_root_file_system_can_be_read_only_or_a_folder() {
     }
     assert_eq!(output(&spec), "read-only\n/made/for/it\n");
     let spec = ContainerSpec {
-        root: Some(Root::Folder {
+        root: Some(Root::Directory {
             path: image.layers[0].clone(),
             read_only: true,
         }),

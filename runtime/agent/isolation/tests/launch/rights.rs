@@ -198,8 +198,8 @@ fn program_with_32_bits(call: u32, argument: u32) -> Vec<u8> {
 #[test]
 fn programs_with_32_bits_run_under_the_same_rules() {
     use std::os::unix::fs::PermissionsExt;
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("program");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("program");
     let code = |seccomp: Option<Seccomp>, call, argument| {
         // Another test's child may still hold a file that this process has written.
         std::fs::write(
@@ -308,7 +308,7 @@ fn namespaces_are_separate_only_if_the_record_says_so() {
         namespaces,
         ..shell(script)
     };
-    // Shared memory is also a folder, `/dev/shm`.
+    // Shared memory is also a directory, `/dev/shm`.
     assert_eq!(different(&spec), "ipc mnt");
 }
 

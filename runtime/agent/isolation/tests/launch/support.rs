@@ -67,7 +67,7 @@ pub fn separate(script: &str) -> ContainerSpec {
     }
 }
 
-/// A folder or file of the host in a container.
+/// A directory or file of the host in a container.
 pub fn bind(source: &Path, target: &str) -> Bind {
     Bind {
         source: source.to_owned(),
@@ -76,9 +76,9 @@ pub fn bind(source: &Path, target: &str) -> Bind {
     }
 }
 
-/// The folders of a container with an image.
+/// The directories of a container with an image.
 pub struct Image {
-    pub folder: TempDir,
+    pub directory: TempDir,
     pub layers: Vec<PathBuf>,
     /// Keeps the lowest layer.
     _base: Arc<TempDir>,
@@ -86,20 +86,20 @@ pub struct Image {
 
 impl Image {
     pub fn new() -> Image {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         for name in ["upper", "work"] {
-            fs::create_dir(folder.path().join(name)).unwrap();
+            fs::create_dir(directory.path().join(name)).unwrap();
         }
         let base = base_layer();
         Image {
-            folder,
+            directory,
             layers: vec![base.path().to_owned()],
             _base: base,
         }
     }
 
     pub fn upper(&self) -> PathBuf {
-        self.folder.path().join("upper")
+        self.directory.path().join("upper")
     }
 
     /// A container with this image, and with ids of its own.
@@ -108,7 +108,7 @@ impl Image {
             root: Some(Root::Overlay {
                 layers: self.layers.clone(),
                 upper: self.upper(),
-                work: self.folder.path().join("work"),
+                work: self.directory.path().join("work"),
                 read_only: false,
             }),
             id_map: Some(IDS),
@@ -126,8 +126,8 @@ fn base_layer() -> Arc<TempDir> {
     if let Some(made) = layer.upgrade() {
         return made;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path();
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path();
     for name in ["etc", "tmp", "bin", "root"] {
         fs::create_dir(root.join(name)).unwrap();
     }
@@ -138,14 +138,14 @@ fn base_layer() -> Arc<TempDir> {
     for program in PROGRAMS.split(' ') {
         copy_program(program, root);
     }
-    let made = Arc::new(folder);
+    let made = Arc::new(directory);
     *layer = Arc::downgrade(&made);
     made
 }
 
 /// Copies a program with its libraries.
 fn copy_program(name: &str, root: &Path) {
-    let path = ["/usr/bin", "/bin"].map(|folder| Path::new(folder).join(name));
+    let path = ["/usr/bin", "/bin"].map(|directory| Path::new(directory).join(name));
     let path = path.iter().find(|path| path.exists()).unwrap();
     fs::copy(path, root.join("bin").join(name)).unwrap();
     let libraries = Command::new("ldd").arg(path).output().unwrap().stdout;

@@ -92,13 +92,13 @@ fn a_terminal_can_be_fetched_again_after_the_agents_restart() {
     if !is_root() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let image = Image::new();
     let fields = serde_json::json!({});
-    std::fs::write(folder.path().join("pid"), "").unwrap();
+    std::fs::write(directory.path().join("pid"), "").unwrap();
     let spec = ContainerSpec {
         terminal: Some(SIZE),
-        pid_file: Some(PidFile::new(folder.path().join("pid"), &fields).unwrap()),
+        pid_file: Some(PidFile::new(directory.path().join("pid"), &fields).unwrap()),
         ..image.run("read line; echo got $line; exec sleep 1000")
     };
     let mut running = start(&spec, None);

@@ -12,20 +12,20 @@ fn with(mounts: Vec<Mount>, spec: ContainerSpec) -> ContainerSpec {
 }
 
 #[test]
-fn files_and_folders_of_the_host_are_shared() {
+fn files_and_directories_of_the_host_are_shared() {
     if !is_root() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("file");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("file");
     fs::write(&file, "from the host\n").unwrap();
     let read_only = Bind {
         read_only: true,
-        ..bind(folder.path(), "/data/read only")
+        ..bind(directory.path(), "/data/read only")
     };
     let owned = Bind {
         owned: true,
-        ..bind(folder.path(), "/mnt/mesos/sandbox")
+        ..bind(directory.path(), "/mnt/mesos/sandbox")
     };
     let mounts = vec![
         Mount::Bind(bind(&file, "/etc/some/file")),
@@ -44,7 +44,7 @@ fn files_and_folders_of_the_host_are_shared() {
     assert_eq!(found, "from the host\nfrom the host\nprotected\n");
     assert_eq!(fs::read_to_string(&file).unwrap(), "changed\n");
     assert_eq!(
-        fs::metadata(folder.path().join("new")).unwrap().uid(),
+        fs::metadata(directory.path().join("new")).unwrap().uid(),
         IDS.first + 33
     );
 }
@@ -54,8 +54,8 @@ fn a_read_only_volume_includes_the_mounts_below_it() {
     if !is_root() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let inner = folder.path().join("a b");
+    let directory = tempfile::tempdir().unwrap();
+    let inner = directory.path().join("a b");
     fs::create_dir(&inner).unwrap();
     let mount = |arguments: &[&str]| {
         let done = Command::new(arguments[0])
@@ -69,7 +69,7 @@ fn a_read_only_volume_includes_the_mounts_below_it() {
     let volume = Bind {
         read_only: true,
         recursive: true,
-        ..bind(folder.path(), "/data")
+        ..bind(directory.path(), "/data")
     };
     let script = "cat '/data/a b/file'; touch '/data/a b/new' 2>/dev/null || echo protected";
     let image = Image::new();
@@ -83,10 +83,10 @@ fn links_do_not_lead_to_other_files_of_the_host() {
     if !is_root() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let sandbox = folder.path().join("sandbox");
+    let directory = tempfile::tempdir().unwrap();
+    let sandbox = directory.path().join("sandbox");
     fs::create_dir(&sandbox).unwrap();
-    fs::write(folder.path().join("secret"), "").unwrap();
+    fs::write(directory.path().join("secret"), "").unwrap();
     symlink("../secret", sandbox.join("data")).unwrap();
     let volume = Bind {
         within: Some(sandbox),
@@ -99,11 +99,11 @@ fn links_do_not_lead_to_other_files_of_the_host() {
     assert!(error.contains("cannot open data: No such file"), "{error}");
     // A link in the image leads to a place within the container.
     let layer = tempfile::tempdir().unwrap();
-    symlink(folder.path(), layer.path().join("link")).unwrap();
+    symlink(directory.path(), layer.path().join("link")).unwrap();
     let mut image = Image::new();
     image.layers.push(layer.path().to_owned());
     let volume = Mount::Bind(bind(Path::new("/etc"), "/link/inner"));
-    let script = format!("ls {}", folder.path().display());
+    let script = format!("ls {}", directory.path().display());
     assert_eq!(output(&with(vec![volume], image.run(&script))), "inner\n");
 }
 
@@ -147,11 +147,11 @@ fn secrets_are_only_in_memory() {
 }
 
 #[test]
-fn folders_in_memory_have_a_size() {
+fn directories_in_memory_have_a_size() {
     if !is_root() {
         return;
     }
-    let folder = Tmpfs {
+    let directory = Tmpfs {
         target: "/cache".into(),
         bytes: 64 << 10,
         mode: 0o1777,
@@ -163,7 +163,7 @@ fn folders_in_memory_have_a_size() {
         ..image.run(script)
     };
     assert_eq!(
-        output(&with(vec![Mount::Tmpfs(folder)], spec)),
+        output(&with(vec![Mount::Tmpfs(directory)], spec)),
         "1777\n16 4096\n256 4096\n"
     );
     let private = ContainerSpec {
@@ -189,8 +189,8 @@ fn mount_points_are_not_created_in_volumes() {
     if !is_root() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let shared = || Mount::Bind(bind(folder.path(), "/data"));
+    let directory = tempfile::tempdir().unwrap();
+    let shared = || Mount::Bind(bind(directory.path(), "/data"));
     let inner = || Mount::Bind(bind(Path::new("/etc"), "/data/new/inner"));
     let image = Image::new();
     let error = run(&with(vec![shared(), inner()], image.run("true")));
@@ -208,11 +208,11 @@ fn mount_points_are_not_created_in_volumes() {
             .unwrap()
             .contains("cannot create /data/new")
     );
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+    assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
     // A sandbox belongs to its container.
     let sandbox = Bind {
         owned: true,
-        ..bind(folder.path(), "/data")
+        ..bind(directory.path(), "/data")
     };
     let spec = with(vec![Mount::Bind(sandbox), inner()], image.run("ls /data"));
     assert_eq!(output(&spec), "new\n");
@@ -224,15 +224,15 @@ fn a_volume_is_given_to_its_user_once() {
         return;
     }
     const DEPTH: usize = 400;
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("file");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("file");
     fs::write(&file, "").unwrap();
     let deep: PathBuf = std::iter::repeat_n("d", DEPTH).collect();
-    fs::create_dir_all(folder.path().join(deep)).unwrap();
+    fs::create_dir_all(directory.path().join(deep)).unwrap();
     let run = || {
         let volume = Bind {
             owned: true,
-            ..bind(folder.path(), "/data")
+            ..bind(directory.path(), "/data")
         };
         let image = Image::new();
         output(&with(

@@ -12,7 +12,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use tepui_docker::Engine;
 use tepui_isolation::cgroup::{Controller, Groups};
-use tepui_isolation::launch::{Part, Support, nearest_folder};
+use tepui_isolation::launch::{Part, Support, nearest_directory};
 use tepui_isolation::network::host_name_servers;
 use tepui_isolation::spec::kernel;
 
@@ -21,7 +21,7 @@ const KERNEL_MIN: (u32, u32) = (5, 14);
 /// The kernel's numbers for tmpfs and ramfs.
 const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
 
-/// The plug-ins of the network `bridge`.
+/// The plugins of the network `bridge`.
 const PLUGINS: [&str; 4] = ["bridge", "host-local", "portmap", "firewall"];
 
 /// Where Debian, Red Hat, SUSE and Alpine keep the certificate authorities.
@@ -82,19 +82,19 @@ pub(super) fn kernel() -> Result<(), String> {
 }
 
 pub(super) fn work_dir(survey: &Survey<'_>) -> Result<(), String> {
-    let folder = nearest_folder(&survey.flags.work_dir);
-    let path = folder.display();
+    let directory = nearest_directory(&survey.flags.work_dir);
+    let path = directory.display();
     let failed = |error| format!("cannot examine {path}: {error}");
-    let options = statvfs(&folder).map_err(failed)?.f_flag;
+    let options = statvfs(&directory).map_err(failed)?.f_flag;
     let lacks = |option| !options.contains(option);
     let (read_only, noexec) = (StatVfsMountFlags::RDONLY, StatVfsMountFlags::NOEXEC);
     require(lacks(read_only), format!("{path} is read-only"))?;
     require(lacks(noexec), format!("{path} is mounted with noexec"))?;
-    let kind = u32::try_from(statfs(&folder).map_err(failed)?.f_type);
+    let kind = u32::try_from(statfs(&directory).map_err(failed)?.f_type);
     let is_in_memory = kind.is_ok_and(|kind| IN_MEMORY.contains(&kind));
     require(!is_in_memory, format!("{path} is in memory"))?;
     // The agent opens the work directory itself. Without root, all tasks have its own user.
-    let around = folder.ancestors();
+    let around = directory.ancestors();
     let mut around = around.skip(usize::from(survey.flags.work_dir.is_dir()));
     let is_closed = |path: &&Path| fs::metadata(path).is_ok_and(|found| found.mode() & 1 == 0);
     match around.find(is_closed).filter(|_| geteuid().is_root()) {
@@ -103,9 +103,13 @@ pub(super) fn work_dir(survey: &Survey<'_>) -> Result<(), String> {
     }
 }
 
-/// Checks that each of the files is in one of the folders.
-fn find_all(names: &[&str], folders: &[PathBuf]) -> Result<(), String> {
-    let is_missing = |name: &&str| !folders.iter().any(|folder| folder.join(name).is_file());
+/// Checks that each of the files is in one of the directories.
+fn find_all(names: &[&str], directories: &[PathBuf]) -> Result<(), String> {
+    let is_missing = |name: &&str| {
+        !directories
+            .iter()
+            .any(|directory| directory.join(name).is_file())
+    };
     let missing: Vec<&str> = names.iter().copied().filter(is_missing).collect();
     require(missing.is_empty(), format!("no {}", missing.join(", ")))
 }
@@ -114,14 +118,14 @@ pub(super) fn programs(names: &[&str]) -> Result<(), String> {
     let path = env::var_os("PATH").unwrap_or_default();
     // A service has these in its path, also if the user who checks does not.
     let of_services = ["/usr/sbin", "/sbin"].map(PathBuf::from);
-    let folders: Vec<PathBuf> = env::split_paths(&path).chain(of_services).collect();
-    find_all(names, &folders)
+    let directories: Vec<PathBuf> = env::split_paths(&path).chain(of_services).collect();
+    find_all(names, &directories)
 }
 
 pub(super) fn networks(survey: &Survey<'_>) -> Result<(), String> {
     survey.all_of(&[Part::Networks, Part::HostNames])?;
-    let folders = &survey.flags.containers.plugins_dirs();
-    find_all(&PLUGINS, folders).map_err(|why| why + " in --network_cni_plugins_dir")?;
+    let directories = &survey.flags.containers.plugins_dirs();
+    find_all(&PLUGINS, directories).map_err(|why| why + " in --network_cni_plugins_dir")?;
     programs(&["iptables"])
 }
 

@@ -16,7 +16,7 @@ use tepui_node::cli::{Failure, process};
 /// Flags of `tepui doctor`.
 #[derive(Clone, Debug, Args)]
 pub struct Flags {
-    /// The agent's folder. It need not exist yet.
+    /// The agent's directory. It need not exist yet.
     #[arg(
         long = "work_dir",
         env = "TEPUI_WORK_DIR",

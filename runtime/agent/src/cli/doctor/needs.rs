@@ -46,7 +46,8 @@ pub(super) const NEEDS: [Need; 21] = [
         what: "`--work_dir` on a disk without `noexec`, where all users can reach it",
         lost: "tasks cannot open or run their files. In memory, a reboot deletes persistent \
                volumes",
-        cure: "choose another folder, remount the disk, or `chmod o+x` the folders around it",
+        cure: "choose another directory, remount the disk, or `chmod o+x` the directories \
+                 around it",
         check: checks::work_dir,
     },
     Need {
@@ -134,7 +135,7 @@ pub(super) const NEEDS: [Need; 21] = [
     Need {
         name: "networks",
         is_optional: true,
-        what: "CNI plug-ins and `iptables`",
+        what: "CNI plugins and `iptables`",
         lost: "networks of containers, and `--publish`",
         cure: "install `containernetworking-plugins` and `iptables`",
         check: checks::networks,

@@ -1,4 +1,4 @@
-//! Files that are deleted but still open. They need space, although no folder lists them.
+//! Files that are deleted but still open. They need space, although no directory lists them.
 
 use rustix::fs::{AtFlags, CWD, FileType, Statx, StatxFlags, statx};
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 /// The most open files of one container that are looked at.
 const FILES_MAX: usize = 1_000_000;
 
-/// The processes whose deleted files count for a folder.
+/// The processes whose deleted files count for a directory.
 #[derive(Clone, Debug, Default)]
 pub(in crate::container) struct Holders {
     /// These processes and all their descendants.
@@ -17,8 +17,8 @@ pub(in crate::container) struct Holders {
     pub(in crate::container) with_images: bool,
 }
 
-/// How many blocks the deleted files of a folder have that the processes keep open.
-pub(super) fn blocks_in(folder: &Path, holders: &Holders) -> u64 {
+/// How many blocks the deleted files of a directory have that the processes keep open.
+pub(super) fn blocks_in(directory: &Path, holders: &Holders) -> u64 {
     let pids = with_descendants(&holders.roots);
     let open = pids.iter().flat_map(|pid| {
         let entries = entries_of(format!("/proc/{pid}/fd"));
@@ -34,7 +34,7 @@ pub(super) fn blocks_in(folder: &Path, holders: &Holders) -> u64 {
     }
     let own = Mounts::of("self");
     let place = |path: &Path| own.place(stat(path)?.stx_mnt_id, &path.canonicalize().ok()?);
-    let (Some(folder), Some(host)) = (place(folder), place(Path::new("/"))) else {
+    let (Some(directory), Some(host)) = (place(directory), place(Path::new("/"))) else {
         return 0;
     };
     let (mut tables, mut counted) = (BTreeMap::new(), BTreeSet::new());
@@ -43,7 +43,7 @@ pub(super) fn blocks_in(folder: &Path, holders: &Holders) -> u64 {
         // The agent has opened the files for the output, in its own mounts.
         let found = theirs.place(file.stx_mnt_id, &path);
         let found = found.or_else(|| own.place(file.stx_mnt_id, &path))?;
-        let is_inside = found.device == folder.device && found.path.starts_with(&folder.path);
+        let is_inside = found.device == directory.device && found.path.starts_with(&directory.path);
         let is_in_image = found.is_on_root && found.device != host.device;
         let counts = is_inside || holders.with_images && is_in_image;
         (counts && counted.insert((found.device, file.stx_ino))).then_some(file.stx_blocks)
@@ -65,9 +65,11 @@ pub(in crate::container) fn with_descendants(roots: &[u32]) -> BTreeSet<u32> {
     found
 }
 
-/// The entries of a folder. The list is empty if it is missing, as that of an ended process is.
-pub(in crate::container) fn entries_of(folder: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+/// The entries of a directory. The list is empty if it is missing, as that of an ended process is.
+pub(in crate::container) fn entries_of(
+    directory: impl AsRef<Path>,
+) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.map(|entry| entry.path())
 }
 
@@ -97,7 +99,7 @@ struct Place {
     is_on_root: bool,
 }
 
-/// The table of mounts of a process: the device, the mounted folder and the mount point, by id.
+/// The table of mounts of a process: the device, the mounted directory and the mount point, by id.
 struct Mounts(BTreeMap<u64, [String; 3]>);
 
 impl Mounts {
@@ -133,19 +135,19 @@ mod tests {
     use std::io::Write;
 
     #[test]
-    fn a_deleted_file_counts_once_and_only_for_its_folder() {
-        let [folder, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    fn a_deleted_file_counts_once_and_only_for_its_directory() {
+        let [directory, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let holders = Holders {
             roots: vec![std::process::id()],
             with_images: false,
         };
-        let path = folder.path().join("file");
+        let path = directory.path().join("file");
         let mut file = fs::File::create(&path).unwrap();
         file.write_all(&vec![1; 1 << 20]).unwrap();
         let _again = file.try_clone().unwrap();
-        assert_eq!(blocks_in(folder.path(), &holders), 0);
+        assert_eq!(blocks_in(directory.path(), &holders), 0);
         fs::remove_file(path).unwrap();
-        assert!((2048..4096).contains(&blocks_in(folder.path(), &holders)));
+        assert!((2048..4096).contains(&blocks_in(directory.path(), &holders)));
         assert_eq!(blocks_in(other.path(), &holders), 0);
     }
 

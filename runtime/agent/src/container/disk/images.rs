@@ -37,7 +37,7 @@ impl ImageCollector {
         }
         self.checked = Some(Instant::now());
         // The images may be on a disk of their own.
-        let space = match Space::measure(self.images.folder()) {
+        let space = match Space::measure(self.images.directory()) {
             Ok(space) => space,
             Err(error) => {
                 tracing::warn!(%error, "cannot measure the disk with the images");
@@ -54,15 +54,15 @@ impl ImageCollector {
         });
     }
 
-    /// Frees so many bytes, if the images are on the disk of `folder`.
-    pub(super) fn free(&mut self, folder: &Path, bytes: u64) {
-        if is_same_disk(self.images.folder(), folder) {
+    /// Frees so many bytes, if the images are on the disk of `directory`.
+    pub(super) fn free(&mut self, directory: &Path, bytes: u64) {
+        if is_same_disk(self.images.directory(), directory) {
             report(self.images.free(&self.kept, bytes));
         }
     }
 }
 
-/// Whether space that one folder frees is useful for the other.
+/// Whether space that one directory frees is useful for the other.
 pub(super) fn is_same_disk(one: &Path, other: &Path) -> bool {
     let disk = |path: &Path| path.metadata().map(|found| found.dev()).ok();
     disk(one).is_some_and(|found| Some(found) == disk(other))

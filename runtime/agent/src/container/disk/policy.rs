@@ -45,11 +45,11 @@ impl Policy {
             .mul_f64((1.0 - self.headroom - used).clamp(0.0, 1.0))
     }
 
-    /// How many bytes must stay free on the disk with this folder.
+    /// How many bytes must stay free on the disk with this directory.
     #[must_use]
-    pub fn margin_on(&self, folder: &Path) -> u64 {
+    pub fn margin_on(&self, directory: &Path) -> u64 {
         let unmeasured = self.margin_bytes.unwrap_or(MARGIN_BYTES_MAX);
-        Space::measure(folder).map_or(unmeasured, |space| self.margin(&space))
+        Space::measure(directory).map_or(unmeasured, |space| self.margin(&space))
     }
 
     pub(super) fn margin(&self, space: &Space) -> u64 {

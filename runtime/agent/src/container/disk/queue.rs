@@ -1,7 +1,7 @@
 //! Sandboxes of containers that are over, oldest first.
 
-use crate::container::folder::{enter_folder, unlock};
-use crate::container::plain_folder::{EXECUTORS, PLAIN};
+use crate::container::directory::{enter_directory, unlock};
+use crate::container::plain_directory::{EXECUTORS, PLAIN};
 use rustix::fs::CWD;
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 /// The most sandboxes in the queue. Once they are deleted, a scan of the disk finds the others.
 const REMEMBERED_MAX: usize = 50_000;
 
-/// The levels of folders between an agent's folder and the sandboxes of its containers.
+/// The levels of directories between an agent's directory and the sandboxes of its containers.
 const LEVELS: [&[&str]; 3] = [&["frameworks"], &[EXECUTORS, PLAIN], &["runs"]];
 
 /// Sandboxes by the time at which their containers ended.
@@ -60,25 +60,25 @@ impl Queue {
         self.scan_from((root.to_owned(), 0), in_use);
     }
 
-    /// Adds the sandboxes of standalone containers, which are in one folder.
-    pub(super) fn scan_standalone(&mut self, folder: &Path) {
-        if folder.exists() {
+    /// Adds the sandboxes of standalone containers, which are in one directory.
+    pub(super) fn scan_standalone(&mut self, directory: &Path) {
+        if directory.exists() {
             // A container can be started in an old sandbox at any time, so whether a sandbox is in
             // use is only checked when it is deleted.
-            self.scan_from((folder.to_owned(), LEVELS.len()), |_| false);
+            self.scan_from((directory.to_owned(), LEVELS.len()), |_| false);
         }
     }
 
     fn scan_from(&mut self, first: (PathBuf, usize), in_use: impl Fn(&str) -> bool) {
         self.complete = true;
         let now = SystemTime::now();
-        let mut folders = vec![first];
-        while let Some((folder, level)) = folders.pop() {
-            let entries = match list(&folder) {
+        let mut directories = vec![first];
+        while let Some((directory, level)) = directories.pop() {
+            let entries = match list(&directory) {
                 Ok(entries) => entries,
                 Err(error) => {
-                    let folder = folder.display();
-                    tracing::error!(%folder, %error, "cannot look for old sandboxes");
+                    let directory = directory.display();
+                    tracing::error!(%directory, %error, "cannot look for old sandboxes");
                     continue;
                 }
             };
@@ -90,7 +90,7 @@ impl Queue {
                 if let Some(names) = LEVELS.get(level) {
                     let below = names.iter().map(|name| entry.path().join(name));
                     let below = below.filter(|below| below.is_dir());
-                    folders.extend(below.map(|below| (below, level + 1)));
+                    directories.extend(below.map(|below| (below, level + 1)));
                 } else if !entry.file_name().to_str().is_some_and(&in_use) {
                     let changed = entry.metadata().and_then(|found| found.modified());
                     // A task may have set any modification time, even one in the future.
@@ -101,12 +101,12 @@ impl Queue {
     }
 }
 
-/// Lists a folder, even if a task has removed its permissions.
-fn list(folder: &Path) -> io::Result<fs::ReadDir> {
-    match fs::read_dir(folder) {
+/// Lists a directory, even if a task has removed its permissions.
+fn list(directory: &Path) -> io::Result<fs::ReadDir> {
+    match fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            unlock(&enter_folder(CWD, folder)?)?;
-            fs::read_dir(folder)
+            unlock(&enter_directory(CWD, directory)?)?;
+            fs::read_dir(directory)
         }
         result => result,
     }
@@ -119,9 +119,9 @@ mod tests {
 
     #[test]
     fn old_sandboxes_of_any_agent_are_found_and_those_in_use_are_not() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let runs = |agent: &str| {
-            folder
+            directory
                 .path()
                 .join(agent)
                 .join("frameworks/f/executors/e/runs")
@@ -138,7 +138,7 @@ mod tests {
 
         let mut queue = Queue::default();
         assert!(queue.needs_scan());
-        queue.scan(folder.path(), |name| name == "busy");
+        queue.scan(directory.path(), |name| name == "busy");
         assert!(!queue.needs_scan());
         assert!(fs::read_dir(runs("S3")).is_ok(), "it can be read again");
         let half_hour = Duration::from_secs(1800);

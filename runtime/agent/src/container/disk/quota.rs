@@ -57,7 +57,7 @@ fn exceeded(disk: &DiskStatistics) -> Option<Termination> {
     let megabytes = |bytes: u64| bytes.div_ceil(1 << 20);
     if used == UNCOUNTED {
         let message = format!(
-            "There are more files or nested folders than can be measured for the quota ({}MB)",
+            "There are more files or nested directories than can be measured for the quota ({}MB)",
             megabytes(limit)
         );
         let disk = ("disk", megabytes(limit) as f64);

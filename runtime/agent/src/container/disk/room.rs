@@ -74,7 +74,7 @@ impl Room {
         // If the sandbox is gone, the fetch fails by itself.
         match size_of(&self.sandbox).unwrap_or(0) {
             UNCOUNTED => Err(format!(
-                "there are more files or nested folders than can be measured for the quota \
+                "there are more files or nested directories than can be measured for the quota \
                  ({megabytes}MB)"
             )),
             used if used > quota => Err(format!(

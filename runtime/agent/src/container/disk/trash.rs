@@ -1,13 +1,13 @@
-//! Deletes folders that tasks filled, whatever they contain.
+//! Deletes directories that tasks filled, whatever they contain.
 //!
-//! A folder is first moved into the trash folder, so that it disappears from all lists at once. If
-//! the agent dies before everything is deleted, it continues after its restart. Inner folders are
-//! moved up into the trash folder too, so that a tree of any depth needs no more than two open
-//! files. Nothing behind a link or a mount is ever touched: links are deleted themselves, and the
-//! kernel refuses to move or delete a mount point. A task that was root may have left mounts, so
-//! they are unmounted first.
+//! A directory is first moved into the trash directory, so that it disappears from all lists at
+//! once. If the agent dies before everything is deleted, it continues after its restart. Inner
+//! directories are moved up into the trash directory too, so that a tree of any depth needs no more
+//! than two open files. Nothing behind a link or a mount is ever touched: links are deleted
+//! themselves, and the kernel refuses to move or delete a mount point. A task that was root may
+//! have left mounts, so they are unmounted first.
 
-use crate::container::folder::{enter_folder, open_folder, path_of, unlock};
+use crate::container::directory::{enter_directory, open_directory, path_of, unlock};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use rustix::fs::{AtFlags, CWD, Dir, Mode, OFlags, openat, renameat, statat, unlinkat};
 use rustix::io::Errno;
@@ -18,10 +18,10 @@ use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-/// The trash folder.
+/// The trash directory.
 #[derive(Debug)]
 pub(in crate::container) struct Trash {
-    folder: OwnedFd,
+    directory: OwnedFd,
     next: u64,
     /// Entries that could not be deleted. They are tried again after a restart.
     stuck: BTreeSet<CString>,
@@ -29,14 +29,14 @@ pub(in crate::container) struct Trash {
 }
 
 impl Trash {
-    /// Opens the folder, which must exist.
+    /// Opens the directory, which must exist.
     pub(in crate::container) fn open(path: &Path) -> io::Result<Trash> {
-        Ok(Trash::of(open_folder(CWD, path)?))
+        Ok(Trash::of(open_directory(CWD, path)?))
     }
 
-    fn of(folder: OwnedFd) -> Trash {
+    fn of(directory: OwnedFd) -> Trash {
         Trash {
-            folder,
+            directory,
             next: 0,
             stuck: BTreeSet::new(),
             // The agent may have ended before the trash was empty.
@@ -48,29 +48,29 @@ impl Trash {
         self.has_work
     }
 
-    /// Moves the folder `doomed` out of the folder `around` into the trash.
+    /// Moves the directory `doomed` out of the directory `around` into the trash.
     pub(in crate::container) fn take(
         &mut self,
         around: &OwnedFd,
         doomed: &OsStr,
     ) -> io::Result<()> {
         let name = self.fresh_name()?;
-        move_into(&self.folder, &name, around, doomed)?;
+        move_into(&self.directory, &name, around, doomed)?;
         self.has_work = true;
         Ok(())
     }
 
-    /// Looks for folders that others have put into the trash with [`discard`].
+    /// Looks for directories that others have put into the trash with [`discard`].
     pub(super) fn look(&mut self) {
         self.has_work |= self.next_entry().is_some();
     }
 
-    /// A name that is not used in the trash folder.
+    /// A name that is not used in the trash directory.
     fn fresh_name(&mut self) -> io::Result<CString> {
         loop {
             let name = CString::new(self.next.to_string())?;
             self.next += 1;
-            match statat(&self.folder, &name, AtFlags::SYMLINK_NOFOLLOW) {
+            match statat(&self.directory, &name, AtFlags::SYMLINK_NOFOLLOW) {
                 Err(Errno::NOENT) => return Ok(name),
                 Err(error) => return Err(error.into()),
                 Ok(_) => {}
@@ -97,7 +97,7 @@ impl Trash {
     }
 
     fn next_entry(&self) -> Option<CString> {
-        let entries = Dir::read_from(&self.folder).ok()?;
+        let entries = Dir::read_from(&self.directory).ok()?;
         let names = entries.filter_map(|entry| Some(entry.ok()?.file_name().to_owned()));
         let mut names = names.filter(|name| !is_itself(name));
         names.find(|name| !self.stuck.contains(name))
@@ -106,22 +106,22 @@ impl Trash {
     /// Deletes one entry, or empties it as far as the budget allows.
     fn delete(&mut self, name: &CStr, budget: &mut usize) -> io::Result<()> {
         *budget = budget.saturating_sub(1);
-        let path = || path_in(&self.folder, name);
-        let remove = |kind| unmounted(path, || unlinkat(&self.folder, name, kind));
+        let path = || path_in(&self.directory, name);
+        let remove = |kind| unmounted(path, || unlinkat(&self.directory, name, kind));
         match remove(AtFlags::REMOVEDIR) {
             Ok(()) | Err(Errno::NOENT) => return Ok(()),
             Err(Errno::NOTDIR) => return Ok(remove(AtFlags::empty())?),
             Err(Errno::NOTEMPTY | Errno::EXIST) => {}
             Err(error) => return Err(error.into()),
         }
-        let folder = open_folder(&self.folder, name).or_else(|_| {
+        let directory = open_directory(&self.directory, name).or_else(|_| {
             // The task may have removed the permissions.
-            unlock(&enter_folder(&self.folder, name)?)?;
-            open_folder(&self.folder, name)
+            unlock(&enter_directory(&self.directory, name)?)?;
+            open_directory(&self.directory, name)
         })?;
         // Go on after a file that cannot be deleted, and return the error at the end.
         let (mut result, mut progress) = (Ok(()), false);
-        for entry in Dir::read_from(&folder)? {
+        for entry in Dir::read_from(&directory)? {
             let entry = entry?;
             let inner = entry.file_name();
             if is_itself(inner) {
@@ -132,7 +132,7 @@ impl Trash {
                 return if progress { Ok(()) } else { result };
             }
             *budget -= 1;
-            match self.delete_within(&folder, inner) {
+            match self.delete_within(&directory, inner) {
                 Ok(()) => progress = true,
                 Err(error) => result = Err(error),
             }
@@ -140,17 +140,17 @@ impl Trash {
         result
     }
 
-    /// Deletes the entry `inner` of a folder, or moves it up if it is a folder itself.
-    fn delete_within(&mut self, folder: &OwnedFd, inner: &CStr) -> io::Result<()> {
-        let path = || path_in(folder, inner);
-        let unlink = || unmounted(path, || unlinkat(folder, inner, AtFlags::empty()));
+    /// Deletes the entry `inner` of a directory, or moves it up if it is a directory itself.
+    fn delete_within(&mut self, directory: &OwnedFd, inner: &CStr) -> io::Result<()> {
+        let path = || path_in(directory, inner);
+        let unlink = || unmounted(path, || unlinkat(directory, inner, AtFlags::empty()));
         match unlink() {
             Ok(()) | Err(Errno::NOENT) => Ok(()),
-            Err(Errno::ISDIR) => self.move_up(folder, inner),
+            Err(Errno::ISDIR) => self.move_up(directory, inner),
             Err(Errno::ACCESS) => {
-                unlock(folder)?;
+                unlock(directory)?;
                 match unlink() {
-                    Err(Errno::ISDIR) => self.move_up(folder, inner),
+                    Err(Errno::ISDIR) => self.move_up(directory, inner),
                     result => Ok(result?),
                 }
             }
@@ -158,13 +158,13 @@ impl Trash {
         }
     }
 
-    fn move_up(&mut self, folder: &OwnedFd, inner: &CStr) -> io::Result<()> {
+    fn move_up(&mut self, directory: &OwnedFd, inner: &CStr) -> io::Result<()> {
         let name = self.fresh_name()?;
-        let path = || path_in(folder, inner);
-        let rename = || unmounted(path, || renameat(folder, inner, &self.folder, &name));
+        let path = || path_in(directory, inner);
+        let rename = || unmounted(path, || renameat(directory, inner, &self.directory, &name));
         match rename() {
             Err(Errno::ACCESS) => {
-                unlock(&enter_folder(folder, inner)?)?;
+                unlock(&enter_directory(directory, inner)?)?;
                 Ok(rename()?)
             }
             result => Ok(result?),
@@ -172,15 +172,15 @@ impl Trash {
     }
 }
 
-/// Moves the folder `doomed` out of the folder `around` into the trash folder at `trash`, where it
-/// is deleted later. Its name must be unique, and not a number.
+/// Moves the directory `doomed` out of the directory `around` into the trash directory at `trash`,
+/// where it is deleted later. Its name must be unique, and not a number.
 pub(in crate::container) fn discard(
     around: &OwnedFd,
     doomed: &OsStr,
     trash: &Path,
 ) -> io::Result<()> {
     let name = CString::new(doomed.as_bytes())?;
-    move_into(&open_folder(CWD, trash)?, &name, around, doomed)
+    move_into(&open_directory(CWD, trash)?, &name, around, doomed)
 }
 
 fn move_into(trash: &OwnedFd, name: &CStr, around: &OwnedFd, doomed: &OsStr) -> io::Result<()> {
@@ -188,9 +188,9 @@ fn move_into(trash: &OwnedFd, name: &CStr, around: &OwnedFd, doomed: &OsStr) -> 
     let rename = || unmounted(path, || renameat(around, doomed, trash, name));
     let mut moved = rename();
     if moved == Err(Errno::ACCESS) {
-        // A folder can only be moved to another parent if its owner may write to it.
+        // A directory can only be moved to another parent if its owner may write to it.
         unlock(around)?;
-        unlock(&enter_folder(around, doomed)?)?;
+        unlock(&enter_directory(around, doomed)?)?;
         moved = rename();
     }
     Ok(moved?)
@@ -216,27 +216,27 @@ fn unmount(path: &Path) -> bool {
     let Ok(mounted) = openat(CWD, path, flags, Mode::empty()) else {
         return false;
     };
-    // Stop mount propagation first. If a task has bind-mounted a shared folder of the host, the
-    // host would otherwise lose what is mounted in that folder.
+    // Stop mount propagation first. If a task has bind-mounted a shared directory of the host, the
+    // host would otherwise lose what is mounted in that directory.
     let alone = MsFlags::MS_SLAVE | MsFlags::MS_REC;
     let none = None::<&str>;
     mount(none, &path_of(&mounted), none, alone, none).is_ok()
         && umount2(path, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW).is_ok()
 }
 
-/// The path of an entry of an open folder.
-fn path_in(folder: &OwnedFd, name: &CStr) -> PathBuf {
-    path_of(folder).join(OsStr::from_bytes(name.to_bytes()))
+/// The path of an entry of an open directory.
+fn path_in(directory: &OwnedFd, name: &CStr) -> PathBuf {
+    path_of(directory).join(OsStr::from_bytes(name.to_bytes()))
 }
 
-/// Deletes the folder `name` in the folder `around`, with all that it contains. Blocks.
+/// Deletes the directory `name` in the directory `around`, with all that it contains. Blocks.
 pub(in crate::container) fn delete_all(around: &OwnedFd, name: &OsStr) -> io::Result<()> {
     // Unmount first: otherwise the files behind the mount would be deleted.
     while unmount(&path_of(around).join(name)) {}
-    let mut opened = open_folder(around, name);
+    let mut opened = open_directory(around, name);
     if matches!(opened, Err(Errno::ACCESS)) {
-        unlock(&enter_folder(around, name)?)?;
-        opened = open_folder(around, name);
+        unlock(&enter_directory(around, name)?)?;
+        opened = open_directory(around, name);
     }
     Trash::of(opened?).empty(usize::MAX);
     Ok(unlinkat(around, name, AtFlags::REMOVEDIR)?)
@@ -254,25 +254,25 @@ mod tests {
     use std::process::Command;
 
     struct Bench {
-        folder: tempfile::TempDir,
+        directory: tempfile::TempDir,
         trash: Trash,
     }
 
     impl Bench {
         fn new() -> Bench {
-            let folder = tempfile::tempdir().unwrap();
-            fs::create_dir(folder.path().join("trash")).unwrap();
-            fs::create_dir(folder.path().join("sandbox")).unwrap();
-            let trash = Trash::open(&folder.path().join("trash")).unwrap();
-            Bench { folder, trash }
+            let directory = tempfile::tempdir().unwrap();
+            fs::create_dir(directory.path().join("trash")).unwrap();
+            fs::create_dir(directory.path().join("sandbox")).unwrap();
+            let trash = Trash::open(&directory.path().join("trash")).unwrap();
+            Bench { directory, trash }
         }
 
         fn around(&self) -> OwnedFd {
-            open_folder(CWD, self.folder.path()).unwrap()
+            open_directory(CWD, self.directory.path()).unwrap()
         }
 
         fn sandbox(&self) -> PathBuf {
-            self.folder.path().join("sandbox")
+            self.directory.path().join("sandbox")
         }
 
         fn delete(&mut self) -> u64 {
@@ -286,7 +286,7 @@ mod tests {
         }
 
         fn left(&self) -> usize {
-            fs::read_dir(self.folder.path().join("trash"))
+            fs::read_dir(self.directory.path().join("trash"))
                 .unwrap()
                 .count()
         }
@@ -295,7 +295,7 @@ mod tests {
     #[test]
     fn links_are_deleted_and_what_they_lead_to_is_not() {
         let mut bench = Bench::new();
-        let kept = bench.folder.path().join("kept");
+        let kept = bench.directory.path().join("kept");
         fs::create_dir(&kept).unwrap();
         fs::write(kept.join("file"), "kept").unwrap();
         symlink(&kept, bench.sandbox().join("folder")).unwrap();
@@ -319,7 +319,7 @@ mod tests {
             return;
         }
         let failed = bench.delete();
-        let left = bench.folder.path().join("trash/0");
+        let left = bench.directory.path().join("trash/0");
         let names = fs::read_dir(&left).unwrap();
         let names: Vec<_> = names.map(|entry| entry.unwrap().file_name()).collect();
         change("-i", &left.join("7"));
@@ -329,7 +329,7 @@ mod tests {
     #[test]
     fn mounts_are_removed_and_what_is_behind_them_is_not() {
         let mut bench = Bench::new();
-        let kept = bench.folder.path().join("kept");
+        let kept = bench.directory.path().join("kept");
         fs::create_dir(&kept).unwrap();
         fs::write(kept.join("file"), "kept").unwrap();
         let inner = bench.sandbox().join("deep/inner");
@@ -363,10 +363,10 @@ mod tests {
 
     /// Mounts are shared by default on hosts with systemd.
     #[test]
-    fn the_host_keeps_what_is_mounted_in_a_folder_that_a_task_mounted() {
+    fn the_host_keeps_what_is_mounted_in_a_directory_that_a_task_mounted() {
         let mut bench = Bench::new();
         let [shared, other, inner] = ["shared", "other", "sandbox/inner"].map(|name| {
-            let path = bench.folder.path().join(name);
+            let path = bench.directory.path().join(name);
             fs::create_dir(&path).unwrap();
             path.display().to_string()
         });
@@ -403,10 +403,10 @@ mod tests {
     fn a_locked_tree_of_any_depth_goes() {
         let mut bench = Bench::new();
         // Deeper than a path can be, and than the number of files that a process may open.
-        let mut folder = open_folder(CWD, bench.sandbox()).unwrap();
+        let mut directory = open_directory(CWD, bench.sandbox()).unwrap();
         for _ in 0..3_000 {
-            rustix::fs::mkdirat(&folder, "d", Mode::RWXU).unwrap();
-            folder = open_folder(&folder, "d").unwrap();
+            rustix::fs::mkdirat(&directory, "d", Mode::RWXU).unwrap();
+            directory = open_directory(&directory, "d").unwrap();
         }
         let locked = bench.sandbox().join("locked");
         fs::create_dir_all(locked.join("inner")).unwrap();

@@ -1,10 +1,10 @@
-//! How much disk space the folders of running containers need.
+//! How much disk space the directories of running containers need.
 //!
-//! To measure a folder takes as long as it takes to list all files in it. So a thread does it in
+//! To measure a directory takes as long as it takes to list all files in it. So a thread does it in
 //! the background, and only while the results are requested.
 
 use super::deleted::{self, Holders};
-use crate::container::folder::open_folder;
+use crate::container::directory::open_directory;
 use crate::container::output::Registry;
 use parking_lot::Mutex;
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Stat, fstat, statat};
@@ -18,26 +18,27 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The pause between two measurements of a folder is at least this many times as long as one takes.
+/// The pause between two measurements of a directory is at least this many times as long as one
+/// takes.
 pub(super) const PAUSE_FACTOR: u32 = 20;
 
 /// Results that were not requested for this long are forgotten.
 const UNUSED_MAX: Duration = Duration::from_secs(300);
 
-/// The most files of one folder that are counted.
+/// The most files of one directory that are counted.
 const FILES_MAX: usize = 10_000_000;
 
-/// How many folders within each other are counted. Each needs two open files.
+/// How many directories within each other are counted. Each needs two open files.
 const DEPTH_MAX: usize = 256;
 
-/// The size of a folder with more files or folders than are counted. It is larger than any limit:
-/// otherwise a task could hide files from its quota.
+/// The size of a directory with more files or directories than are counted. It is larger than any
+/// limit: otherwise a task could hide files from its quota.
 pub(in crate::container) const UNCOUNTED: u64 = u64::MAX;
 
 /// The unit of the number of blocks that the kernel reports for a file.
 const BLOCK_BYTES: u64 = 512;
 
-/// The results for all folders.
+/// The results for all directories.
 #[derive(Clone, Debug)]
 pub(in crate::container) struct DiskUsage {
     measured: Arc<Mutex<Measured>>,
@@ -48,12 +49,12 @@ pub(in crate::container) struct DiskUsage {
 
 #[derive(Debug, Default)]
 struct Measured {
-    folders: BTreeMap<PathBuf, Folder>,
+    directories: BTreeMap<PathBuf, Directory>,
     is_running: bool,
 }
 
 #[derive(Debug)]
-struct Folder {
+struct Directory {
     /// When it was first requested, or first after it was forgotten.
     added: Instant,
     requested: Instant,
@@ -76,7 +77,7 @@ impl Size {
 }
 
 impl DiskUsage {
-    /// Measures folders again after `age_max`, without the `output` that is rotated.
+    /// Measures directories again after `age_max`, without the `output` that is rotated.
     pub(in crate::container) fn new(age_max: Duration, output: Registry) -> DiskUsage {
         DiskUsage {
             measured: Arc::default(),
@@ -85,40 +86,44 @@ impl DiskUsage {
         }
     }
 
-    /// The last known sizes of these folders, in bytes. Measures them anew in the background if
-    /// they are old. A folder that was not measured yet is missing.
+    /// The last known sizes of these directories, in bytes. Measures them anew in the background if
+    /// they are old. A directory that was not measured yet is missing.
     pub(in crate::container) fn of(
         &self,
-        folders: &[(PathBuf, Holders)],
+        directories: &[(PathBuf, Holders)],
     ) -> BTreeMap<PathBuf, u64> {
-        self.request(folders.iter().map(|(path, holders)| (path, Some(holders))))
+        self.request(
+            directories
+                .iter()
+                .map(|(path, holders)| (path, Some(holders))),
+        )
     }
 
-    /// As [`DiskUsage::of`], for a caller that does not know which processes use the folders.
+    /// As [`DiskUsage::of`], for a caller that does not know which processes use the directories.
     pub(in crate::container) fn of_paths(&self, paths: &[PathBuf]) -> BTreeMap<PathBuf, u64> {
         self.request(paths.iter().map(|path| (path, None)))
     }
 
     fn request<'a>(
         &self,
-        folders: impl Iterator<Item = (&'a PathBuf, Option<&'a Holders>)>,
+        directories: impl Iterator<Item = (&'a PathBuf, Option<&'a Holders>)>,
     ) -> BTreeMap<PathBuf, u64> {
         let mut measured = self.measured.lock();
         let now = Instant::now();
         let mut found = BTreeMap::new();
-        for (path, holders) in folders {
-            let folder = measured.folders.entry(path.clone());
-            let folder = folder.or_insert(Folder {
+        for (path, holders) in directories {
+            let directory = measured.directories.entry(path.clone());
+            let directory = directory.or_insert(Directory {
                 added: now,
                 requested: now,
                 holders: Holders::default(),
                 last: None,
             });
-            folder.requested = now;
+            directory.requested = now;
             if let Some(holders) = holders {
-                folder.holders.clone_from(holders);
+                directory.holders.clone_from(holders);
             }
-            if let Some(size) = folder.last {
+            if let Some(size) = directory.last {
                 found.insert(path.clone(), size.bytes);
             }
         }
@@ -130,20 +135,20 @@ impl DiskUsage {
         found
     }
 
-    /// Forgets the size of a folder. Its next result is from a measurement that begins later.
-    pub(in crate::container) fn forget(&self, folder: &Path) {
-        self.measured.lock().folders.remove(folder);
+    /// Forgets the size of a directory. Its next result is from a measurement that begins later.
+    pub(in crate::container) fn forget(&self, directory: &Path) {
+        self.measured.lock().directories.remove(directory);
     }
 
-    /// Measures all folders whose results are old.
+    /// Measures all directories whose results are old.
     fn measure(&self) {
         loop {
             let next = {
                 let mut measured = self.measured.lock();
                 let now = Instant::now();
                 measured
-                    .folders
-                    .retain(|_, folder| now.duration_since(folder.requested) < UNUSED_MAX);
+                    .directories
+                    .retain(|_, directory| now.duration_since(directory.requested) < UNUSED_MAX);
                 let next = measured.next(now, self.age_max);
                 measured.is_running = next.is_some();
                 next
@@ -158,10 +163,10 @@ impl DiskUsage {
             // A container may have ended meanwhile.
             let listed = size_without(&path, Some(&self.output)).unwrap_or(0);
             let mut measured = self.measured.lock();
-            // The result is out of date if the folder was forgotten meanwhile.
-            let folder = measured.folders.get_mut(&path);
-            if let Some(folder) = folder.filter(|folder| folder.added <= began) {
-                folder.last = Some(Size {
+            // The result is out of date if the directory was forgotten meanwhile.
+            let directory = measured.directories.get_mut(&path);
+            if let Some(directory) = directory.filter(|directory| directory.added <= began) {
+                directory.last = Some(Size {
                     bytes: listed.saturating_add(deleted),
                     at: Instant::now(),
                     took: began.elapsed(),
@@ -172,16 +177,20 @@ impl DiskUsage {
 }
 
 impl Measured {
-    /// The folder that waits for longest to be measured; `None` if no result is old.
+    /// The directory that waits for longest to be measured; `None` if no result is old.
     fn next(&self, now: Instant, age_max: Duration) -> Option<(PathBuf, Holders)> {
-        let is_old = |folder: &Folder| folder.last.is_none_or(|size| size.is_old(now, age_max));
-        let old = self.folders.iter().filter(|(_, folder)| is_old(folder));
-        let next = old.min_by_key(|(_, folder)| folder.last.map(|size| size.at));
-        next.map(|(path, folder)| (path.clone(), folder.holders.clone()))
+        let is_old =
+            |directory: &Directory| directory.last.is_none_or(|size| size.is_old(now, age_max));
+        let old = self
+            .directories
+            .iter()
+            .filter(|(_, directory)| is_old(directory));
+        let next = old.min_by_key(|(_, directory)| directory.last.map(|size| size.at));
+        next.map(|(path, directory)| (path.clone(), directory.holders.clone()))
     }
 }
 
-/// The space that a folder needs on its disk, or [`UNCOUNTED`]. Links and other disks that are
+/// The space that a directory needs on its disk, or [`UNCOUNTED`]. Links and other disks that are
 /// mounted within it do not count.
 pub(super) fn size_of(path: &Path) -> io::Result<u64> {
     size_without(path, None)
@@ -189,7 +198,7 @@ pub(super) fn size_of(path: &Path) -> io::Result<u64> {
 
 /// As [`size_of`], without the `output` that is rotated.
 fn size_without(path: &Path, output: Option<&Registry>) -> io::Result<u64> {
-    let top = match open_folder(CWD, path) {
+    let top = match open_directory(CWD, path) {
         // Containers of Docker Engine can also write to single files of the host.
         Err(Errno::NOTDIR) => return Ok(blocks(&statat(CWD, path, AtFlags::SYMLINK_NOFOLLOW)?)),
         top => top?,
@@ -199,7 +208,7 @@ fn size_without(path: &Path, output: Option<&Registry>) -> io::Result<u64> {
     let (mut files, mut bytes) = (0, 0);
     // A file with several names counts once.
     let mut linked = BTreeSet::new();
-    while let Some((entries, folder)) = open.last_mut() {
+    while let Some((entries, directory)) = open.last_mut() {
         let Some(Ok(entry)) = entries.next() else {
             open.pop();
             continue;
@@ -213,19 +222,21 @@ fn size_without(path: &Path, output: Option<&Registry>) -> io::Result<u64> {
             return Ok(UNCOUNTED);
         }
         // The task may have deleted it.
-        let Ok(found) = statat(&*folder, name, AtFlags::SYMLINK_NOFOLLOW) else {
+        let Ok(found) = statat(&*directory, name, AtFlags::SYMLINK_NOFOLLOW) else {
             continue;
         };
-        let is_folder = FileType::from_raw_mode(found.st_mode) == FileType::Directory;
-        let is_again = !is_folder && found.st_nlink > 1 && !linked.insert(found.st_ino);
+        let is_directory = FileType::from_raw_mode(found.st_mode) == FileType::Directory;
+        let is_again = !is_directory && found.st_nlink > 1 && !linked.insert(found.st_ino);
         if found.st_dev != device || is_again {
             continue;
         }
         let output = output.zip(name.to_str().ok());
-        let free = output.map_or(0, |(output, name)| output.allowance(folder, name, &found));
+        let free = output.map_or(0, |(output, name)| {
+            output.allowance(directory, name, &found)
+        });
         bytes += blocks(&found).saturating_sub(free);
-        if is_folder {
-            let inner = enter(folder, name);
+        if is_directory {
+            let inner = enter(directory, name);
             if open.len() >= DEPTH_MAX {
                 return Ok(UNCOUNTED);
             }
@@ -236,8 +247,8 @@ fn size_without(path: &Path, output: Option<&Registry>) -> io::Result<u64> {
 }
 
 fn enter(around: &OwnedFd, name: &CStr) -> Option<(Dir, OwnedFd)> {
-    let folder = open_folder(around, name).ok()?;
-    Some((Dir::read_from(&folder).ok()?, folder))
+    let directory = open_directory(around, name).ok()?;
+    Some((Dir::read_from(&directory).ok()?, directory))
 }
 
 fn blocks(found: &Stat) -> u64 {
@@ -253,36 +264,39 @@ mod tests {
 
     #[test]
     fn files_count_once_and_links_do_not_count() {
-        let folder = tempfile::tempdir().unwrap();
-        let inner = folder.path().join("a/b");
+        let directory = tempfile::tempdir().unwrap();
+        let inner = directory.path().join("a/b");
         fs::create_dir_all(&inner).unwrap();
-        let before = size_of(folder.path()).unwrap();
+        let before = size_of(directory.path()).unwrap();
         fs::write(inner.join("file"), vec![1; 1 << 20]).unwrap();
-        fs::hard_link(inner.join("file"), folder.path().join("same")).unwrap();
-        symlink("/usr", folder.path().join("link")).unwrap();
-        let grown = size_of(folder.path()).unwrap() - before;
+        fs::hard_link(inner.join("file"), directory.path().join("same")).unwrap();
+        symlink("/usr", directory.path().join("link")).unwrap();
+        let grown = size_of(directory.path()).unwrap() - before;
         assert!((1 << 20..1 << 21).contains(&grown), "{grown}");
         assert!(size_of(&inner.join("file")).unwrap() >= 1 << 20);
     }
 
     #[test]
-    fn files_cannot_be_hidden_in_deep_folders() {
-        let folder = tempfile::tempdir().unwrap();
-        let deepest = folder.path().join("a/".repeat(DEPTH_MAX - 1));
+    fn files_cannot_be_hidden_in_deep_directories() {
+        let directory = tempfile::tempdir().unwrap();
+        let deepest = directory.path().join("a/".repeat(DEPTH_MAX - 1));
         fs::create_dir_all(&deepest).unwrap();
-        assert!(size_of(folder.path()).unwrap() < UNCOUNTED);
+        assert!(size_of(directory.path()).unwrap() < UNCOUNTED);
         fs::create_dir(deepest.join("a")).unwrap();
-        assert_eq!(size_of(folder.path()).unwrap(), UNCOUNTED);
+        assert_eq!(size_of(directory.path()).unwrap(), UNCOUNTED);
     }
 
     #[test]
     fn results_come_from_the_background() {
-        let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join("file"), vec![1; 1 << 20]).unwrap();
-        let output = Registry::of(&RunDir::at(folder.path().to_owned()));
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("file"), vec![1; 1 << 20]).unwrap();
+        let output = Registry::of(&RunDir::at(directory.path().to_owned()));
         let usage = DiskUsage::new(Duration::from_secs(15), output);
-        let folders = [folder.path().to_owned(), PathBuf::from("/no/such/folder")];
-        let requests = folders.clone().map(|path| (path, Holders::default()));
+        let directories = [
+            directory.path().to_owned(),
+            PathBuf::from("/no/such/folder"),
+        ];
+        let requests = directories.clone().map(|path| (path, Holders::default()));
         let started = Instant::now();
         let found = loop {
             let found = usage.of(&requests);
@@ -292,9 +306,9 @@ mod tests {
             assert!(started.elapsed() < Duration::from_secs(60));
             thread::yield_now();
         };
-        assert!(found[&folders[0]] >= 1 << 20);
-        assert_eq!(found[&folders[1]], 0);
-        usage.forget(&folders[0]);
-        assert!(!usage.of(&requests).contains_key(&folders[0]));
+        assert!(found[&directories[0]] >= 1 << 20);
+        assert_eq!(found[&directories[1]], 0);
+        usage.forget(&directories[0]);
+        assert!(!usage.of(&requests).contains_key(&directories[0]));
     }
 }

@@ -116,7 +116,7 @@ impl Docker {
         for path in paths {
             let id = path.file_stem().and_then(|id| id.to_str());
             if id.is_some_and(|id| !known.contains(id)) {
-                // Folders with mounts stay. Their owner removes them.
+                // Directories with mounts stay. Their owner removes them.
                 let _ = fs::remove_file(path);
             }
         }

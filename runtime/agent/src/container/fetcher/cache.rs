@@ -21,7 +21,7 @@ const FILES_MAX: usize = 4_096;
 /// The files of an agent.
 #[derive(Debug)]
 pub(super) struct Cache {
-    folder: PathBuf,
+    directory: PathBuf,
     bytes_max: u64,
     table: Mutex<Table>,
 }
@@ -79,19 +79,19 @@ pub(super) enum Content {
 
 impl Cache {
     /// Opens a cache, and deletes all files of an earlier agent.
-    pub(super) fn open(folder: &Path, bytes_max: u64) -> io::Result<Cache> {
-        match fs::remove_dir_all(folder) {
+    pub(super) fn open(directory: &Path, bytes_max: u64) -> io::Result<Cache> {
+        match fs::remove_dir_all(directory) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
         if bytes_max > 0 {
-            let parent = folder.parent().unwrap_or(folder);
+            let parent = directory.parent().unwrap_or(directory);
             fs::create_dir_all(parent)?;
             // Users get access to single files only, which the agent opens for them.
-            DirBuilder::new().mode(0o700).create(folder)?;
+            DirBuilder::new().mode(0o700).create(directory)?;
         }
         Ok(Cache {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             bytes_max,
             table: Mutex::default(),
         })
@@ -115,7 +115,7 @@ impl Cache {
         let entry = table.files.entry(key.clone()).or_insert_with(|| Entry {
             file: Arc::new(CachedFile {
                 key,
-                path: self.folder.join(uses.to_string()),
+                path: self.directory.join(uses.to_string()),
                 content: Turn::new(Content::Missing(None)),
                 progress: watch::Sender::new((0, None)),
             }),
@@ -257,15 +257,15 @@ mod tests {
     use super::*;
 
     struct Bench {
-        folder: tempfile::TempDir,
+        directory: tempfile::TempDir,
         cache: Cache,
     }
 
     impl Bench {
         fn new(bytes_max: u64) -> Bench {
-            let folder = tempfile::tempdir().unwrap();
-            let cache = Cache::open(&folder.path().join("cache"), bytes_max).unwrap();
-            Bench { folder, cache }
+            let directory = tempfile::tempdir().unwrap();
+            let cache = Cache::open(&directory.path().join("cache"), bytes_max).unwrap();
+            Bench { directory, cache }
         }
 
         fn add(&self, name: &str, bytes: u64) -> Option<Arc<CachedFile>> {
@@ -278,7 +278,7 @@ mod tests {
             let table = self.cache.table.lock();
             let sum: u64 = table.files.values().map(|entry| entry.bytes).sum();
             assert_eq!(table.used_bytes, sum);
-            let files = fs::read_dir(self.folder.path().join("cache")).unwrap();
+            let files = fs::read_dir(self.directory.path().join("cache")).unwrap();
             assert_eq!(files.count(), table.files.len());
             table.files.keys().map(|(_, name)| name.clone()).collect()
         }
@@ -339,7 +339,7 @@ mod tests {
     fn a_restart_empties_the_cache() {
         let bench = Bench::new(10);
         drop(bench.add("a", 1));
-        let path = bench.folder.path().join("cache");
+        let path = bench.directory.path().join("cache");
         Cache::open(&path, 10).unwrap();
         assert_eq!(fs::read_dir(&path).unwrap().count(), 0);
         assert!(

@@ -122,11 +122,11 @@ fn configuration(url: &str) -> Result<File, String> {
 
 /// The path of Hadoop's program, if it is installed.
 fn hadoop_in(home: Option<&Path>, paths: &OsStr) -> Option<PathBuf> {
-    let folders: Vec<PathBuf> = match home {
+    let directories: Vec<PathBuf> = match home {
         Some(home) => vec![home.join("bin")],
         None => std::env::split_paths(paths).collect(),
     };
-    let programs = folders.iter().map(|folder| folder.join("hadoop"));
+    let programs = directories.iter().map(|directory| directory.join("hadoop"));
     programs.into_iter().find(|program| program.is_file())
 }
 
@@ -136,15 +136,15 @@ mod tests {
 
     #[test]
     fn hadoop_is_found_if_it_is_installed() {
-        let folder = tempfile::tempdir().unwrap();
-        let programs = folder.path().join("bin");
+        let directory = tempfile::tempdir().unwrap();
+        let programs = directory.path().join("bin");
         let found = |home| hadoop_in(home, programs.as_os_str());
         assert_eq!(found(None), None);
         std::fs::create_dir(&programs).unwrap();
         std::fs::write(programs.join("hadoop"), "").unwrap();
         let expected = Some(programs.join("hadoop"));
         assert_eq!(found(None), expected);
-        assert_eq!(found(Some(folder.path())), expected);
+        assert_eq!(found(Some(directory.path())), expected);
         assert_eq!(found(Some(Path::new("/no/such"))), None);
     }
 }

@@ -38,7 +38,7 @@ const ATTEMPTS: u32 = 6;
 /// How an agent fetches files.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The folder of the cache, used by one agent only. It is emptied at the start.
+    /// The directory of the cache, used by one agent only. It is emptied at the start.
     pub cache_dir: PathBuf,
     /// The most bytes in the cache. Zero disables it.
     pub cache_bytes: u64,
@@ -72,7 +72,7 @@ impl Fetcher {
     /// again, so a restart is how an operator gets rid of old versions.
     ///
     /// # Errors
-    /// When the folder cannot be used.
+    /// When the directory cannot be used.
     pub fn open(options: Options) -> io::Result<Fetcher> {
         Ok(Fetcher {
             cache: Cache::open(&options.cache_dir, options.cache_bytes)?,
@@ -87,7 +87,7 @@ impl Fetcher {
         (self.options.cache_bytes, self.cache.used_bytes())
     }
 
-    /// The folder of the cache.
+    /// The directory of the cache.
     #[must_use]
     pub fn cache_dir(&self) -> &Path {
         &self.options.cache_dir

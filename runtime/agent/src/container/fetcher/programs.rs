@@ -56,11 +56,11 @@ fn inherits(program: &str, name: &str) -> bool {
 
 /// Checks that a program is installed.
 pub(super) fn require(program: &str) -> Result<(), String> {
-    // A path is not searched for. Without the variable, the usual folders are searched.
+    // A path is not searched for. Without the variable, the usual directories are searched.
     let Some(paths) = std::env::var_os("PATH").filter(|_| !program.contains('/')) else {
         return Ok(());
     };
-    match std::env::split_paths(&paths).any(|folder| folder.join(program).is_file()) {
+    match std::env::split_paths(&paths).any(|directory| directory.join(program).is_file()) {
         true => Ok(()),
         false => Err(format!(
             "it needs the program '{program}', which is not in the agent's PATH: install it on \
@@ -85,7 +85,7 @@ const RESOURCES: &str = "cpus:1;mem:512";
 /// How long the processes of a program may take to end.
 const END_PATIENCE: Duration = Duration::from_secs(5);
 
-/// The control group of a program. Nothing is left in it when it is dropped.
+/// The cgroup of a program. Nothing is left in it when it is dropped.
 struct Confined {
     run_dir: RunDir,
     id: String,
@@ -186,14 +186,14 @@ impl Fetch {
 
     /// Hides the other sandboxes and all volumes from a program. It runs on the host with the
     /// rights of its user, and all containers with images have the same one. The sandbox takes the
-    /// place of these folders.
+    /// place of these directories.
     fn confine(&self, mut spec: ContainerSpec) -> ContainerSpec {
         if self.isolation.support().of(Part::Mounts).is_ok() {
             if self.isolation.hides_files() {
                 let points = [&self.volumes[..], slice::from_ref(&self.work_dir)].concat();
                 spec.mounts.extend(self.isolation.covers(&points));
             }
-            // Mount over the volumes first: one of the disks may be in the agent's folder.
+            // Mount over the volumes first: one of the disks may be in the agent's directory.
             for target in self.volumes.iter().chain([&self.work_dir]) {
                 spec.mounts.push(Mount::Bind(Bind {
                     source: PathBuf::from(OWN_SANDBOX),

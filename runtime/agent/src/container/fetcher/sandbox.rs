@@ -39,9 +39,9 @@ pub(in crate::container) struct Fetch {
     pub(in crate::container) run_dir: RunDir,
     /// Where files go.
     pub(in crate::container) sandbox: PathBuf,
-    /// The folder with the sandboxes of all containers. An absolute path without links.
+    /// The directory with the sandboxes of all containers. An absolute path without links.
     pub(in crate::container) work_dir: PathBuf,
-    /// The folders with the volumes on other disks.
+    /// The directories with the volumes on other disks.
     pub(in crate::container) volumes: Vec<PathBuf>,
     /// The owner of the files.
     pub(in crate::container) user: Arc<User>,

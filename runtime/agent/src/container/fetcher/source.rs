@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn devices_and_folders_are_not_copied() {
+    fn devices_and_directories_are_not_copied() {
         for path in ["/dev/zero", "/proc", "/no/such/file"] {
             assert!(size_of(Path::new(path)).is_err(), "{path}");
         }

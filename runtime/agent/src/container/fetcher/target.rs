@@ -1,6 +1,6 @@
 //! Where a file goes in a sandbox.
 
-use crate::container::folder::{open_around, path_of};
+use crate::container::directory::{open_around, path_of};
 use crate::container::user::User;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, chmodat, fchmod, openat, statat, unlinkat};
 use rustix::io::Errno;
@@ -8,8 +8,8 @@ use std::ffi::OsStr;
 use std::fs::File;
 use std::path::Path;
 
-/// The place of one file in a sandbox. Tasks of the sandbox's user may replace the folders on its
-/// path at any time, so the agent only uses the open folder `around`.
+/// The place of one file in a sandbox. Tasks of the sandbox's user may replace the directories on
+/// its path at any time, so the agent only uses the open directory `around`.
 #[derive(Debug)]
 pub(super) struct Target<'a> {
     around: File,
@@ -19,8 +19,8 @@ pub(super) struct Target<'a> {
 }
 
 impl<'a> Target<'a> {
-    /// Finds the place for the file `path`, and creates missing folders on the way. Rejects links,
-    /// since an earlier archive may have created them.
+    /// Finds the place for the file `path`, and creates missing directories on the way. Rejects
+    /// links, since an earlier archive may have created them.
     pub(super) fn find(sandbox: &Path, path: &'a str, user: &User) -> Result<Target<'a>, String> {
         if path.ends_with('/') {
             return Err(format!("'{path}' does not name a file in the sandbox"));
@@ -42,7 +42,7 @@ impl<'a> Target<'a> {
         self.create_as(self.name, mode, user)
     }
 
-    /// Creates another file in the same folder.
+    /// Creates another file in the same directory.
     pub(super) fn create_beside(&self, name: &str, user: &User) -> Result<File, String> {
         self.create_as(OsStr::new(name), 0o666, user)
     }
@@ -85,8 +85,8 @@ mod tests {
 
     #[test]
     fn files_go_into_the_sandbox_and_nowhere_else() {
-        let folder = tempfile::tempdir().unwrap();
-        let sandbox = folder.path();
+        let directory = tempfile::tempdir().unwrap();
+        let sandbox = directory.path();
         let user = User::default();
         let target = Target::find(sandbox, "a/b/c.txt", &user).unwrap();
         target.create(0o666, &user).unwrap();
@@ -99,12 +99,12 @@ mod tests {
 
     #[test]
     fn an_old_file_is_replaced() {
-        let folder = tempfile::tempdir().unwrap();
-        let [kept, linked] = ["kept", "linked"].map(|name| folder.path().join(name));
+        let directory = tempfile::tempdir().unwrap();
+        let [kept, linked] = ["kept", "linked"].map(|name| directory.path().join(name));
         std::fs::write(&kept, "kept").unwrap();
         std::fs::hard_link(&kept, &linked).unwrap();
         let user = User::default();
-        let target = Target::find(folder.path(), "linked", &user).unwrap();
+        let target = Target::find(directory.path(), "linked", &user).unwrap();
         target.create(0o666, &user).unwrap();
         assert_eq!(std::fs::read(kept).unwrap(), b"kept");
         assert_eq!(std::fs::read(linked).unwrap(), b"");

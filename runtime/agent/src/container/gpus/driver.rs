@@ -85,18 +85,19 @@ pub(in crate::container) fn add_driver(spec: &mut ContainerSpec) {
         );
     }
     let programs = PROGRAMS.into_iter().filter_map(|name| {
-        let folders = ["/usr/bin", "/usr/local/bin"].map(Path::new).into_iter();
-        let mut paths = folders.filter_map(|folder| folder.join(name).canonicalize().ok());
+        let directories = ["/usr/bin", "/usr/local/bin"].map(Path::new).into_iter();
+        let mut paths =
+            directories.filter_map(|directory| directory.join(name).canonicalize().ok());
         Some((name.to_owned(), paths.next()?))
     });
-    for ((variable, folder), files) in INSIDE.into_iter().zip([libraries, programs.collect()]) {
+    for ((variable, directory), files) in INSIDE.into_iter().zip([libraries, programs.collect()]) {
         if files.is_empty() {
             continue;
         }
         spec.mounts.extend(files.into_iter().map(|(name, source)| {
             Mount::Bind(Bind {
                 source,
-                target: Path::new(folder).join(name),
+                target: Path::new(directory).join(name),
                 read_only: true,
                 ..Bind::default()
             })
@@ -104,9 +105,9 @@ pub(in crate::container) fn add_driver(spec: &mut ContainerSpec) {
         // The last variable of a name counts.
         let environment = &mut spec.program.environment;
         match environment.iter_mut().rfind(|(name, _)| name == variable) {
-            Some((_, value)) if value.split(':').any(|one| one == folder) => {}
-            Some((_, value)) if !value.is_empty() => *value = format!("{value}:{folder}"),
-            _ => environment.push((variable.to_owned(), folder.to_owned())),
+            Some((_, value)) if value.split(':').any(|one| one == directory) => {}
+            Some((_, value)) if !value.is_empty() => *value = format!("{value}:{directory}"),
+            _ => environment.push((variable.to_owned(), directory.to_owned())),
         }
     }
 }
@@ -114,17 +115,17 @@ pub(in crate::container) fn add_driver(spec: &mut ContainerSpec) {
 /// The files of the driver's libraries, by all their names.
 fn libraries() -> BTreeMap<String, PathBuf> {
     let of_debian = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
-    let folders = [
+    let directories = [
         &format!("{of_debian}/nvidia/current"),
         &of_debian,
         "/usr/lib64",
         "/usr/lib",
     ];
     // Of two files with the same name, the one that is inserted last stays.
-    let files = folders
+    let files = directories
         .into_iter()
         .rev()
-        .filter_map(|folder| fs::read_dir(folder).ok());
+        .filter_map(|directory| fs::read_dir(directory).ok());
     let found = files.flatten().flatten().filter_map(|file| {
         let name = file.file_name().into_string().ok()?;
         let (stem, _) = name.split_once(".so")?;

@@ -73,12 +73,12 @@ impl Isolation {
         }
     }
 
-    /// Where the folder `path` must be mounted, so that a container finds it under this path.
+    /// Where the directory `path` must be mounted, so that a container finds it under this path.
     /// `None` if it is not hidden.
     pub(in crate::container) fn mount_point(&self, path: &Path) -> Option<PathBuf> {
         let hidden = self.hidden();
-        let is_hidden = |path: &PathBuf| hidden.iter().any(|folder| path.starts_with(folder));
-        // The links in a hidden folder are hidden too, so only those on the way to it count.
+        let is_hidden = |path: &PathBuf| hidden.iter().any(|directory| path.starts_with(directory));
+        // The links in a hidden directory are hidden too, so only those on the way to it count.
         let given = Some(path.to_owned()).filter(is_hidden);
         given.or_else(|| path.canonicalize().ok().filter(is_hidden))
     }
@@ -87,9 +87,12 @@ impl Isolation {
     pub(in crate::container) fn covers(&self, points: &[PathBuf]) -> Vec<Mount> {
         let cover = |target: PathBuf| {
             let below = points.iter().flat_map(|point| point.strip_prefix(&target));
-            let (folders, text) = (below.map(Path::to_owned).collect(), String::new());
+            let (directories, text) = (below.map(Path::to_owned).collect(), String::new());
             match target.is_dir() {
-                true => Mount::Cover { target, folders },
+                true => Mount::Cover {
+                    target,
+                    directories,
+                },
                 false => Mount::Text { target, text },
             }
         };

@@ -3,8 +3,8 @@
 
 use super::{Nested, Started, Wanted};
 use crate::container::claims;
+use crate::container::directory::path_of;
 use crate::container::end::Watched;
-use crate::container::folder::path_of;
 use crate::container::pid_file::PidFile;
 use crate::container::sandbox::{create_inner, inner_path, open_output};
 use crate::container::session::Session;
@@ -34,7 +34,7 @@ struct Place {
 }
 
 impl Nested {
-    /// The control group of the container around the container `name`.
+    /// The cgroup of the container around the container `name`.
     fn outer_group(&self, name: &[String]) -> Option<Group> {
         let (_, around) = name.split_last()?;
         match self.entry(around) {
@@ -70,12 +70,12 @@ impl Nested {
         let opened =
             opened.map_err(|error| format!("cannot open {}: {error}", around.display()))?;
         let opened = create_inner(&opened, own, &user)?;
-        // Tasks in the containers around it may replace the folders on the way to its sandbox at
-        // any time, so use the folder that is open already.
+        // Tasks in the containers around it may replace the directories on the way to its sandbox
+        // at any time, so use the directory that is open already.
         let (sandbox, inside) = (inner_path(around, own), path_of(&opened));
-        let folder = (inside.as_path(), &user);
+        let directory = (inside.as_path(), &user);
         self.containers
-            .fetch(folder, None, &wanted.command.uris, &wanted.stop)?;
+            .fetch(directory, None, &wanted.command.uris, &wanted.stop)?;
         if wanted.stop.is_requested() {
             return Err(String::from(DESTROYED));
         }

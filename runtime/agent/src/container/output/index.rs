@@ -41,7 +41,7 @@ pub(super) struct OldFile {
 /// `stdout` or `stderr` of a sandbox, with its index and its old files.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stream<'a> {
-    pub(super) folder: &'a OwnedFd,
+    pub(super) directory: &'a OwnedFd,
     pub(super) name: &'a str,
 }
 
@@ -68,7 +68,7 @@ impl Stream<'_> {
         // Without NONBLOCK, opening a named pipe would block.
         let flags = flags | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY;
         let resolve = ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
-        let file = File::from(openat2(self.folder, name, flags, mode, resolve)?);
+        let file = File::from(openat2(self.directory, name, flags, mode, resolve)?);
         match file.metadata()?.is_file() {
             true => Ok(file),
             false => Err(io::Error::other(format!("{name} is not a regular file"))),
@@ -83,7 +83,7 @@ impl Stream<'_> {
 
     pub(super) fn remove(self, name: &str) {
         // It is usually missing.
-        let _ = unlinkat(self.folder, name, AtFlags::empty());
+        let _ = unlinkat(self.directory, name, AtFlags::empty());
     }
 
     fn index_name(self) -> String {
@@ -124,6 +124,6 @@ impl Stream<'_> {
         let name = self.index_name();
         let new = format!("{name}.new");
         self.create(&new)?.write_all(&serde_json::to_vec(index)?)?;
-        Ok(renameat(self.folder, &new, self.folder, &name)?)
+        Ok(renameat(self.directory, &new, self.directory, &name)?)
     }
 }

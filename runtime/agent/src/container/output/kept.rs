@@ -17,7 +17,7 @@ const TRIES_MAX: usize = 1_000;
 /// The output of one stream that was kept at some moment.
 #[derive(Debug)]
 pub struct Kept {
-    folder: OwnedFd,
+    directory: OwnedFd,
     name: String,
     current: File,
     index: Index,
@@ -40,14 +40,14 @@ impl Kept {
     ///
     /// # Errors
     /// When it is not a regular file.
-    pub fn open(folder: OwnedFd, name: &str) -> io::Result<Kept> {
+    pub fn open(directory: OwnedFd, name: &str) -> io::Result<Kept> {
         let stream = Stream {
-            folder: &folder,
+            directory: &directory,
             name,
         };
         let mut kept = Kept {
             current: stream.open(name, OFlags::RDONLY)?,
-            folder,
+            directory,
             name: name.to_owned(),
             index: Index::default(),
             old: Vec::new(),
@@ -97,7 +97,7 @@ impl Kept {
 
     fn stream(&self) -> Stream<'_> {
         Stream {
-            folder: &self.folder,
+            directory: &self.directory,
             name: &self.name,
         }
     }
@@ -162,11 +162,11 @@ fn append(
 
 /// How much output the stream `name` of a sandbox had, and at most `length` bytes of its end.
 pub(in crate::container) fn end_of(
-    folder: &OwnedFd,
+    directory: &OwnedFd,
     name: &str,
     length: u64,
 ) -> io::Result<(u64, Vec<u8>)> {
-    let mut kept = Kept::open(folder.try_clone()?, name)?;
+    let mut kept = Kept::open(directory.try_clone()?, name)?;
     let size = kept.size;
     Ok((size, kept.read(size.saturating_sub(length), length)?.bytes))
 }

@@ -1,12 +1,12 @@
 //! The sandboxes whose output is rotated. The agent adds them, and the keeper removes them.
 //!
-//! Each has a file in the folder `output` of the [`RunDir`], named by the sandbox' device and
+//! Each has a file in the directory `output` of the [`RunDir`], named by the sandbox' device and
 //! inode. Containers that a release without rotation has started have none, and keep all output.
 
 use super::STREAMS;
 use super::index::old_name;
 use super::limits::Limit;
-use crate::container::folder::enter_folder;
+use crate::container::directory::enter_directory;
 use crate::container::launch::Containers;
 use crate::container::record;
 use crate::container::run_dir::RunDir;
@@ -34,28 +34,28 @@ pub(super) struct Entry {
     pub(super) limits: [Limit; 2],
 }
 
-/// The folder with all entries.
+/// The directory with all entries.
 #[derive(Clone, Debug)]
 pub(in crate::container) struct Registry {
-    pub(super) folder: PathBuf,
+    pub(super) directory: PathBuf,
 }
 
 impl Registry {
     pub(in crate::container) fn of(run_dir: &RunDir) -> Registry {
         Registry {
-            folder: run_dir.root().join("output"),
+            directory: run_dir.root().join("output"),
         }
     }
 
     fn path(&self, sandbox: &OwnedFd) -> io::Result<PathBuf> {
         let found = fstat(sandbox)?;
         let name = format!("{}-{}", found.st_dev, found.st_ino);
-        Ok(self.folder.join(name))
+        Ok(self.directory.join(name))
     }
 
-    /// Creates the folder, unless it exists.
+    /// Creates the directory, unless it exists.
     pub(super) fn create(&self) -> io::Result<()> {
-        match fs::create_dir(&self.folder) {
+        match fs::create_dir(&self.directory) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
             _ => Ok(()),
         }
@@ -69,14 +69,19 @@ impl Registry {
         fs::rename(new, path)
     }
 
-    /// How many bytes of the file `name` in `folder` are rotated output, at most. They do not count
-    /// for the container's `disk`.
-    pub(in crate::container) fn allowance(&self, folder: &OwnedFd, name: &str, file: &Stat) -> u64 {
+    /// How many bytes of the file `name` in `directory` are rotated output, at most. They do not
+    /// count for the container's `disk`.
+    pub(in crate::container) fn allowance(
+        &self,
+        directory: &OwnedFd,
+        name: &str,
+        file: &Stat,
+    ) -> u64 {
         let is_of = |stream: &&str| name.trim_start_matches('.').split('.').next() == Some(*stream);
         let Some(place) = STREAMS.iter().position(is_of) else {
             return 0;
         };
-        let entry = self.path(folder).ok();
+        let entry = self.path(directory).ok();
         let entry = entry.and_then(|path| record::read::<Entry>(&path).ok()?);
         let limit = entry.map(|entry| entry.limits[place]).unwrap_or_default();
         let stream = STREAMS[place];
@@ -138,8 +143,8 @@ impl Containers {
         };
         let registry = Registry::of(&self.settings().run_dir);
         // `inside` itself may be a link in `/proc`.
-        let folder = enter_folder(CWD, inside.join(".")).map_err(io::Error::from);
-        if let Err(error) = folder.and_then(|folder| registry.add(&folder, &entry)) {
+        let directory = enter_directory(CWD, inside.join(".")).map_err(io::Error::from);
+        if let Err(error) = directory.and_then(|directory| registry.add(&directory, &entry)) {
             tracing::warn!(%id, "the output of a container is not rotated: {error}");
         }
     }

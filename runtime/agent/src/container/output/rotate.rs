@@ -12,10 +12,10 @@ use std::ops::RangeInclusive;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
 
-/// Whether output can be rotated in this folder without a loss: its file system has holes.
+/// Whether output can be rotated in this directory without a loss: its file system has holes.
 #[must_use]
-pub fn is_supported(folder: &Path) -> bool {
-    let punched = tempfile::tempfile_in(folder).and_then(|file| punch(&file, 1));
+pub fn is_supported(directory: &Path) -> bool {
+    let punched = tempfile::tempfile_in(directory).and_then(|file| punch(&file, 1));
     // A disk that is full now may have room later.
     !punched.is_err_and(|error| error.kind() == io::ErrorKind::Unsupported)
 }
@@ -142,10 +142,10 @@ impl Stream<'_> {
     fn rename_old(self, index: &Index) {
         for (place, old) in index.old.iter().enumerate().rev() {
             let [from, to] = [place, place + 1].map(|number| old_name(self.name, number));
-            let found = statat(self.folder, &from, AtFlags::SYMLINK_NOFOLLOW);
+            let found = statat(self.directory, &from, AtFlags::SYMLINK_NOFOLLOW);
             if found.is_ok_and(|found| found.st_ino == old.inode) {
-                // If the task has a folder of that name, the next rotation replaces this file.
-                let _ = renameat(self.folder, &from, self.folder, &to);
+                // If the task has a directory of that name, the next rotation replaces this file.
+                let _ = renameat(self.directory, &from, self.directory, &to);
             }
         }
     }

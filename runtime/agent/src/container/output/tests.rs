@@ -14,7 +14,7 @@ const LIMIT: Limit = Limit {
 
 struct Sandbox {
     path: TempDir,
-    folder: OwnedFd,
+    directory: OwnedFd,
 }
 
 impl Sandbox {
@@ -24,9 +24,9 @@ impl Sandbox {
 
     fn within(around: &Path) -> Sandbox {
         let path = tempfile::tempdir_in(around).unwrap();
-        let folder = File::open(path.path()).unwrap().into();
+        let directory = File::open(path.path()).unwrap().into();
         File::create(path.path().join("stdout")).unwrap();
-        Sandbox { path, folder }
+        Sandbox { path, directory }
     }
 
     fn at(&self, name: &str) -> PathBuf {
@@ -35,7 +35,7 @@ impl Sandbox {
 
     fn stream(&self) -> Stream<'_> {
         Stream {
-            folder: &self.folder,
+            directory: &self.directory,
             name: "stdout",
         }
     }
@@ -46,7 +46,7 @@ impl Sandbox {
     }
 
     fn kept(&self) -> Kept {
-        Kept::open(self.folder.try_clone().unwrap(), "stdout").unwrap()
+        Kept::open(self.directory.try_clone().unwrap(), "stdout").unwrap()
     }
 
     /// Asserts that exactly these offsets of [`output`] are kept.
@@ -64,7 +64,7 @@ fn output(start: u64, end: u64) -> Vec<u8> {
 #[test]
 fn a_reader_gets_the_right_bytes_while_they_are_written_and_rotated() {
     const END: u64 = 3_000_000;
-    // The file system of the second folder cannot shorten a file.
+    // The file system of the second directory cannot shorten a file.
     let temporary = std::env::temp_dir();
     let (usual, memory) = (temporary.as_path(), Path::new("/dev/shm"));
     for (around, may_shorten) in [(usual, true), (usual, false), (memory, true)] {
@@ -180,7 +180,7 @@ fn the_end_of_the_output_may_begin_in_an_old_file() {
     let sandbox = Sandbox::new();
     sandbox.writer().write_all(&output(0, 8200)).unwrap();
     sandbox.stream().rotate(LIMIT, 0, |_| true).unwrap();
-    let end = end_of(&sandbox.folder, "stdout", 100).unwrap();
+    let end = end_of(&sandbox.directory, "stdout", 100).unwrap();
     assert_eq!(end, (8200, output(8100, 8200)));
 }
 
@@ -189,8 +189,8 @@ fn the_schema_only_grows() {
     let mut tracer = tepui_schema::Tracer::json("a");
     tracer.trace::<registry::Entry>("rotated-sandbox");
     tracer.trace::<Index>("output-index");
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/container/output");
-    tracer.schema(None).pin(folder);
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/container/output");
+    tracer.schema(None).pin(directory);
 }
 
 #[test]

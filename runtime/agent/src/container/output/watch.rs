@@ -82,11 +82,11 @@ pub(in crate::container) fn watch(run_dir: RunDir, work_dir: WorkDir) -> io::Res
     let registry = Registry::of(&run_dir);
     registry.create()?;
     // The keeper of the former agent goes on until the new agent has recovered.
-    let turn = File::open(&registry.folder)?;
+    let turn = File::open(&registry.directory)?;
     turn.lock()?;
     let events = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).ok();
     let events = events.filter(|events| {
-        inotify::add_watch(events, &registry.folder, WatchFlags::MOVED_TO).is_ok()
+        inotify::add_watch(events, &registry.directory, WatchFlags::MOVED_TO).is_ok()
     });
     let mut watcher = Watcher {
         run_dir,
@@ -129,7 +129,7 @@ impl Watcher {
                 is_complete &= !event.events().contains(ReadFlags::QUEUE_OVERFLOW);
                 written.insert(event.wd());
                 let name = event.file_name().and_then(|name| name.to_str().ok());
-                added.extend(name.map(|name| self.registry.folder.join(name)));
+                added.extend(name.map(|name| self.registry.directory.join(name)));
             }
         }
         if !is_complete {
@@ -143,7 +143,7 @@ impl Watcher {
 
     /// The entries that are not loaded.
     fn unknown(&self) -> Vec<PathBuf> {
-        let all = entries_of(&self.registry.folder);
+        let all = entries_of(&self.registry.directory);
         let all = all.filter(|path| path.extension().is_none());
         all.filter(|path| !self.sandboxes.contains_key(path))
             .collect()
@@ -239,8 +239,8 @@ impl Watched {
 
     fn rotate(&mut self, entry: &Entry, length: u64, (work_dir, run_dir): (&WorkDir, &RunDir)) {
         let may_shorten = |inode| all_append(run_dir, &entry.id, inode);
-        let folder = work_dir.enter(&entry.sandbox);
-        let rotated = folder.and_then(|folder| self.rotate_in(&folder, may_shorten));
+        let directory = work_dir.enter(&entry.sandbox);
+        let rotated = directory.and_then(|directory| self.rotate_in(&directory, may_shorten));
         let most = self.limit.file_bytes;
         self.fine = Some(match &rotated {
             Ok(fine) => fine.clone(),
@@ -255,20 +255,20 @@ impl Watched {
         }
     }
 
-    /// Like [`Stream::rotate`], but the file and its folder may have been replaced.
+    /// Like [`Stream::rotate`], but the file and its directory may have been replaced.
     fn rotate_in(
         &mut self,
-        folder: &OwnedFd,
+        directory: &OwnedFd,
         may_shorten: impl FnOnce(u64) -> bool,
     ) -> io::Result<RangeInclusive<u64>> {
-        let sandbox = identity(&File::from(folder.try_clone()?).metadata()?);
+        let sandbox = identity(&File::from(directory.try_clone()?).metadata()?);
         if *self.sandbox.get_or_insert(sandbox) != sandbox {
             // A new container has the same id, and an entry of its own. With two watchers, each
             // would take the other's rotation for a truncation.
             return Ok(0..=u64::MAX);
         }
         let name = self.name;
-        let stream = Stream { folder, name };
+        let stream = Stream { directory, name };
         let current = stream.open(name, OFlags::RDONLY)?;
         let found = identity(&current.metadata()?);
         let mut seen = self.fine.as_ref().map_or(0, |fine| *fine.start());
@@ -318,9 +318,9 @@ mod tests {
 
     /// Checks the file, and returns the first offset and the bytes that are then kept.
     fn check(file: &mut Watched, sandbox: &Path, may_shorten: bool) -> (u64, Vec<u8>) {
-        let folder = OwnedFd::from(File::open(sandbox).unwrap());
-        file.fine = Some(file.rotate_in(&folder, |_| may_shorten).unwrap());
-        let mut kept = Kept::open(folder, "stdout").unwrap();
+        let directory = OwnedFd::from(File::open(sandbox).unwrap());
+        file.fine = Some(file.rotate_in(&directory, |_| may_shorten).unwrap());
+        let mut kept = Kept::open(directory, "stdout").unwrap();
         let piece = kept.read(0, u64::MAX).unwrap();
         (piece.offset, piece.bytes)
     }
@@ -328,8 +328,8 @@ mod tests {
     #[test]
     fn a_longer_file_in_place_of_the_output_is_read_from_its_start() {
         for may_shorten in [true, false] {
-            let folder = tempfile::tempdir().unwrap();
-            let (sandbox, mut file) = (folder.path(), watched());
+            let directory = tempfile::tempdir().unwrap();
+            let (sandbox, mut file) = (directory.path(), watched());
             let (old, new) = (vec![b'a'; 10_000], vec![b'b'; 20_000]);
             fs::write(sandbox.join("stdout"), &old).unwrap();
             assert!(check(&mut file, sandbox, may_shorten) == (0, old));
@@ -341,14 +341,14 @@ mod tests {
 
     #[test]
     fn the_output_of_a_new_container_with_the_same_id_is_left_alone() {
-        let folder = tempfile::tempdir().unwrap();
-        let (sandbox, mut file) = (folder.path().join("sandbox"), watched());
+        let directory = tempfile::tempdir().unwrap();
+        let (sandbox, mut file) = (directory.path().join("sandbox"), watched());
         for (place, output) in ["the first container\n", "the next\n"].iter().enumerate() {
             fs::create_dir(&sandbox).unwrap();
             fs::write(sandbox.join("stdout"), output).unwrap();
             let kept = check(&mut file, &sandbox, true);
             assert_eq!(kept, (0, output.as_bytes().to_vec()));
-            fs::rename(&sandbox, folder.path().join(place.to_string())).unwrap();
+            fs::rename(&sandbox, directory.path().join(place.to_string())).unwrap();
         }
     }
 }

@@ -66,7 +66,7 @@ async fn lend(interval: Duration, containers: &Containers, node: &Handle<AgentNo
     loop {
         tokio::time::sleep(SAMPLE_INTERVAL.min(interval)).await;
         let measuring = containers.clone();
-        // Reading the files of many control groups takes a while.
+        // Reading the files of many cgroups takes a while.
         let measured = tokio::task::spawn_blocking(move || measuring.samples()).await;
         estimator.observe(began.elapsed(), &measured.unwrap_or_default());
         if told.elapsed() < interval {

@@ -6,7 +6,7 @@ use crate::container::disk::usage::UNCOUNTED;
 use crate::container::isolation::Isolator;
 use crate::container::launch::Containers;
 use crate::container::share::Share;
-use crate::container::volumes::folder_of;
+use crate::container::volumes::directory_of;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -40,15 +40,18 @@ impl Containers {
     pub fn volume_statuses(&self, volumes: &Resources) -> Vec<VolumeStatus> {
         let settings = self.settings();
         let root = settings.work_dir.root();
-        let folders = volumes.iter().filter_map(|item| folder_of(root, item));
-        let sizes = self.disk_usage().of_paths(&Vec::from_iter(folders));
+        let directories = volumes.iter().filter_map(|item| directory_of(root, item));
+        let sizes = self.disk_usage().of_paths(&Vec::from_iter(directories));
         let statuses = volumes.iter().filter_map(|item| {
-            let folder = folder_of(root, item)?;
-            let missing = settings.volumes.problem(&folder);
-            let mut used_bytes = sizes.get(&folder).copied().filter(|used| *used < UNCOUNTED);
+            let directory = directory_of(root, item)?;
+            let missing = settings.volumes.problem(&directory);
+            let mut used_bytes = sizes
+                .get(&directory)
+                .copied()
+                .filter(|used| *used < UNCOUNTED);
             if missing.is_some() {
                 // It is measured again as soon as it is back.
-                self.disk_usage().forget(&folder);
+                self.disk_usage().forget(&directory);
                 used_bytes = None;
             }
             Some(VolumeStatus {
@@ -74,10 +77,10 @@ impl Containers {
             Some((self.executor_to_measure(id.as_str())?, id))
         });
         let subjects: Vec<(Subject, ContainerId)> = subjects.collect();
-        let folders = subjects
+        let directories = subjects
             .iter()
-            .flat_map(|(subject, _)| self.folders_of(subject));
-        let sizes = self.disk_usage().of(&folders.collect::<Vec<_>>());
+            .flat_map(|(subject, _)| self.directories_of(subject));
+        let sizes = self.disk_usage().of(&directories.collect::<Vec<_>>());
         let measured = subjects.into_iter().map(|(subject, id)| {
             let mut statistics = v1::ResourceStatistics::default();
             self.add_disk(&subject, &sizes, &mut statistics);
@@ -93,14 +96,14 @@ impl Containers {
         };
         let root = self.settings().work_dir.root();
         let requested = subject.requested();
-        for folder in requested.filter_map(|item| folder_of(root, item)) {
-            self.disk_usage().forget(&folder);
+        for directory in requested.filter_map(|item| directory_of(root, item)) {
+            self.disk_usage().forget(&directory);
         }
-        self.disk_usage().of(&self.folders_of(&subject));
+        self.disk_usage().of(&self.directories_of(&subject));
     }
 
     /// Adds the size of the sandbox and of the persistent volumes, and their limits. `sizes` has
-    /// the sizes of folders that are known.
+    /// the sizes of directories that are known.
     pub(super) fn add_disk(
         &self,
         subject: &Subject,
@@ -114,7 +117,7 @@ impl Containers {
         let mut limit = None;
         let requested = subject.requested();
         for item in requested.filter(|item| item.name() == "disk") {
-            let Some(folder) = folder_of(root, item) else {
+            let Some(directory) = directory_of(root, item) else {
                 limit = Some(limit.unwrap_or(0) + bytes(item));
                 continue;
             };
@@ -123,14 +126,14 @@ impl Containers {
                 source: disk.source,
                 persistence: disk.persistence,
                 limit_bytes: Some(bytes(item)),
-                used_bytes: sizes.get(&folder).copied(),
+                used_bytes: sizes.get(&directory).copied(),
             });
         }
         statistics.disk_limit_bytes = limit;
         let written = subject
             .written
             .iter()
-            .filter_map(|folder| sizes.get(folder));
+            .filter_map(|directory| sizes.get(directory));
         let used = sizes.get(sandbox).map(|own| {
             let parts = written.copied();
             parts.fold(*own, u64::saturating_add)
@@ -156,7 +159,7 @@ impl Containers {
         let root = settings.work_dir.root();
         let quota = |resources: &Resources| {
             let disks = resources.iter().filter(|item| item.name() == "disk");
-            let own = disks.filter(|item| folder_of(root, item).is_none());
+            let own = disks.filter(|item| directory_of(root, item).is_none());
             own.map(bytes).reduce(u64::saturating_add)
         };
         // Tasks that arrived after the launch add to the quota.
@@ -164,8 +167,8 @@ impl Containers {
         quota(&launch.resources).max(needed.and_then(|share| quota(&share.requested)))
     }
 
-    /// The folders whose sizes a container's statistics need.
-    pub(super) fn folders_of(&self, subject: &Subject) -> Vec<(PathBuf, Holders)> {
+    /// The directories whose sizes a container's statistics need.
+    pub(super) fn directories_of(&self, subject: &Subject) -> Vec<(PathBuf, Holders)> {
         let Some(sandbox) = &subject.sandbox else {
             return Vec::new();
         };
@@ -182,9 +185,10 @@ impl Containers {
                 .collect(),
             with_images,
         };
-        let volumes = requested.filter_map(|item| Some((folder_of(root, item)?, holders(false))));
+        let volumes =
+            requested.filter_map(|item| Some((directory_of(root, item)?, holders(false))));
         let written = subject.written.iter();
-        let written = written.map(|folder| (folder.clone(), Holders::default()));
+        let written = written.map(|directory| (directory.clone(), Holders::default()));
         let sandbox = (sandbox.clone(), holders(true));
         volumes.chain([sandbox]).chain(written).collect()
     }

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 /// How long the engine may take to measure containers.
 const ENGINE_PATIENCE: Duration = Duration::from_secs(3);
 
-/// Finds the control groups and the networks that the engine has made.
+/// Finds the cgroups and the networks that the engine has made.
 pub(super) fn find_groups<'a>(subjects: impl Iterator<Item = &'a mut Subject>) {
     let mut hierarchies = None;
     for subject in subjects {

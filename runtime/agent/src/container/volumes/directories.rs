@@ -5,7 +5,7 @@
 
 use super::ledger::{Change, Directory, Entry, Ledger, State, key};
 use super::removal::{delete, set_aside};
-use super::{folder_of, id_of};
+use super::{directory_of, id_of};
 use crate::container::record;
 use crate::container::sandbox::{create_passable, create_private};
 use crate::container::user::User;
@@ -103,14 +103,14 @@ impl Directories {
     pub(super) fn check_all(&self) {
         let keys = Vec::from_iter(self.ledger.lock().current.volumes.keys().cloned());
         for key in keys {
-            let folder = self.root.join(&key);
+            let volume_dir = self.root.join(&key);
             // A disk that hangs stops this thread here, where it holds no lock.
-            let _ = Directory::at(&folder);
+            let _ = Directory::at(&volume_dir);
             let ledger = &mut self.ledger.lock().current;
             match ledger.volumes.get(&key).map(|entry| entry.state) {
-                Some(State::Destroyed) => self.delete_if_back(ledger, &folder),
+                Some(State::Destroyed) => self.delete_if_back(ledger, &volume_dir),
                 // A problem is logged and kept.
-                Some(State::Unused | State::Used) => drop(self.examine(ledger, &folder)),
+                Some(State::Unused | State::Used) => drop(self.examine(ledger, &volume_dir)),
                 None => {}
             }
         }
@@ -119,29 +119,29 @@ impl Directories {
 
     /// What was wrong with a volume's directory at the last check. Does not block.
     #[must_use]
-    pub fn problem(&self, folder: &Path) -> Option<String> {
-        self.problems.lock().get(folder).cloned()
+    pub fn problem(&self, volume_dir: &Path) -> Option<String> {
+        self.problems.lock().get(volume_dir).cloned()
     }
 
     /// Checks that a volume has its directory, or has never had one.
     ///
     /// # Errors
     /// Names the directory that is missing, and what to do.
-    pub fn check(&self, folder: &Path) -> Result<(), String> {
+    pub fn check(&self, volume_dir: &Path) -> Result<(), String> {
         let mut ledger = self.ledger.lock();
-        let examined = self.examine(&mut ledger.current, folder);
+        let examined = self.examine(&mut ledger.current, volume_dir);
         self.store(&mut ledger);
         examined.map(drop)
     }
 
     /// As [`Directories::check`], and creates the directory of a volume at its first use.
-    pub(super) fn provide(&self, folder: &Path, user: &User) -> Result<(), String> {
+    pub(super) fn provide(&self, volume_dir: &Path, user: &User) -> Result<(), String> {
         let mut ledger = self.ledger.lock();
-        if self.examine(&mut ledger.current, folder)?.is_none() {
-            let failed = |error| format!("cannot create {}: {error}", folder.display());
-            create(folder).map_err(failed)?;
-            user.give(folder)?;
-            self.examine(&mut ledger.current, folder)?;
+        if self.examine(&mut ledger.current, volume_dir)?.is_none() {
+            let failed = |error| format!("cannot create {}: {error}", volume_dir.display());
+            create(volume_dir).map_err(failed)?;
+            user.give(volume_dir)?;
+            self.examine(&mut ledger.current, volume_dir)?;
         }
         self.store(&mut ledger);
         Ok(())
@@ -149,12 +149,15 @@ impl Directories {
 
     /// Compares a volume's directory with its entry, and updates that. `None` if the volume has
     /// never had a directory.
-    fn examine(&self, ledger: &mut Ledger, folder: &Path) -> Result<Option<Directory>, String> {
-        let entry = ledger.volumes.entry(key(&self.root, folder)).or_default();
-        let (id, path) = (id_of(folder), folder.display());
-        let problem = match Directory::at(folder) {
+    fn examine(&self, ledger: &mut Ledger, volume_dir: &Path) -> Result<Option<Directory>, String> {
+        let entry = ledger
+            .volumes
+            .entry(key(&self.root, volume_dir))
+            .or_default();
+        let (id, path) = (id_of(volume_dir), volume_dir.display());
+        let problem = match Directory::at(volume_dir) {
             Ok(None) if entry.state == State::Unused => {
-                self.problems.lock().remove(folder);
+                self.problems.lock().remove(volume_dir);
                 return Ok(None);
             }
             Ok(None) => format!("{path} does not exist"),
@@ -166,7 +169,7 @@ impl Directories {
                     entry.state = State::Used;
                 }
                 entry.directory = Some(found);
-                if self.problems.lock().remove(folder).is_some() {
+                if self.problems.lock().remove(volume_dir).is_some() {
                     tracing::info!("the data of volume '{id}' is back in {path}");
                 }
                 return Ok(Some(found));
@@ -180,7 +183,7 @@ impl Directories {
         let former = self
             .problems
             .lock()
-            .insert(folder.to_owned(), problem.clone());
+            .insert(volume_dir.to_owned(), problem.clone());
         if former != Some(problem) {
             tracing::error!("{message}");
         }
@@ -203,26 +206,26 @@ impl Directories {
         };
         let is_destroy = change.is_some_and(|change| change.is_destroy);
         let mut ledger = self.ledger.lock();
-        for folder in volumes
+        for volume_dir in volumes
             .iter()
-            .filter_map(|item| folder_of(&self.root, item))
+            .filter_map(|item| directory_of(&self.root, item))
         {
             match is_destroy {
-                true => self.destroy(&mut ledger.current, &folder),
-                false => self.begin(&mut ledger.current, &folder),
+                true => self.destroy(&mut ledger.current, &volume_dir),
+                false => self.begin(&mut ledger.current, &volume_dir),
             }
-            self.problems.lock().remove(&folder);
+            self.problems.lock().remove(&volume_dir);
         }
         self.store(&mut ledger);
     }
 
     /// Makes a new volume empty. An agent whose journal was lost or restored may find data at its
     /// path, which no operation has destroyed.
-    fn begin(&self, ledger: &mut Ledger, folder: &Path) {
-        self.delete_if_back(ledger, folder);
-        let (id, path) = (id_of(folder), folder.display());
-        if Directory::at(folder).is_ok_and(|found| found.is_some_and(|found| found.has_files)) {
-            match set_aside(folder) {
+    fn begin(&self, ledger: &mut Ledger, volume_dir: &Path) {
+        self.delete_if_back(ledger, volume_dir);
+        let (id, path) = (id_of(volume_dir), volume_dir.display());
+        if Directory::at(volume_dir).is_ok_and(|found| found.is_some_and(|found| found.has_files)) {
+            match set_aside(volume_dir) {
                 Ok(aside) => tracing::warn!(
                     "the new volume '{id}' starts empty: the files in {path} were moved to {}",
                     aside.display()
@@ -232,20 +235,20 @@ impl Directories {
                 ),
             }
         }
-        let key = key(&self.root, folder);
+        let key = key(&self.root, volume_dir);
         ledger.volumes.insert(key, Entry::default());
     }
 
-    fn destroy(&self, ledger: &mut Ledger, folder: &Path) {
-        let (id, path) = (id_of(folder), folder.display());
-        let key = key(&self.root, folder);
+    fn destroy(&self, ledger: &mut Ledger, volume_dir: &Path) {
+        let (id, path) = (id_of(volume_dir), volume_dir.display());
+        let key = key(&self.root, volume_dir);
         let mut entry = ledger.volumes.remove(&key).unwrap_or_default();
-        match Directory::at(folder) {
+        match Directory::at(volume_dir) {
             Ok(None) if entry.state == State::Unused => {
                 return self.audit(&format!("deleted volume {id}, which was never used"));
             }
             Ok(Some(found)) if !entry.is_replaced_by(&found) => {
-                if self.delete(folder) {
+                if self.delete(volume_dir) {
                     return;
                 }
                 entry.directory = Some(found);
@@ -263,31 +266,31 @@ impl Directories {
     }
 
     /// Deletes the directory of a destroyed volume, if it is there now.
-    fn delete_if_back(&self, ledger: &mut Ledger, folder: &Path) {
-        let key = key(&self.root, folder);
+    fn delete_if_back(&self, ledger: &mut Ledger, volume_dir: &Path) {
+        let key = key(&self.root, volume_dir);
         let Some(entry) = ledger.volumes.get(&key) else {
             return;
         };
-        let (State::Destroyed, Ok(Some(found))) = (entry.state, Directory::at(folder)) else {
+        let (State::Destroyed, Ok(Some(found))) = (entry.state, Directory::at(volume_dir)) else {
             return;
         };
         if entry.directory.is_none_or(|before| before.is_same(&found)) {
-            if self.delete(folder) {
+            if self.delete(volume_dir) {
                 ledger.volumes.remove(&key);
             }
         } else if found.has_files {
             // The entry may come from a backup that is older than this directory.
-            let (id, path) = (id_of(folder), folder.display());
+            let (id, path) = (id_of(volume_dir), volume_dir.display());
             tracing::warn!("{path} stays: it is not the directory of the destroyed volume '{id}'");
             ledger.volumes.remove(&key);
         }
     }
 
     /// Returns whether the directory is gone.
-    fn delete(&self, folder: &Path) -> bool {
-        let (id, path) = (id_of(folder), folder.display());
-        let Err(error) = delete(folder) else {
-            self.problems.lock().remove(folder);
+    fn delete(&self, volume_dir: &Path) -> bool {
+        let (id, path) = (id_of(volume_dir), volume_dir.display());
+        let Err(error) = delete(volume_dir) else {
+            self.problems.lock().remove(volume_dir);
             self.audit(&format!("deleted volume {id} in {path}"));
             return true;
         };
@@ -295,7 +298,7 @@ impl Directories {
         let former = self
             .problems
             .lock()
-            .insert(folder.to_owned(), problem.clone());
+            .insert(volume_dir.to_owned(), problem.clone());
         if former.as_ref() != Some(&problem) {
             tracing::error!("{problem}");
         }
@@ -307,8 +310,8 @@ impl Directories {
         let Some(gate) = &self.gate else {
             return;
         };
-        // Operations arrive only from the leading master. The caller has a name in an open cluster
-        // too, because only callers with names are audited.
+        // Operations arrive only from the leading master. The caller has a name in an insecure
+        // cluster too, because only callers with names are audited.
         let how = match tepui_http::secure::is_on() {
             true => How::Certificate,
             false => How::Anonymous,
@@ -339,10 +342,10 @@ impl Directories {
 }
 
 /// Creates a volume's directory durably. Otherwise it could count as missing after a power cut.
-fn create(folder: &Path) -> io::Result<()> {
-    folder.parent().map_or(Ok(()), create_passable)?;
-    create_private(folder)?;
+fn create(volume_dir: &Path) -> io::Result<()> {
+    volume_dir.parent().map_or(Ok(()), create_passable)?;
+    create_private(volume_dir)?;
     // The directories of its role, `roles` and `volumes` may be new too.
-    let mut parents = folder.ancestors().skip(1).take(3);
+    let mut parents = volume_dir.ancestors().skip(1).take(3);
     parents.try_for_each(|parent| File::open(parent)?.sync_all())
 }

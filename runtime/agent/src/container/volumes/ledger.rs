@@ -3,7 +3,7 @@
 //! The journal says which volumes exist. Only this file tells a volume that was never used from one
 //! whose disk is not mounted.
 
-use super::{app_of, folder_of};
+use super::{app_of, directory_of};
 use crate::container::record::RecordVersion;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -98,8 +98,8 @@ impl Entry {
 
 /// The path of a volume's directory. It is relative if it is in the work directory `root`, which an
 /// operator may move.
-pub(super) fn key(root: &Path, folder: &Path) -> String {
-    let path = folder.strip_prefix(root).unwrap_or(folder);
+pub(super) fn key(root: &Path, directory: &Path) -> String {
+    let path = directory.strip_prefix(root).unwrap_or(directory);
     path.to_string_lossy().into_owned()
 }
 
@@ -134,15 +134,15 @@ impl Ledger {
         let states = last_states(root, writes);
         let mut former = std::mem::take(&mut self.volumes);
         for item in &Checkpoint::replay(writes).kept {
-            let Some(folder) = folder_of(root, item) else {
+            let Some(directory) = directory_of(root, item) else {
                 continue;
             };
-            let key = key(root, &folder);
+            let key = key(root, &directory);
             // The journal has the volume, so it is not deleted, whatever its entry says.
             let stored = former.remove(&key);
             let stored = stored.filter(|entry| entry.state != State::Destroyed);
             let entry = stored.unwrap_or_else(|| Entry {
-                state: presumed_state(item, states.get(&folder).copied()),
+                state: presumed_state(item, states.get(&directory).copied()),
                 directory: None,
             });
             self.volumes.insert(key, entry);
@@ -175,8 +175,8 @@ fn presumed_state(item: &Resource, last: Option<State>) -> State {
 fn last_states(root: &Path, writes: &[Write]) -> BTreeMap<PathBuf, State> {
     let mut states = BTreeMap::new();
     let mut note = |resources: &Resources, state: State| {
-        for folder in resources.iter().filter_map(|item| folder_of(root, item)) {
-            states.insert(folder, state);
+        for directory in resources.iter().filter_map(|item| directory_of(root, item)) {
+            states.insert(directory, state);
         }
     };
     let mut checkpoint = Checkpoint::default();
@@ -224,7 +224,7 @@ mod tests {
     fn the_schema_only_grows() {
         let mut tracer = tepui_schema::Tracer::json("");
         tracer.trace::<Ledger>("volumes");
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/container/volumes");
-        tracer.schema(None).pin(folder);
+        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/container/volumes");
+        tracer.schema(None).pin(directory);
     }
 }

@@ -13,45 +13,45 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use tepui_core::resources::Resources;
 
-/// The folder for volumes that are being deleted.
+/// The directory for volumes that are being deleted.
 pub(super) const DOOMED: &str = "volumes/doomed";
 
-/// The folder for data that was in the way of a new volume. The agent never deletes it.
+/// The directory for data that was in the way of a new volume. The agent never deletes it.
 const ORPHANED: &str = "volumes/orphaned";
 
 /// The root of the disk with a volume's directory, `volumes/roles/ROLE/ID`.
-fn disk_of(folder: &Path) -> io::Result<&Path> {
-    let disk = folder.ancestors().nth(4);
+fn disk_of(directory: &Path) -> io::Result<&Path> {
+    let disk = directory.ancestors().nth(4);
     disk.ok_or_else(|| io::ErrorKind::InvalidInput.into())
 }
 
 /// Deletes a volume's directory. It is gone at once; the disk space is freed later, since that may
 /// take long.
-pub(super) fn delete(folder: &Path) -> io::Result<()> {
-    let (around, name) = split(folder)?;
-    let doomed = create_numbered(&disk_of(folder)?.join(DOOMED))?;
+pub(super) fn delete(directory: &Path) -> io::Result<()> {
+    let (around, name) = split(directory)?;
+    let doomed = create_numbered(&disk_of(directory)?.join(DOOMED))?;
     let taken = Trash::open(&doomed).and_then(|mut trash| trash.take(&around, name));
     delete_later(vec![doomed]);
     taken
 }
 
 /// Moves a directory to a place where it stays, and returns that.
-pub(super) fn set_aside(folder: &Path) -> io::Result<PathBuf> {
-    let name = folder.file_name().ok_or(io::ErrorKind::InvalidInput)?;
-    let aside = create_numbered(&disk_of(folder)?.join(ORPHANED))?.join(name);
-    fs::rename(folder, &aside)?;
+pub(super) fn set_aside(directory: &Path) -> io::Result<PathBuf> {
+    let name = directory.file_name().ok_or(io::ErrorKind::InvalidInput)?;
+    let aside = create_numbered(&disk_of(directory)?.join(ORPHANED))?.join(name);
+    fs::rename(directory, &aside)?;
     Ok(aside)
 }
 
-/// Creates a new, numbered folder for one volume.
+/// Creates a new, numbered directory for one volume.
 pub(super) fn create_numbered(around: &Path) -> io::Result<PathBuf> {
     create_passable(around)?;
     let mut number = 0_u64;
     loop {
-        let folder = around.join(number.to_string());
-        match DirBuilder::new().mode(0o700).create(&folder) {
+        let directory = around.join(number.to_string());
+        match DirBuilder::new().mode(0o700).create(&directory) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
-            result => return result.map(|()| folder),
+            result => return result.map(|()| directory),
         }
     }
 }
@@ -63,14 +63,15 @@ pub fn finish_wiping(root: &Path, resources: &Resources) {
     let roots = disks.chain([None]).filter_map(|disk| disk_root(root, disk));
     // Several resources may be on the same disk.
     let roots: BTreeSet<PathBuf> = roots.collect();
-    let folders = roots.iter().map(|root| fs::read_dir(root.join(DOOMED)));
-    let left = folders.flatten().flatten().flatten();
+    let directories = roots.iter().map(|root| fs::read_dir(root.join(DOOMED)));
+    let left = directories.flatten().flatten().flatten();
     delete_later(left.map(|entry| entry.path()).collect());
 }
 
-/// Opens the folder around `folder`, which only the agent can change. Also returns its name there.
-fn split(folder: &Path) -> io::Result<(OwnedFd, &OsStr)> {
-    let parts = folder.parent().zip(folder.file_name());
+/// Opens the directory around `directory`, which only the agent can change. Also returns its name
+/// there.
+fn split(directory: &Path) -> io::Result<(OwnedFd, &OsStr)> {
+    let parts = directory.parent().zip(directory.file_name());
     let (around, name) = parts.ok_or(io::ErrorKind::InvalidInput)?;
     Ok((OwnedFd::from(File::open(around)?), name))
 }
@@ -80,10 +81,10 @@ pub(super) fn delete_later(doomed: Vec<PathBuf>) {
         return;
     }
     thread::spawn(move || {
-        for folder in doomed {
-            let deleted = split(&folder).and_then(|(around, name)| delete_all(&around, name));
+        for directory in doomed {
+            let deleted = split(&directory).and_then(|(around, name)| delete_all(&around, name));
             if let Err(error) = deleted {
-                tracing::error!("cannot delete {}: {error}", folder.display());
+                tracing::error!("cannot delete {}: {error}", directory.display());
             }
         }
     });

@@ -83,7 +83,7 @@ fn destroy(directories: &Directories, volumes: &Resources) -> Write {
 struct Bench {
     root: tempfile::TempDir,
     volume: Resources,
-    folder: PathBuf,
+    directory: PathBuf,
     journal: Vec<Write>,
 }
 
@@ -94,13 +94,13 @@ impl Bench {
         let directories = started(root.path(), &[]);
         let journal = vec![create(&directories, &volume)];
         let found = find(&directories, &volume, &User::default());
-        let folder = found.unwrap().remove(0).folder;
-        fs::write(folder.join("file"), "data").unwrap();
+        let directory = found.unwrap().remove(0).directory;
+        fs::write(directory.join("file"), "data").unwrap();
         directories.check_all();
         Bench {
             root,
             volume,
-            folder,
+            directory,
             journal,
         }
     }
@@ -114,11 +114,11 @@ impl Bench {
     }
 
     fn unmount(&self) {
-        fs::rename(&self.folder, self.root.path().join("away")).unwrap();
+        fs::rename(&self.directory, self.root.path().join("away")).unwrap();
     }
 
     fn mount(&self) {
-        fs::rename(self.root.path().join("away"), &self.folder).unwrap();
+        fs::rename(self.root.path().join("away"), &self.directory).unwrap();
     }
 }
 
@@ -126,10 +126,13 @@ impl Bench {
 fn a_directory_that_is_missing_or_replaced_is_not_used() {
     let bench = Bench::new();
     bench.unmount();
-    let expected = format!("{} does not exist. Mount its disk", bench.folder.display());
+    let expected = format!(
+        "{} does not exist. Mount its disk",
+        bench.directory.display()
+    );
     assert!(bench.launch().unwrap_err().contains(&expected));
-    assert!(!bench.folder.exists());
-    fs::create_dir(&bench.folder).unwrap();
+    assert!(!bench.directory.exists());
+    fs::create_dir(&bench.directory).unwrap();
     assert!(bench.launch().unwrap_err().contains("replaced by an empty"));
     bench.mount();
     assert_eq!(bench.launch(), Ok(()));
@@ -139,10 +142,10 @@ fn a_directory_that_is_missing_or_replaced_is_not_used() {
 fn a_volume_may_be_copied_by_an_operator_and_emptied_by_its_task() {
     let bench = Bench::new();
     bench.unmount();
-    fs::create_dir(&bench.folder).unwrap();
-    fs::write(bench.folder.join("file"), "data").unwrap();
+    fs::create_dir(&bench.directory).unwrap();
+    fs::write(bench.directory.join("file"), "data").unwrap();
     assert_eq!(bench.launch(), Ok(()));
-    fs::remove_file(bench.folder.join("file")).unwrap();
+    fs::remove_file(bench.directory.join("file")).unwrap();
     assert_eq!(bench.launch(), Ok(()));
 }
 
@@ -188,12 +191,12 @@ fn a_destroy_waits_for_its_disk_and_survives_a_crash() {
     bench.restart();
     bench.mount();
     bench.restart();
-    assert!(!bench.folder.exists());
+    assert!(!bench.directory.exists());
 
     let mut bench = Bench::new();
     bench.journal.push(destroyed(&bench.volume));
     bench.restart();
-    assert!(!bench.folder.exists());
+    assert!(!bench.directory.exists());
 }
 
 #[test]
@@ -201,9 +204,9 @@ fn an_agent_with_an_older_journal_deletes_nothing() {
     let mut bench = Bench::new();
     bench.journal.clear();
     let directories = bench.restart();
-    assert!(bench.folder.join("file").exists());
+    assert!(bench.directory.join("file").exists());
     create(&directories, &bench.volume);
-    assert!(!bench.folder.exists());
+    assert!(!bench.directory.exists());
     let aside = bench.root.path().join("volumes/orphaned/0/v/file");
     assert_eq!(fs::read_to_string(aside).unwrap(), "data");
 }
@@ -212,11 +215,11 @@ fn an_agent_with_an_older_journal_deletes_nothing() {
 fn an_old_destroy_spares_a_later_volume_with_the_same_id() {
     let mut bench = Bench::new();
     bench.unmount();
-    fs::create_dir(&bench.folder).unwrap();
-    fs::write(bench.folder.join("later"), "").unwrap();
+    fs::create_dir(&bench.directory).unwrap();
+    fs::write(bench.directory.join("later"), "").unwrap();
     bench.journal.push(destroyed(&bench.volume));
     bench.restart();
-    assert!(bench.folder.join("later").exists());
+    assert!(bench.directory.join("later").exists());
 }
 
 #[test]
@@ -238,12 +241,12 @@ fn a_volume_on_another_disk_is_served_or_refused() {
             assert!(found.unwrap_err().starts_with("volume 'v': "));
             continue;
         }
-        let folder = disk.path().join("volumes/roles/web a/v");
-        assert_eq!((linked, &found.unwrap()[0].folder), (Ok(()), &folder));
+        let directory = disk.path().join("volumes/roles/web a/v");
+        assert_eq!((linked, &found.unwrap()[0].directory), (Ok(()), &directory));
         fs::write(root.join("data/file"), "").unwrap();
-        assert!(folder.join("file").exists());
+        assert!(directory.join("file").exists());
         destroy(&started(root, &[]), &volume);
-        assert!(!folder.exists());
+        assert!(!directory.exists());
     }
 }
 
@@ -336,7 +339,7 @@ fn destroyed_volumes_go_whatever_happens() {
     finish_wiping(root.path(), &Resources::default());
     all_gone();
     let volume = volume("v", "data");
-    let locked = folder_of(root.path(), volume.iter().next().unwrap()).unwrap();
+    let locked = directory_of(root.path(), volume.iter().next().unwrap()).unwrap();
     let locked = locked.join("locked");
     fs::create_dir_all(&locked).unwrap();
     fs::write(locked.join("file"), "").unwrap();

@@ -1,7 +1,7 @@
 //! Saves the volumes of an instance to an archive, and fills empty ones from an archive.
 
 use super::removal::{DOOMED, create_numbered, delete_later};
-use super::{disk_root, folder_of};
+use super::{directory_of, disk_root};
 use crate::container::sandbox::create_passable;
 use rustix::fs::syncfs;
 use std::fs::{self, File};
@@ -34,15 +34,15 @@ pub fn is_wiping() -> bool {
 /// Where a volume is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stored {
-    /// Its folder in an archive: its path in the container, as one name.
+    /// Its directory in an archive: its path in the container, as one name.
     name: String,
-    folder: PathBuf,
+    directory: PathBuf,
     disk: PathBuf,
     bytes: u64,
 }
 
 impl Stored {
-    /// `None` if `item` is no volume, or its disk has no folder. `root` is the work directory.
+    /// `None` if `item` is no volume, or its disk has no directory. `root` is the work directory.
     #[must_use]
     pub fn of(root: &Path, item: &Resource) -> Option<Stored> {
         let Value::Scalar(mebibytes) = &item.value else {
@@ -53,7 +53,7 @@ impl Stored {
         let name = parts.join("/").replace('%', "%25").replace('/', "%2F");
         Some(Stored {
             name: Some(name).filter(|name| !matches!(name.as_str(), "" | ".."))?,
-            folder: folder_of(root, item)?,
+            directory: directory_of(root, item)?,
             disk: disk_root(root, item.kind.disk.as_ref())?,
             bytes: (mebibytes.to_f64() * f64::from(1 << 20)) as u64,
         })
@@ -61,14 +61,14 @@ impl Stored {
 
     /// Its directory.
     #[must_use]
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn directory(&self) -> &Path {
+        &self.directory
     }
 
     /// Whether it has no files.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        match fs::read_dir(&self.folder) {
+        match fs::read_dir(&self.directory) {
             Ok(mut entries) => entries.next().is_none(),
             Err(error) => error.kind() == io::ErrorKind::NotFound,
         }
@@ -80,10 +80,10 @@ impl Stored {
 /// # Errors
 /// When a file cannot be read, or `sink` fails.
 pub fn save(volumes: &[Stored], sink: impl Write) -> io::Result<()> {
-    let folders = volumes
+    let directories = volumes
         .iter()
-        .map(|one| (one.name.clone(), one.folder.clone()));
-    pack(&Vec::from_iter(folders), sink)
+        .map(|one| (one.name.clone(), one.directory.clone()));
+    pack(&Vec::from_iter(directories), sink)
 }
 
 /// The contents of an archive, complete and on disk, but not in their volumes yet. They lie among
@@ -91,7 +91,7 @@ pub fn save(volumes: &[Stored], sink: impl Write) -> io::Result<()> {
 #[derive(Debug, Default)]
 pub struct Staged(Vec<(PathBuf, Stored)>);
 
-/// The name of a volume's data in its temporary folder.
+/// The name of a volume's data in its temporary directory.
 const DATA: &str = "data";
 
 impl Staged {
@@ -107,7 +107,7 @@ impl Staged {
         }
         let targets = staged.0.iter().map(|(around, volume)| Target {
             name: volume.name.clone(),
-            folder: around.join(DATA),
+            directory: around.join(DATA),
             bytes_max: volume.bytes,
         });
         // Opened before the writes, so that `syncfs` reports their errors.
@@ -124,9 +124,9 @@ impl Staged {
     /// When a volume is not empty, or the disk refuses.
     pub fn commit(self) -> io::Result<()> {
         for (around, volume) in &self.0 {
-            volume.folder.parent().map_or(Ok(()), create_passable)?;
-            // The kernel replaces only an empty folder.
-            fs::rename(around.join(DATA), &volume.folder)?;
+            volume.directory.parent().map_or(Ok(()), create_passable)?;
+            // The kernel replaces only an empty directory.
+            fs::rename(around.join(DATA), &volume.directory)?;
             syncfs(File::open(around)?)?;
         }
         Ok(())

@@ -278,13 +278,15 @@ pub fn save(
     }
     let mut source = Endpoint::of(session, service, volume)?;
     source.path += &format!("&live={}", flags.live);
-    let folder = path.parent().filter(|folder| *folder != Path::new(""));
-    let folder = folder.unwrap_or(Path::new("."));
+    let directory = path
+        .parent()
+        .filter(|directory| *directory != Path::new(""));
+    let directory = directory.unwrap_or(Path::new("."));
     // Without a handler, Ctrl-C would leave the incomplete file.
     let signals = service.runtime.block_on(async { EndSignals::listen() });
     let mut signals = signals.map_err(|why| failed(why.message))?;
     let mut name = tempfile::Builder::new();
-    let part = name.prefix("tepui-").suffix(".part").tempfile_in(folder);
+    let part = name.prefix("tepui-").suffix(".part").tempfile_in(directory);
     let mut part = part.map_err(unwritable)?;
     let write = async |chunk: Bytes| part.write_all(&chunk).map_err(unwritable);
     let size = service.runtime.block_on(async {
@@ -296,7 +298,7 @@ pub fn save(
     let finish = || {
         part.as_file().sync_all()?;
         part.persist(path)?;
-        File::open(folder)?.sync_all()
+        File::open(directory)?.sync_all()
     };
     finish().map_err(unwritable)?;
     session.say(format_args!("{}: {}", path.display(), bytes(size)))

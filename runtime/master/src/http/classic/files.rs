@@ -40,7 +40,7 @@ pub async fn portion(
     with_log(master, path, move |file| portion.read(file)).await
 }
 
-/// `/files/browse`: answers 404 for every path, because a master has no folders to list.
+/// `/files/browse`: answers 404 for every path, because a master has no directories to list.
 pub async fn browse(asked: Parameters) -> Response {
     match file_query::path(&asked) {
         Ok(_) => text(StatusCode::NOT_FOUND, ""),

@@ -1,4 +1,4 @@
-//! Serves the web interface of Mesos from its folder. Without it, `/` leads to the own one.
+//! Serves the web interface of Mesos from its directory. Without it, `/` leads to the own one.
 
 use crate::http::master::MasterHttp;
 use axum::extract::{Path, State};
@@ -14,7 +14,7 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 /// `/`
 pub async fn index(State(master): State<MasterHttp>) -> Response {
     match &master.about.webui_dir {
-        Some(folder) => serve(folder.join("index.html")).await,
+        Some(directory) => serve(directory.join("index.html")).await,
         None => Redirect::temporary("/ui/").into_response(),
     }
 }
@@ -29,23 +29,23 @@ pub async fn assets(State(master): State<MasterHttp>, Path(path): Path<String>) 
     below(&master, "assets", &path).await
 }
 
-async fn below(master: &MasterHttp, folder: &str, path: &str) -> Response {
+async fn below(master: &MasterHttp, directory: &str, path: &str) -> Response {
     let Some(root) = &master.about.webui_dir else {
         return not_found();
     };
-    match within(&root.join(folder), path) {
+    match within(&root.join(directory), path) {
         Some(file) => serve(file).await,
         None => not_found(),
     }
 }
 
-/// The path of a file in `folder`, or `None` if `path` leads out of it.
-fn within(folder: &FilePath, path: &str) -> Option<PathBuf> {
+/// The path of a file in `directory`, or `None` if `path` leads out of it.
+fn within(directory: &FilePath, path: &str) -> Option<PathBuf> {
     let path = FilePath::new(path);
     let inside = path
         .components()
         .all(|part| matches!(part, Component::Normal(_)));
-    inside.then(|| folder.join(path))
+    inside.then(|| directory.join(path))
 }
 
 async fn serve(file: PathBuf) -> Response {
@@ -78,12 +78,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_name_leads_out_of_the_folder() {
-        let folder = FilePath::new("/webui/app");
+    fn no_name_leads_out_of_the_directory() {
+        let directory = FilePath::new("/webui/app");
         let inside = Some(PathBuf::from("/webui/app/controllers.js"));
-        assert_eq!(within(folder, "controllers.js"), inside);
+        assert_eq!(within(directory, "controllers.js"), inside);
         for bad in ["../secret", "a/../../b", "/etc/passwd", ".."] {
-            assert_eq!(within(folder, bad), None, "{bad}");
+            assert_eq!(within(directory, bad), None, "{bad}");
         }
     }
 }

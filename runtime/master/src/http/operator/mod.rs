@@ -135,7 +135,7 @@ async fn answer_here(
             let wanted = call.set_logging_level.unwrap_or_default();
             process::set_logging_level(&master.logging, &wanted)
         }
-        // A master has no folders to list.
+        // A master has no directories to list.
         Type::ListFiles => text(StatusCode::NOT_FOUND, ""),
         Type::ReadFile => read_file(master, call, codec).await,
         Type::GetHealth => encoded(codec, T::GetHealth, |answer| {

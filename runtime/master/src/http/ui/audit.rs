@@ -31,7 +31,7 @@ pub(super) fn is_proven(head: &Parts) -> bool {
     !(caller.is_open() || is_master && head.headers.contains_key(PASSED_ON))
 }
 
-/// Who sent a request. In an open cluster, a client can claim any name and address.
+/// Who sent a request. In an insecure cluster, a client can claim any name and address.
 #[must_use]
 pub fn caller(head: &Parts) -> Caller {
     if is_proven(head) {

@@ -37,8 +37,8 @@ static WRITES: Window = Window::new(&JOURNAL_SYNC);
 
 /// The disk of this master.
 pub async fn own(State(master): State<MasterHttp>) -> Response {
-    let folder = master.about.flags.get("work_dir").cloned();
-    let sizes = tokio::task::spawn_blocking(move || rustix::fs::statvfs(folder?).ok());
+    let directory = master.about.flags.get("work_dir").cloned();
+    let sizes = tokio::task::spawn_blocking(move || rustix::fs::statvfs(directory?).ok());
     let sizes = sizes.await.ok().flatten();
     // What only root may use counts as used, as in `df`.
     let used = sizes.map(|sizes| 1.0 - sizes.f_bavail as f64 / sizes.f_blocks.max(1) as f64);

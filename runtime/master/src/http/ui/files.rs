@@ -20,10 +20,10 @@ use tokio::sync::Semaphore;
 /// How many agents are asked at the same time.
 const REQUESTS_MAX: usize = 64;
 
-/// How long an agent may take for a folder or a part of a file.
+/// How long an agent may take for a directory or a part of a file.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Enough for the longest list of a folder.
+/// Enough for the longest list of a directory.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 static REQUESTS: Semaphore = Semaphore::const_new(REQUESTS_MAX);
@@ -114,14 +114,14 @@ async fn ask(
     }
 }
 
-/// The entries of a folder.
+/// The entries of a directory.
 pub async fn list(mirror: &Mirror, caller: &Caller, place: &Place) -> Result<Vec<Entry>, String> {
     let (address, path) = locate(mirror, place)?;
     let body = ask((&address, caller), "browse", &path, "").await?;
     let entries: Vec<Browsed> = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
     let entries = entries.into_iter().map(|entry| Entry {
         name: entry.path.rsplit('/').next().unwrap_or_default().to_owned(),
-        is_folder: entry.mode.starts_with('d'),
+        is_directory: entry.mode.starts_with('d'),
         size: entry.size,
         changed_at: Moment((entry.mtime * 1e3) as u64),
     });

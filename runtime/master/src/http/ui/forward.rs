@@ -79,7 +79,7 @@ fn request_for(leader: &MasterInfo, asked: &Asked) -> Result<Request<Full<Bytes>
 ///
 /// The leader may fall silent. Once another one is known, there is no more waiting for it.
 pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Response {
-    // Two masters that take each other for the leader must not pass it on for ever.
+    // Two masters that take each other for the leader must not pass it on forever.
     if asked.head.headers.contains_key(PASSED_ON) {
         return unavailable(String::from("The leader is changing. Try again.\n"));
     }
@@ -135,7 +135,7 @@ pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Respo
     }
 }
 
-/// The leader's answer, which ends when another master leads. Streams would be silent for ever.
+/// The leader's answer, which ends when another master leads. Streams would be silent forever.
 struct WhileLeading {
     body: Incoming,
     changes: Pin<Box<dyn Future<Output = ()> + Send>>,

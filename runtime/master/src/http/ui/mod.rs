@@ -185,7 +185,7 @@ struct Asked {
 }
 
 async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
-    let is_asset = request.uri().path().starts_with(assets::FOLDER);
+    let is_asset = request.uri().path().starts_with(assets::DIRECTORY);
     // Assets are for callers without a name too.
     let bytes_max = if is_asset {
         NAMELESS_BYTES_MAX
@@ -349,8 +349,8 @@ async fn lead_once(
             Need::Download(place) => {
                 return files::download(&master.mirror, &asked.caller, &place).await;
             }
-            Need::Folder(place) => {
-                Given::Folder(files::list(&master.mirror, &asked.caller, &place).await)
+            Need::Directory(place) => {
+                Given::Directory(files::list(&master.mirror, &asked.caller, &place).await)
             }
             Need::Part { file, part } => {
                 Given::Part(files::read(&master.mirror, &asked.caller, &file, part).await)

@@ -407,8 +407,8 @@ mod tests {
 
     #[test]
     fn events_survive_a_restart() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("timeline");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("timeline");
         let timeline = Timeline::default();
         timeline.open(&path, (1, 1)).unwrap();
         add_unreachable(&timeline, 1);

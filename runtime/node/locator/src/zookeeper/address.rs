@@ -10,7 +10,7 @@ use zookeeper_client::Connector;
 pub struct Address {
     /// `host:port,host:port`.
     pub servers: String,
-    /// The folder, without a slash at its end unless it is the root.
+    /// The directory, without a slash at its end unless it is the root.
     pub path: String,
     /// `user:password`, for the digest scheme.
     credentials: Option<String>,
@@ -59,7 +59,7 @@ impl FromStr for Address {
 }
 
 impl Address {
-    /// A node of the folder.
+    /// A node of the directory.
     #[must_use]
     pub fn child(&self, name: &str) -> String {
         if self.path == "/" {

@@ -29,7 +29,7 @@ const WITHOUT: &str = "Tepui needs none: name the masters with --master=HOST:POR
 pub async fn leader(address: &Address, patience: Duration) -> Result<String, String> {
     let asked = tokio::select! {
         asked = timeout(patience, ask(address)) => asked,
-        // The client itself would try again and again, until the time is over.
+        // The client itself would try repeatedly, until the time is over.
         () = until_absent(address) => {
             return Err(format!("no ZooKeeper accepts connections at {address}. {WITHOUT}"));
         }

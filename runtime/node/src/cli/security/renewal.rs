@@ -8,11 +8,11 @@ use tepui_core::access::Mode;
 use tepui_http::secure::{self, Setup};
 use tepui_security::api::{self, Identity};
 use tepui_security::certificates::{self, Key};
-use tepui_security::folder::{self, Folder, Refused};
+use tepui_security::directory::{self, Directory, Refused};
 use tepui_security::token::Token;
 
-/// How often the folder and the certificate's age are looked at, and the shortest time between two
-/// requests.
+/// How often the directory and the certificate's age are looked at, and the shortest time between
+/// two requests.
 pub(super) const TICK: Duration = Duration::from_millis(500);
 
 /// The longest pause after a failure, and the pause after a refusal.
@@ -28,8 +28,8 @@ const CHECK_INSTANCE: Duration = Duration::from_secs(5);
 
 /// Where the identity comes from.
 pub(super) enum Source {
-    /// The host's folder, and a token to join with.
-    Host(Folder, Option<Token>),
+    /// The host's directory, and a token to join with.
+    Host(Directory, Option<Token>),
     /// A token, for a certificate that stays in memory.
     Instance(String, Token, Box<Key>),
 }
@@ -44,7 +44,7 @@ impl Source {
 pub(super) struct Renewal {
     source: Source,
     applicant: Applicant,
-    /// What the folder had at the latest look.
+    /// What the directory had at the latest look.
     seen: Mutex<Option<Identity>>,
 }
 
@@ -90,28 +90,28 @@ impl Renewal {
     async fn begin(&self) -> Result<(), Refused> {
         let Applicant { address, names, .. } = &self.applicant;
         match &self.source {
-            Source::Host(folder, Some(token)) => {
+            Source::Host(directory, Some(token)) => {
                 let mut masters = self.masters(None).await;
                 // A joining master is in its own list, but does not answer yet.
                 masters.retain(|master| master != address);
-                folder::join(folder, &masters, token, address, names).await?;
+                directory::join(directory, &masters, token, address, names).await?;
             }
             Source::Host(..) => {}
             Source::Instance(.., key) => {
-                install(folder::patiently(|| self.ask(None)).await?, key)?;
+                install(directory::patiently(|| self.ask(None)).await?, key)?;
             }
         }
         Ok(self.look()?)
     }
 
-    /// Installs what another process has written into the folder. A master renews its own
+    /// Installs what another process has written into the directory. A master renews its own
     /// certificate first, so that it never needs a leader for that.
     fn look(&self) -> Result<(), String> {
-        let Source::Host(folder, _) = &self.source else {
+        let Source::Host(directory, _) = &self.source else {
             return Ok(());
         };
-        // A process never becomes open again, even if its folder is deleted.
-        let Some(stored) = folder.identity()? else {
+        // A process never becomes open again, even if its directory is deleted.
+        let Some(stored) = directory.identity()? else {
             return Ok(());
         };
         let (own, mut seen) = (identity(), self.seen.lock());
@@ -122,20 +122,20 @@ impl Renewal {
         };
         wanted.mode = wanted.mode.max(super::mode());
         if is_due(&wanted) {
-            wanted = folder.renew_alone(&wanted)?.unwrap_or(wanted);
+            wanted = directory.renew_alone(&wanted)?.unwrap_or(wanted);
         }
         if own.as_deref() != Some(&wanted) {
-            install(wanted, &folder.key()?)?;
+            install(wanted, &directory.key()?)?;
         }
         *seen = Some(stored);
         Ok(())
     }
 
-    /// Writes the installed identity, if the folder has an older one.
+    /// Writes the installed identity, if the directory has an older one.
     fn save(&self) -> Result<(), String> {
         match (&self.source, identity(), &*self.seen.lock()) {
-            (Source::Host(folder, _), Some(own), Some(seen)) if *own != *seen => {
-                folder.replace(Some(seen), &own).map(drop)
+            (Source::Host(directory, _), Some(own), Some(seen)) if *own != *seen => {
+                directory.replace(Some(seen), &own).map(drop)
             }
             _ => Ok(()),
         }
@@ -184,7 +184,7 @@ impl Renewal {
 
     async fn renew(&self, own: &Identity) -> Result<(), Refused> {
         let former = match &self.source {
-            Source::Host(folder, _) => folder.identity()?,
+            Source::Host(directory, _) => directory.identity()?,
             Source::Instance(..) => None,
         };
         let mut new = self.ask(Some(own)).await?;
@@ -200,14 +200,14 @@ impl Renewal {
         {
             return Ok(());
         }
-        let folder = match &self.source {
+        let directory = match &self.source {
             Source::Instance(.., key) => return Ok(install(new, key)?),
-            Source::Host(folder, _) => folder,
+            Source::Host(directory, _) => directory,
         };
-        let stored = folder.replace(former.as_ref(), &new);
+        let stored = directory.replace(former.as_ref(), &new);
         // Even if the disk is full, the process needs the certificate.
         if stored != Ok(false) {
-            install(new, &folder.key()?)?;
+            install(new, &directory.key()?)?;
         }
         let overtaken = || String::from("another process of this host has renewed meanwhile");
         match stored {
@@ -222,19 +222,19 @@ impl Renewal {
     async fn ask(&self, own: Option<&Identity>) -> Result<Identity, Refused> {
         let masters = self.masters(own).await;
         match &self.source {
-            Source::Host(folder, _) => {
+            Source::Host(directory, _) => {
                 let (key, own) = (
-                    folder.key()?,
+                    directory.key()?,
                     own.expect("only a host that has joined asks"),
                 );
-                let public_key = folder::public_key(&key);
+                let public_key = directory::public_key(&key);
                 let request = (api::RENEW, &api::Renew { public_key });
-                folder::ask(own.setup(&key)?, &masters, request, None).await
+                directory::ask(own.setup(&key)?, &masters, request, None).await
             }
             Source::Instance(scheduler, token, key) => {
                 let request = api::Instance {
                     scheduler: scheduler.clone(),
-                    public_key: folder::public_key(key),
+                    public_key: directory::public_key(key),
                     names: self.applicant.names.clone(),
                 };
                 let trusted = own.map(|own| certificates::from_pem(&own.authorities));
@@ -244,7 +244,7 @@ impl Renewal {
                     pin: own.is_none().then_some(token.pin),
                     ..Setup::default()
                 };
-                folder::ask(setup, &masters, (api::CERTIFICATE, &request), Some(token)).await
+                directory::ask(setup, &masters, (api::CERTIFICATE, &request), Some(token)).await
             }
         }
     }

@@ -2,51 +2,51 @@
 
 use super::wrote;
 use crate::disk::files::{file_path, generations};
-use crate::disk::{DiskError, Found, sync_folder, tried};
+use crate::disk::{DiskError, Found, sync_directory, tried};
 use std::fs::{self, File};
 use std::path::Path;
 
-/// Copies the journal and the snapshot in `folder` to `<folder>.1cf39c78`, if that release wrote
+/// Copies the journal and the snapshot in `directory` to `<folder>.1cf39c78`, if that release wrote
 /// all records that were `found`. Call this before the first write. The copy gets its name only
 /// when all of it is on disk, and is never replaced.
 ///
 /// # Errors
 /// When the disk refuses. Then the old files are still as they were.
-pub fn keep_copy(folder: &Path, found: &Found) -> Result<(), DiskError> {
+pub fn keep_copy(directory: &Path, found: &Found) -> Result<(), DiskError> {
     let records = || found.payloads.iter().chain(found.behind.iter().flatten());
     let is_old = records().next().is_some() && records().all(|record| wrote(record));
-    let copy = folder.with_extension("1cf39c78");
+    let copy = directory.with_extension("1cf39c78");
     if !is_old || copy.exists() {
         return Ok(());
     }
-    let partial = folder.with_extension("partial");
-    if let Err(error) = fill(folder, &partial) {
+    let partial = directory.with_extension("partial");
+    if let Err(error) = fill(directory, &partial) {
         // Leave the space to others. If this fails too, the next start overwrites the files.
         let _ = fs::remove_dir_all(&partial);
         return Err(error);
     }
     fs::rename(&partial, &copy).map_err(tried("cannot rename", &partial))?;
-    sync_folder(folder.parent().unwrap_or(folder))?;
+    sync_directory(directory.parent().unwrap_or(directory))?;
     tracing::info!(
         "{} is from the release 1cf39c78, and is converted; {} is a copy of the old files",
-        folder.display(),
+        directory.display(),
         copy.display()
     );
     Ok(())
 }
 
-fn fill(folder: &Path, partial: &Path) -> Result<(), DiskError> {
+fn fill(directory: &Path, partial: &Path) -> Result<(), DiskError> {
     fs::create_dir_all(partial).map_err(tried("cannot create", partial))?;
     // The journal's identity is left out. With it, a second upgrade from the copy would find the
     // mark of the first, and conclude that the journal has lost its end.
-    let journals = generations(folder)?.into_iter();
-    let journals = journals.map(|generation| file_path(folder, generation));
-    let snapshot = Some(folder.join("snapshot")).filter(|path| path.exists());
+    let journals = generations(directory)?.into_iter();
+    let journals = journals.map(|generation| file_path(directory, generation));
+    let snapshot = Some(directory.join("snapshot")).filter(|path| path.exists());
     for from in journals.chain(snapshot) {
         let to = partial.join(from.file_name().expect("a file has a name"));
         fs::copy(&from, &to)
             .and_then(|_| File::open(&to)?.sync_all())
             .map_err(tried("cannot keep a copy of the old files in", &to))?;
     }
-    sync_folder(partial)
+    sync_directory(partial)
 }

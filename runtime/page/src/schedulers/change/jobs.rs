@@ -120,7 +120,9 @@ fn define(to: &mut Connection<'_>, name: &str, definition: &Value) -> Result<Pla
     let effect = match plan.planned.next_runs.first() {
         _ if definition["disabled"] == true => "It is disabled, and does not run.".to_string(),
         Some(first) => format!("It is next due at {first}."),
-        None if !text("schedule").is_empty() => "Its schedule has no later due time.".to_string(),
+        None if !text("schedule").is_empty() => {
+            "Its schedule has no later scheduled time.".to_string()
+        }
         None if !parents.is_empty() => format!("It runs after {}.", parents.join(", ")),
         None if definition["manual"] == true => "It runs only on request.".to_string(),
         None => "It has neither a schedule nor parents: it runs once, now.".to_string(),

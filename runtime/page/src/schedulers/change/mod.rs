@@ -146,7 +146,7 @@ pub struct Planned {
     pub preview: Preview,
     /// Whether it leaves everything that exists as it is.
     pub only_adds: bool,
-    /// The first due times of a job's schedule.
+    /// The first scheduled times of a job's schedule.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub next_runs: Vec<String>,
     /// Names the keys of a definition that the scheduler will ignore.

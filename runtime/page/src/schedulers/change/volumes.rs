@@ -60,7 +60,7 @@ pub(super) fn plan(change: &Change, ids: &str, to: &mut Connection<'_>) -> Resul
         let first = calls.next().expect("a split yields at least one part");
         plan = Plan::new(["Delete", "Deleted"], &what, first);
         plan.further = calls.collect();
-        plan.say("The data is deleted for ever.");
+        plan.say("The data is deleted forever.");
         plan.planned.preview.typed = Some(app.clone());
     }
     for one in named.iter().take(NAMED) {

@@ -22,10 +22,14 @@ fn figures(all: &Metrics) -> [(&'static str, &'static str, f64); 13] {
             results.succeeded as f64,
         ),
         ("failed_total", "Runs that failed.", results.failed as f64),
-        ("missed_total", "Missed due times.", results.missed as f64),
+        (
+            "missed_total",
+            "Missed scheduled times.",
+            results.missed as f64,
+        ),
         (
             "skipped_total",
-            "Skipped due times.",
+            "Skipped scheduled times.",
             results.skipped as f64,
         ),
         ("launches_total", "Launched tasks.", all.launches as f64),
@@ -38,12 +42,12 @@ fn figures(all: &Metrics) -> [(&'static str, &'static str, f64); 13] {
         ("starts_total", "Started runs.", all.starts as f64),
         (
             "lateness_seconds_total",
-            "Time from due times to starts.",
+            "Time from scheduled times to starts.",
             sum.as_secs_f64(),
         ),
         (
             "lateness_max_seconds",
-            "The longest time from a due time to a start.",
+            "The longest time from a scheduled time to a start.",
             max.as_secs_f64(),
         ),
     ]

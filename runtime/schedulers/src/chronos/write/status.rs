@@ -16,7 +16,7 @@ pub fn last_result(status: &JobStatus) -> &'static str {
     }
 }
 
-/// As [`last_result`], but `missed` if the last due time was missed. Chronos ignores those.
+/// As [`last_result`], but `missed` if the last scheduled time was missed. Chronos ignores those.
 pub fn last_outcome(status: &JobStatus) -> &'static str {
     match status.history().next().map(|last| &last.outcome) {
         Some(Outcome::Missed(_)) => "missed",
@@ -29,7 +29,7 @@ pub fn on(status: &JobStatus) -> &'static str {
     tepui_formats::chronos::write::after(status.job().after)
 }
 
-/// The next due times, with the offset of the job's zone.
+/// The next scheduled times, with the offset of the job's zone.
 pub fn next_runs(status: &JobStatus) -> impl Iterator<Item = String> {
     let calendar = status.calendar().into_iter();
     calendar.flat_map(|calendar| status.next_runs().map(|due| calendar.format(due)))
@@ -76,7 +76,7 @@ pub fn row(status: &JobStatus, waiting: &[Waiting]) -> Value {
     row
 }
 
-/// The answer of `/status/NAME`, with `next` due times.
+/// The answer of `/status/NAME`, with `next` scheduled times.
 pub fn detail(status: &JobStatus, waiting: &[Waiting], next: usize) -> Value {
     let mut detail = row(status, waiting);
     detail["nextRuns"] = next_runs(status).take(next).collect();
@@ -89,7 +89,7 @@ pub fn detail(status: &JobStatus, waiting: &[Waiting], next: usize) -> Value {
     detail
 }
 
-/// An entry of `/calendar`, with at most `most` due times. `None` if nothing is in `range`.
+/// An entry of `/calendar`, with at most `most` scheduled times. `None` if nothing is in `range`.
 pub fn between(status: &JobStatus, range: Range<Wall>, most: usize) -> Option<Value> {
     let next = status
         .next_run()

@@ -17,7 +17,7 @@ pub fn stream(call: &Call) -> Answer {
         (&call.caller, &call.client()),
         hangup.unwrap_or_default(),
     )?;
-    // Streams are closed when the term ends. One that was opened later would stay silent for ever.
+    // Streams are closed when the term ends. One that was opened later would stay silent forever.
     match call.api.instance.leads() {
         true => Ok(stream),
         false => Err(Unavailable::NotLeading.into()),

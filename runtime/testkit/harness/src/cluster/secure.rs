@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 impl Cluster {
-    /// The identities of the nodes, in their order; `None` in an open cluster.
+    /// The identities of the nodes, in their order; `None` in an insecure cluster.
     #[must_use]
     pub fn hosts(&self) -> Option<&Hosts> {
         self.hosts.as_ref()
@@ -16,7 +16,7 @@ impl Cluster {
     pub(super) fn start_secure(&mut self, certificates_last: Duration) -> io::Result<()> {
         let lifetime = format!("certificate_lifetime={}secs", certificates_last.as_secs());
         let first = self.address(0).to_owned();
-        let place = (self.plan.binary.as_path(), self.plan.folder.as_path());
+        let place = (self.plan.binary.as_path(), self.plan.directory.as_path());
         let at = self.network.as_ref().map(|network| network.node(0));
         let mut hosts = Hosts::found(place, (&first, at), &[format!("--set=master.{lifetime}")])?;
         hosts.client.from = self.client.from.clone();

@@ -4,7 +4,7 @@ use super::puppet::{Java, Puppet};
 use super::{addresses, cluster, count, until_framework};
 use crate::support::cluster::{Cluster, free_address};
 use crate::support::secure::SecureCluster;
-use crate::support::{Folder, until};
+use crate::support::{Directory, until};
 use nix::sys::signal::Signal;
 use serde_json::json;
 use tepui_security::api;
@@ -20,7 +20,7 @@ fn follows(puppet: &mut Puppet, former: &str) {
 fn a_driver_follows_a_leader_that_is_killed_or_frozen() {
     let Some(java) = Java::get() else { return };
     let mut cluster = cluster(3, &[]);
-    let (mut puppet, id) = java.registered(cluster.folder(), &addresses(&cluster), &[]);
+    let (mut puppet, id) = java.registered(cluster.directory(), &addresses(&cluster), &[]);
     puppet.does("launch t sleep 600");
     puppet.hears("update t TASK_RUNNING");
     puppet.does("suppress");
@@ -57,11 +57,14 @@ fn a_driver_finds_the_leader_in_zookeeper() {
     let java = Java::get().filter(|_| crate::support::needs::available(&[&jar]));
     let Some(java) = java else { return };
     let mut cluster = Cluster::new(3, None);
-    let zookeeper = ZooKeeper::start(cluster.folder(), &format!("/etc/zookeeper/conf:{JARS}/*"));
+    let zookeeper = ZooKeeper::start(
+        cluster.directory(),
+        &format!("/etc/zookeeper/conf:{JARS}/*"),
+    );
     let url = format!("zk://127.0.0.1:{}/mesos", zookeeper.port);
     cluster.start_masters(&[&format!("--zk={url}")]);
     let patient = [("TEPUI_LIBMESOS_PATIENCE", "10mins")];
-    let (mut puppet, _) = java.registered(cluster.folder(), &url, &patient);
+    let (mut puppet, _) = java.registered(cluster.directory(), &url, &patient);
     let first = cluster.leader();
     cluster.masters[first].kill();
     follows(&mut puppet, cluster.address(first));
@@ -71,7 +74,7 @@ fn a_driver_finds_the_leader_in_zookeeper() {
 fn launches_that_cannot_start_end_with_their_reason() {
     let Some(java) = Java::get() else { return };
     let mut cluster = cluster(1, &[]);
-    let (mut puppet, _) = java.registered(cluster.folder(), cluster.master(), &[]);
+    let (mut puppet, _) = java.registered(cluster.directory(), cluster.master(), &[]);
     puppet.does("as stranger no-such-user");
     puppet.hears("update stranger TASK_");
     until("the library says why", || {
@@ -120,11 +123,15 @@ fn a_wrong_address_is_one_line() {
         (cluster.agent(), "it is no master"),
     ] {
         let hasty = [("TEPUI_LIBMESOS_PATIENCE", "0secs")];
-        let error = error_of(java.puppet(cluster.folder(), address, &hasty));
+        let error = error_of(java.puppet(cluster.directory(), address, &hasty));
         assert!(error.contains(address) && error.contains(why), "{error}");
     }
     let with_a_dead_one = format!("{nobody},{}", cluster.master());
-    let (puppet, _) = java.registered(cluster.folder(), &with_a_dead_one, &[("secret", "unused")]);
+    let (puppet, _) = java.registered(
+        cluster.directory(),
+        &with_a_dead_one,
+        &[("secret", "unused")],
+    );
     assert_eq!(puppet.logged(), "");
 }
 
@@ -136,14 +143,18 @@ fn a_secure_cluster_takes_a_token_or_a_password() {
     let token = cluster.principal("ana", &rights);
     let ana = json!([{ "name": "ana", "rights": rights, "password": "right" }]);
     cluster.post(api::PRINCIPALS, &ana);
-    let (folder, master, file) = (cluster.folder(), cluster.master(), cluster.authority_file());
+    let (directory, master, file) = (
+        cluster.directory(),
+        cluster.master(),
+        cluster.authority_file(),
+    );
     let authority = ("LIBPROCESS_SSL_CA_FILE", file.to_str().unwrap());
     for login in [
         &[("secret", &*token)][..],
         &[("TEPUI_TOKEN", &token)],
         &[("secret", "right"), authority],
     ] {
-        let (mut puppet, _) = java.registered(folder, master, login);
+        let (mut puppet, _) = java.registered(directory, master, login);
         puppet.hears("offers");
         assert_eq!(puppet.asks("stop"), "DRIVER_STOPPED");
         assert_eq!(puppet.logged(), "");
@@ -155,7 +166,7 @@ fn a_secure_cluster_takes_a_token_or_a_password() {
         (&[("secret", &forged)], "token"),
         (&[("secret", &token[..30])], "only a part"),
     ] {
-        let error = error_of(java.puppet(folder, master, login));
+        let error = error_of(java.puppet(directory, master, login));
         assert!(
             error.contains(why) && !error.contains(&token[..30]),
             "{error}"
@@ -166,8 +177,8 @@ fn a_secure_cluster_takes_a_token_or_a_password() {
 #[test]
 fn misuse_and_missing_classes_throw() {
     let Some(java) = Java::get() else { return };
-    let folder = Folder::new();
-    let mut puppet = java.puppet(folder.path(), &free_address(), &[("heap", "200m")]);
+    let directory = Directory::new();
+    let mut puppet = java.puppet(directory.path(), &free_address(), &[("heap", "200m")]);
     for order in ["revive", "stop", "abort", "join"] {
         assert_eq!(puppet.asks(order), "DRIVER_NOT_STARTED");
     }
@@ -196,7 +207,7 @@ fn misuse_and_missing_classes_throw() {
 fn an_aborted_driver_does_not_subscribe_again() {
     let Some(java) = Java::get() else { return };
     let mut cluster = Cluster::with_masters(1, &[]);
-    let (mut puppet, _) = java.registered(cluster.folder(), cluster.master(), &[]);
+    let (mut puppet, _) = java.registered(cluster.directory(), cluster.master(), &[]);
     assert_eq!(puppet.asks("abort"), "DRIVER_ABORTED");
     until("the session has taken the order", || {
         (count(&cluster, "master/messages_suppress_offers") == 1.0).then_some(())

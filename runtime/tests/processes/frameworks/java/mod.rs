@@ -55,7 +55,7 @@ fn start_worker(java: &Java, puppet: &mut Puppet, task: &str) {
 fn a_scheduler_runs_tasks_and_its_own_executor() {
     let Some(java) = Java::get() else { return };
     let cluster = cluster(1, &[]);
-    let (mut puppet, id) = java.registered(cluster.folder(), cluster.master(), &[]);
+    let (mut puppet, id) = java.registered(cluster.directory(), cluster.master(), &[]);
     assert_eq!(puppet.asks("version"), "11");
     until_framework(
         &cluster,
@@ -111,13 +111,13 @@ fn a_scheduler_runs_tasks_and_its_own_executor() {
 fn an_update_that_is_not_acknowledged_goes_to_the_next_scheduler() {
     let Some(java) = Java::get() else { return };
     let cluster = cluster(1, &[]);
-    let (folder, master) = (cluster.folder(), cluster.master());
+    let (directory, master) = (cluster.directory(), cluster.master());
     let settings = [("explicit", ""), ("failover", "600")];
-    let (mut first, id) = java.registered(folder, master, &settings);
+    let (mut first, id) = java.registered(directory, master, &settings);
     first.does("launch t sleep 600");
     let state = first.hears("update t ");
     let settings = [settings[0], settings[1], ("id", &id)];
-    let (mut second, same) = java.registered(folder, master, &settings);
+    let (mut second, same) = java.registered(directory, master, &settings);
     assert_eq!(same, id);
     assert_eq!(
         first.hears("error "),
@@ -145,7 +145,7 @@ fn an_update_that_is_not_acknowledged_goes_to_the_next_scheduler() {
 fn an_exception_aborts_the_driver_which_then_holds_no_offers() {
     let Some(java) = Java::get() else { return };
     let cluster = cluster(1, &[]);
-    let (mut puppet, id) = java.registered(cluster.folder(), cluster.master(), &[]);
+    let (mut puppet, id) = java.registered(cluster.directory(), cluster.master(), &[]);
     puppet.asks("throw");
     puppet.does("launch t sleep 600");
     assert_eq!(puppet.asks("join"), "DRIVER_ABORTED");
@@ -169,7 +169,7 @@ fn an_exception_aborts_the_driver_which_then_holds_no_offers() {
 fn an_executor_outlives_its_agent_only_for_the_recovery_timeout() {
     let Some(java) = Java::get() else { return };
     let mut cluster = cluster(1, &[]);
-    let (mut puppet, _) = java.registered(cluster.folder(), cluster.master(), &[]);
+    let (mut puppet, _) = java.registered(cluster.directory(), cluster.master(), &[]);
     start_worker(java, &mut puppet, "t");
     cluster.agents[0].kill();
     cluster.agents[0].start();
@@ -180,7 +180,7 @@ fn an_executor_outlives_its_agent_only_for_the_recovery_timeout() {
         "--executor_shutdown_grace_period=1secs",
     ];
     let mut cluster = self::cluster(1, &flags);
-    let (mut puppet, id) = java.registered(cluster.folder(), cluster.master(), &[]);
+    let (mut puppet, id) = java.registered(cluster.directory(), cluster.master(), &[]);
     start_worker(java, &mut puppet, "t");
     let sandbox = sandbox(&cluster, &id);
     cluster.agents[0].kill();
@@ -193,7 +193,7 @@ fn an_executor_outlives_its_agent_only_for_the_recovery_timeout() {
 fn a_hundred_thousand_updates_leave_no_reference_and_no_memory() {
     let Some(java) = Java::get() else { return };
     let cluster = Cluster::with_masters(1, &[]);
-    let (mut puppet, _) = java.registered(cluster.folder(), cluster.master(), &[]);
+    let (mut puppet, _) = java.registered(cluster.directory(), cluster.master(), &[]);
     let mut flood = |count: usize| -> Vec<i64> {
         let answer = puppet.asks(&format!("flood {count}"));
         answer

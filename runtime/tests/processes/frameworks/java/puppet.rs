@@ -47,10 +47,10 @@ impl Java {
 
     /// A scheduler whose driver is not started. A setting in capitals is an environment variable,
     /// and any other a property.
-    pub fn puppet(&self, folder: &Path, master: &str, settings: &[(&str, &str)]) -> Puppet {
+    pub fn puppet(&self, directory: &Path, master: &str, settings: &[(&str, &str)]) -> Puppet {
         static COUNT: AtomicUsize = AtomicUsize::new(0);
         let name = format!("puppet-{}", COUNT.fetch_add(1, Ordering::Relaxed));
-        let [out, log] = ["out", "log"].map(|kind| folder.join(&name).with_extension(kind));
+        let [out, log] = ["out", "log"].map(|kind| directory.join(&name).with_extension(kind));
         let mut command = Command::new("java");
         command
             .args(OPTIONS.split_whitespace())
@@ -65,7 +65,7 @@ impl Java {
         command.args(["-cp", &self.class_path, "Puppet", master]);
         command
             .env("MESOS_NATIVE_JAVA_LIBRARY", library())
-            .current_dir(folder);
+            .current_dir(directory);
         command
             .stdout(File::create(&out).unwrap())
             .stderr(File::create(&log).unwrap());
@@ -82,11 +82,11 @@ impl Java {
     /// A scheduler that has registered, and its framework's id.
     pub fn registered(
         &self,
-        folder: &Path,
+        directory: &Path,
         master: &str,
         with: &[(&str, &str)],
     ) -> (Puppet, String) {
-        let mut puppet = self.puppet(folder, master, with);
+        let mut puppet = self.puppet(directory, master, with);
         puppet.does("start");
         let id = puppet
             .hears("registered ")

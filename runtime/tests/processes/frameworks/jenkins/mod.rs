@@ -1,5 +1,5 @@
-//! The calls that the two generations of Jenkins' plug-in make, as read in their sources. The
-//! plug-in itself is not run: 1.0 uses libmesos, and 2.0 uses the HTTP API.
+//! The calls that the two generations of Jenkins' plugin make, as read in their sources. The plugin
+//! itself is not run: 1.0 uses libmesos, and 2.0 uses the HTTP API.
 
 mod second;
 
@@ -54,14 +54,14 @@ fn first_generation(spark: &Path, master: &str) -> Command {
 }
 
 /// Runs the two sessions of `Plugin.java`. `get` returns the JSON at a path of the master.
-fn check_sessions(java: &mut Command, folder: &Path, get: impl Fn(&str) -> Value) {
-    java.stdout(File::create(folder.join("java.out")).unwrap());
-    let mut java = Running::start(java, &folder.join("java.log"));
+fn check_sessions(java: &mut Command, directory: &Path, get: impl Fn(&str) -> Value) {
+    java.stdout(File::create(directory.join("java.out")).unwrap());
+    let mut java = Running::start(java, &directory.join("java.log"));
     assert_eq!(java.wait(), 0);
     // The warnings of -Xcheck:jni would be in this output too.
     let session = "short TASK_FINISHED\nidle TASK_RUNNING\nidle TASK_RUNNING\n\
                    REASON_RECONCILIATION\nidle TASK_KILLED\nDRIVER_STOPPED\nDRIVER_STOPPED\n";
-    let output = fs::read_to_string(folder.join("java.out")).unwrap();
+    let output = fs::read_to_string(directory.join("java.out")).unwrap();
     assert_eq!(output, session.repeat(2));
     assert!(
         !java.log_text().contains("libmesos (Tepui)"),
@@ -82,7 +82,7 @@ fn the_first_generation_runs_agents_and_registers_again() {
     let cluster = Cluster::start(1, 1);
     let mut java = first_generation(&spark, cluster.master());
     let get = |path: &str| Identity::default().get(cluster.master(), path).json();
-    check_sessions(&mut java, cluster.folder(), get);
+    check_sessions(&mut java, cluster.directory(), get);
     let metrics = get("/metrics/snapshot");
     assert_eq!(metrics["master/messages_suppress_offers"], 2.0);
     assert_eq!(metrics["master/messages_decline_offers"], 2.0);
@@ -96,5 +96,5 @@ fn the_first_generation_logs_in_with_its_credential() {
     let (cluster, token) = secure_cluster();
     let mut java = first_generation(&spark, cluster.master());
     let get = |path: &str| cluster.operator().get(cluster.master(), path).json();
-    check_sessions(java.arg(token), cluster.folder(), get);
+    check_sessions(java.arg(token), cluster.directory(), get);
 }

@@ -1,4 +1,4 @@
-//! The plug-in 2.0: protobuf over HTTP, with a framework id that it chooses.
+//! The plugin 2.0: protobuf over HTTP, with a framework id that it chooses.
 
 use super::{secure_cluster, serve_agent};
 use crate::support::PATIENCE;
@@ -14,7 +14,7 @@ use tepui_testkit::identity::Identity;
 
 const PATH: &str = "/api/v1/scheduler";
 
-/// The plug-in draws a UUID, unless its settings have an id.
+/// The plugin draws a UUID, unless its settings have an id.
 const INVENTED: &str = "0b9c6f4e-52d1-4c7a-9e35-7d1f20a8c6b3";
 
 fn description(id: &str) -> Value {
@@ -55,7 +55,7 @@ impl<'a> Session<'a> {
         assert_eq!(exchange.status, 200);
         let stream = exchange.header("mesos-stream-id").unwrap().to_owned();
         let events = exchange.events(|stream| record::<Event>(stream, Protobuf));
-        // The plug-in requires this event first, and Mesos 1.9 or later.
+        // The plugin requires this event first, and Mesos 1.9 or later.
         let first = &events.recv_timeout(PATIENCE).unwrap()["subscribed"];
         assert_eq!(first["framework_id"]["value"], id, "{first}");
         let version = first["master_info"]["version"].as_str().unwrap().split('.');
@@ -70,7 +70,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// These calls have no `Accept`. Any failure would end the plug-in's session.
+    /// These calls have no `Accept`. Any failure would end the plugin's session.
     fn call(&self, kind: &str, part: &Value) {
         let headers = [kinds(Protobuf)[0], ("Mesos-Stream-Id", &self.stream)];
         let call = body(self.id, kind, part);
@@ -160,7 +160,7 @@ fn it_is_redirected_runs_agents_and_finds_them_after_a_failover() {
     session.until("TASK_FINISHED");
 }
 
-/// The plug-in logs in only to DC/OS. The token here stands for a proxy that adds the header.
+/// The plugin logs in only to DC/OS. The token here stands for a proxy that adds the header.
 #[test]
 fn in_a_secure_cluster_it_needs_admin_or_an_id_from_the_master() {
     let (cluster, token) = secure_cluster();

@@ -22,12 +22,12 @@ struct Scheduler {
 }
 
 impl Scheduler {
-    fn start(python: &Path, folder: &Path, arguments: &[&str]) -> Scheduler {
+    fn start(python: &Path, directory: &Path, arguments: &[&str]) -> Scheduler {
         let mut command = Command::new(python);
         command.arg(fixture("libprocess/scheduler.py"));
         command.args(arguments).env("LIBPROCESS_IP", "127.0.0.1");
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut running = Running::start(&mut command, &folder.join("driver.log"));
+        let mut running = Running::start(&mut command, &directory.join("driver.log"));
         let output = BufReader::new(running.child.stdout.take().unwrap());
         let (sender, lines) = channel();
         let mut output = output.lines().map_while(Result::ok);
@@ -65,11 +65,11 @@ fn it_acknowledges_implicitly_and_explicitly_and_fails_over() {
     let start = |flags: &[&str]| {
         Scheduler::start(
             &python,
-            cluster.folder(),
+            cluster.directory(),
             &[&[cluster.master()], flags].concat(),
         )
     };
-    // An open cluster accepts every login.
+    // An insecure cluster accepts every login.
     let mut first = start(&["--login", "any", "secret"]);
     let id = first.until("registered");
     first.run_task("short");
@@ -106,11 +106,14 @@ fn it_follows_the_leader_through_zookeeper() {
     use crate::zookeeper::{JARS, ZooKeeper};
     let Some(python) = python() else { return };
     let mut cluster = Cluster::new(3, None);
-    let zookeeper = ZooKeeper::start(cluster.folder(), &format!("/etc/zookeeper/conf:{JARS}/*"));
+    let zookeeper = ZooKeeper::start(
+        cluster.directory(),
+        &format!("/etc/zookeeper/conf:{JARS}/*"),
+    );
     let url = format!("zk://127.0.0.1:{}/tepui", zookeeper.port);
     cluster.start_masters(&[ON, &format!("--zk={url}")]);
     cluster.add_agent(&[]);
-    let mut scheduler = Scheduler::start(&python, cluster.folder(), &[&url]);
+    let mut scheduler = Scheduler::start(&python, cluster.directory(), &[&url]);
     let id = scheduler.until("registered");
     scheduler.tell("run long sleep 600");
     scheduler.until("long TASK_RUNNING");
@@ -132,7 +135,7 @@ fn it_logs_in_to_a_secure_cluster() {
     let start = |flags: &[&str]| {
         Scheduler::start(
             &python,
-            cluster.folder(),
+            cluster.directory(),
             &[&[cluster.master()], flags].concat(),
         )
     };

@@ -23,7 +23,7 @@ const FLINK: &str = "127.0.0.1:8081";
 /// The id of the user `nobody`, and of its group.
 const NOBODY: u32 = 65_534;
 
-/// Runs the test again with only loopback, and there returns the framework's folder. These
+/// Runs the test again with only loopback, and there returns the framework's directory. These
 /// frameworks listen on all addresses and announce the host's name, and Toil has code for clouds.
 fn isolated(test: &str, framework: &str) -> Option<PathBuf> {
     let complete = format!("{framework}/complete");
@@ -90,7 +90,7 @@ fn flink_runs_a_query_in_task_managers() {
         command.env("HADOOP_CLASSPATH", &hadoop);
         command.env("FLINK_CONF_DIR", &conf);
         for name in ["FLINK_LOG_DIR", "HOME"] {
-            command.env(name, cluster.folder());
+            command.env(name, cluster.directory());
         }
         command
     };
@@ -152,20 +152,21 @@ fn toil_runs_a_workflow() {
     let Some(toil) = isolated("toil_runs_a_workflow", "toil") else {
         return;
     };
-    // Outside a virtual environment, Toil names its executor and its worker without their folder.
+    // Outside a virtual environment, Toil names its executor and its worker without their
+    // directory.
     let path = json!({ "PATH": format!("{}:/usr/bin:/bin", toil.join("bin").display()) });
     let cluster = Cluster::pair(&[], &[&format!("--executor_environment_variables={path}")]);
     fs::copy(fixture("others/squares.py"), cluster.path("squares.py")).unwrap();
     let mut python = Command::new(toil.join("bin/python"));
-    python.current_dir(cluster.folder());
+    python.current_dir(cluster.directory());
     python
-        .env("HOME", cluster.folder())
+        .env("HOME", cluster.directory())
         .env("TOIL_HISTORY", "0");
     python.args(["squares.py", "file:store", "--batchSystem=mesos"]);
     python.arg(format!("--mesosEndpoint={}", cluster.master()));
     python.args(["--publishWorkflowMetrics=no", "--retryCount=0"]);
     python.args(["--defaultMemory=200M", "--defaultDisk=100M"]);
-    python.arg("--workDir").arg(cluster.folder());
+    python.arg("--workDir").arg(cluster.directory());
     assert_eq!(output_of(&mut python, &cluster), "14\n");
     // The root, three children and the sum.
     let tasks = tasks_after_teardown(&cluster);

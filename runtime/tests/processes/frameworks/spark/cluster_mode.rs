@@ -47,7 +47,9 @@ impl Dispatcher<'_> {
         let mut command = self.spark.shuffle(&flags, &[settings, &[&conf]].concat());
         // Spark would pass this variable on. The driver must get it from its agent.
         command.env_remove("MESOS_NATIVE_JAVA_LIBRARY");
-        let mut submit = self.spark.start("submit", command.arg(&self.spark.folder));
+        let mut submit = self
+            .spark
+            .start("submit", command.arg(&self.spark.directory));
         assert_eq!(submit.wait(), 0);
         let log = submit.log_text();
         let (_, rest) = log.split_once("\"submissionId\" : \"").unwrap();
@@ -76,10 +78,13 @@ impl Dispatcher<'_> {
 #[ignore = "starts Spark"]
 fn the_dispatcher_reports_kills_and_supervises_drivers() {
     let mut cluster = Cluster::new(1, None);
-    let Some(spark) = Spark::find(cluster.folder()) else {
+    let Some(spark) = Spark::find(cluster.directory()) else {
         return;
     };
-    let zookeeper = ZooKeeper::start(cluster.folder(), &format!("/etc/zookeeper/conf:{JARS}/*"));
+    let zookeeper = ZooKeeper::start(
+        cluster.directory(),
+        &format!("/etc/zookeeper/conf:{JARS}/*"),
+    );
     let url = format!("zk://127.0.0.1:{}/mesos", zookeeper.port);
     cluster.start_masters(&[&format!("--zk={url}")]);
     cluster.add_agent(&[LOOPBACK, &format!("--libmesos={}", library().display())]);
@@ -104,7 +109,7 @@ fn the_dispatcher_reports_kills_and_supervises_drivers() {
     let id = dispatcher.submit("--supervise", &[]);
     spark.open_gate("map");
     spark.until_gate("reduce");
-    let processes = processes_with(cluster.folder().to_str().unwrap());
+    let processes = processes_with(cluster.directory().to_str().unwrap());
     let is_driver = |(_, line): &&(u32, String)| line.contains("deploy.SparkSubmit");
     let (driver, _) = processes.iter().find(is_driver).unwrap();
     kill(Pid::from_raw(driver.cast_signed()), Signal::SIGKILL).unwrap();
@@ -122,7 +127,7 @@ fn a_principal_of_a_secure_cluster_uses_both_modes_with_its_token() {
     }
     let library = format!("--set=agent.libmesos={}", library().display());
     let cluster = SecureCluster::start(&["--set=agent.task_users=root", &library]);
-    let Some(spark) = Spark::find(cluster.folder()) else {
+    let Some(spark) = Spark::find(cluster.directory()) else {
         return;
     };
     let rights = json!({

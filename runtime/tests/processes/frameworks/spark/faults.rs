@@ -28,7 +28,7 @@ fn until_cpus(cluster: &Cluster, role: &str, wanted: f64) -> Vec<f64> {
 fn a_shuffle_survives_the_leader_and_an_agent_and_leaves_a_service_its_quota() {
     let pings = ["--agent_ping_timeout=3secs", "--max_agent_ping_timeouts=4"];
     let mut cluster = Cluster::with_masters(3, &pings);
-    let Some(spark) = Spark::find(cluster.folder()) else {
+    let Some(spark) = Spark::find(cluster.directory()) else {
         return;
     };
     (0..3).for_each(|_| cluster.add_agent(&[LOOPBACK, "--resources=cpus:2;mem:4096"]));
@@ -42,7 +42,7 @@ fn a_shuffle_survives_the_leader_and_an_agent_and_leaves_a_service_its_quota() {
     // Spark has no limit of its own, so it takes all that it is offered.
     let flags = cluster.master_flag().replace('=', " mesos://");
     let mut submit = spark.shuffle(&flags, &["mesos.role=etl"]);
-    let mut driver = spark.start("driver", submit.arg(cluster.folder()));
+    let mut driver = spark.start("driver", submit.arg(cluster.directory()));
     let cpus = until_cpus(&cluster, "etl", 4.0);
     let executors = driver.log_text().matches("Launching Mesos task").count();
     until_logged(&mut driver, "Registered executor", executors);

@@ -17,17 +17,17 @@ use std::process::{Command, Stdio};
 /// Executors listen at the name of their agent.
 const LOOPBACK: &str = "--hostname=127.0.0.1";
 
-/// Spark's programs, with their logs and temporary files in a test's folder.
+/// Spark's programs, with their logs and temporary files in a test's directory.
 struct Spark {
     home: PathBuf,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Spark {
-    fn find(folder: &Path) -> Option<Spark> {
+    fn find(directory: &Path) -> Option<Spark> {
         available(&["java", "javac", "jar", "python3"]).then_some(())?;
-        let (home, folder) = (spark_home()?.canonicalize().unwrap(), folder.to_owned());
-        Some(Spark { home, folder })
+        let (home, directory) = (spark_home()?.canonicalize().unwrap(), directory.to_owned());
+        Some(Spark { home, directory })
     }
 
     /// A program of Spark's `bin`, with the words of `arguments`.
@@ -37,15 +37,15 @@ impl Spark {
         command.env("PATH", std::env::var_os("PATH").unwrap());
         command.env("SPARK_HOME", &self.home);
         command.env("SPARK_CONF_DIR", fixture("spark/conf"));
-        command.env("SPARK_LOCAL_DIRS", &self.folder);
+        command.env("SPARK_LOCAL_DIRS", &self.directory);
         command.env("MESOS_NATIVE_JAVA_LIBRARY", library());
-        command.current_dir(&self.folder).stdin(Stdio::null());
+        command.current_dir(&self.directory).stdin(Stdio::null());
         command
     }
 
     /// Starts `command`, with all its output in `NAME.log`.
     fn start(&self, name: &str, command: &mut Command) -> Running {
-        let log = self.folder.join(format!("{name}.log"));
+        let log = self.directory.join(format!("{name}.log"));
         File::create(&log).unwrap();
         command.stdout(File::options().append(true).open(&log).unwrap());
         Running::start(command, &log)
@@ -53,7 +53,7 @@ impl Spark {
 
     /// `spark-submit` of `Shuffle.java`. Each of `settings` is `KEY=VALUE`, without `spark.`.
     fn shuffle(&self, flags: &str, settings: &[&str]) -> Command {
-        let jar = self.folder.join("shuffle.jar");
+        let jar = self.directory.join("shuffle.jar");
         if !jar.exists() {
             let script = "javac -J-XX:TieredStopAtLevel=1 -proc:none -cp \"$0/jars/*\" -d . \"$1\" \
                 && jar cf shuffle.jar Shuffle.class";
@@ -76,24 +76,24 @@ impl Spark {
         driver.log_text()
     }
 
-    /// Runs a script in the folder, with Spark's home as `$0`.
+    /// Runs a script in the directory, with Spark's home as `$0`.
     fn shell(&self, script: &str, arguments: &[&Path]) {
         let mut shell = Command::new("sh");
         shell.args(["-c", script]).arg(&self.home).args(arguments);
-        let output = shell.current_dir(&self.folder).output().unwrap();
+        let output = shell.current_dir(&self.directory).output().unwrap();
         assert!(output.status.success(), "{script}: {output:?}");
     }
 
-    /// Waits until `Shuffle.java`, with the folder as its argument, has reached a gate.
+    /// Waits until `Shuffle.java`, with the directory as its argument, has reached a gate.
     fn until_gate(&self, gate: &str) {
-        let reached = self.folder.join(format!("{gate}.reached"));
+        let reached = self.directory.join(format!("{gate}.reached"));
         until(&format!("the job reaches the gate {gate}"), || {
             reached.exists().then_some(())
         });
     }
 
     fn open_gate(&self, gate: &str) {
-        fs::write(self.folder.join(format!("{gate}.open")), "").unwrap();
+        fs::write(self.directory.join(format!("{gate}.open")), "").unwrap();
     }
 }
 
@@ -101,7 +101,7 @@ impl Spark {
 fn pair(flags: &[&str]) -> Option<(Cluster, Spark)> {
     let library = format!("--libmesos={}", library().display());
     let cluster = Cluster::pair(&[], &[&[LOOPBACK, &library], flags].concat());
-    let spark = Spark::find(cluster.folder())?;
+    let spark = Spark::find(cluster.directory())?;
     Some((cluster, spark))
 }
 

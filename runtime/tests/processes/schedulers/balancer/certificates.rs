@@ -95,7 +95,7 @@ fn certificates_are_renewed_and_a_bad_one_spoils_nothing() {
         cluster.says(&["principal", "add", "proxy", "--may=view", "--secrets=%"]),
     );
     command.env("TEPUI_TOKEN", token.trim());
-    let mut proxy = Proxy::start(command, cluster.service(), cluster.folder(), &[]);
+    let mut proxy = Proxy::start(command, cluster.service(), cluster.directory(), &[]);
     proxy.until_logged("tepui principal set proxy --secrets 'tls:%'");
     assert!(TcpStream::connect(("127.0.0.1", proxy.https)).is_err());
     cluster.says(&["principal", "set", "proxy", "--secrets=tls:%"]);
@@ -162,7 +162,7 @@ fn a_new_balancer_gives_no_app_the_https_of_another() {
         service.api.put(&path, &web).expect(201);
         certificates.push(own);
     }
-    let proxy = Proxy::start(tepui(), &service.api.0, site.folder(), &[]);
+    let proxy = Proxy::start(tepui(), &service.api.0, site.directory(), &[]);
     proxy.until_logged(r#"localhost is not served with HTTPS: "/a-shop" names another secret"#);
 
     let port = json!({ "labels": { "HAPROXY_0_PORT": proxy.https.to_string() } });
@@ -189,7 +189,7 @@ fn a_broken_version_and_a_drain_lose_no_request() {
         0,
         &["secret", "set", "tls", "--file", file.to_str().unwrap()],
     );
-    let proxy = Proxy::start(tepui(), &service.api.0, site.folder(), &[]);
+    let proxy = Proxy::start(tepui(), &service.api.0, site.directory(), &[]);
     let (api, is_done) = (&service.api, |all: &Value| *all == json!([]));
     let mut web = app(
         "good",

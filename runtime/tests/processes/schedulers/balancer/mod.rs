@@ -83,15 +83,15 @@ struct Proxy {
 }
 
 impl Proxy {
-    fn start(mut command: Command, service: &str, folder: &Path, flags: &[&str]) -> Proxy {
-        let (ports, output) = (free_ports(3), folder.join("haproxy.cfg"));
+    fn start(mut command: Command, service: &str, directory: &Path, flags: &[&str]) -> Proxy {
+        let (ports, output) = (free_ports(3), directory.join("haproxy.cfg"));
         command.args(["haproxy", "--ip=127.0.0.1", "--marathon", service]);
         for (name, port) in ["http", "https", "health"].iter().zip(&ports) {
             command.arg(format!("--{name}_port={port}"));
         }
         command.args(flags).arg("--output").arg(&output);
         Proxy {
-            running: Running::start(&mut command, &folder.join("haproxy.log")),
+            running: Running::start(&mut command, &directory.join("haproxy.log")),
             http: ports[0],
             https: ports[1],
             output,

@@ -49,7 +49,7 @@ fn an_app_grows_with_its_requests_sleeps_and_is_woken() {
     let service = site.service(&[]);
     let (api, proxy) = (
         &service.api,
-        Proxy::start(tepui(), &service.api.0, site.folder(), &[]),
+        Proxy::start(tepui(), &service.api.0, site.directory(), &[]),
     );
     let web = sleeper(&json!({ "HAPROXY_0_VHOST": "localhost" }));
     let tcp = sleeper(&json!({ "HAPROXY_0_MODE": "tcp" }));
@@ -108,7 +108,7 @@ fn requests_wait_within_bounds_for_an_app_that_cannot_start() {
     let proxy = Proxy::start(
         tepui(),
         &service.api.0,
-        site.folder(),
+        site.directory(),
         &["--wake_timeout=5"],
     );
     proxy.until_logged("updated");

@@ -46,7 +46,7 @@ impl Hosts {
     }
 
     pub fn path(&self) -> &Path {
-        self.cluster.folder()
+        self.cluster.directory()
     }
 
     pub fn api(&self, host: usize, program: Program) -> Api {

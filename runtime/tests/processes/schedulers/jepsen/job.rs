@@ -80,8 +80,8 @@ impl Job {
         due..due + self.epsilon + 5_000
     }
 
-    /// Checks that the due time has one true result, and at most one run, which has started in its
-    /// window and has ended. Returns whether it has one. `status` is that of `/status/NAME`.
+    /// Checks that the scheduled time has one true result, and at most one run, which has started
+    /// in its window and has ended. Returns whether it has one. `status` is that of `/status/NAME`.
     pub fn check(&self, due: i64, runs: &[Run], status: &Value) -> bool {
         let own: Vec<&Run> = runs.iter().filter(|run| run.due == due).collect();
         let outcomes: Vec<_> = results(status, due).map(|one| &one["outcome"]).collect();
@@ -100,7 +100,7 @@ impl Job {
     }
 }
 
-/// The stored results that cover a due time.
+/// The stored results that cover a scheduled time.
 pub fn results(status: &Value, due: i64) -> impl Iterator<Item = &Value> {
     let time = |text: &Value| parse_time(text.as_str().unwrap()).unwrap().0;
     let all = status["history"].as_array().unwrap().iter();

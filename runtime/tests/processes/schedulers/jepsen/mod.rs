@@ -1,5 +1,5 @@
-//! Jepsen's test of Chronos (2015). Each due time must have exactly one complete run that began in
-//! its window, and one stored result. No two runs of a job may overlap.
+//! Jepsen's test of Chronos (2015). Each scheduled time must have exactly one complete run that
+//! began in its window, and one stored result. No two runs of a job may overlap.
 //!
 //! The test here has short times and kills leaders. The one in `partition` has the original times.
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tepui_core::rng::Rng;
 use tepui_testkit::network::Network;
 
-/// A due time must start if nothing prevents it for this long within its window.
+/// A scheduled time must start if nothing prevents it for this long within its window.
 const CALM: i64 = 10_000;
 /// The report of a run's end takes at most this long.
 const REPORT_TAKES: i64 = 1_000;
@@ -28,7 +28,7 @@ struct Split {
 }
 
 impl Split {
-    /// Why no scheduler that keeps its other promises had to start the due time.
+    /// Why no scheduler that keeps its other promises had to start the scheduled time.
     fn excuse(&self, job: &Job, due: i64, runs: &[Run], status: &Value) -> Option<&'static str> {
         let Range {
             start: cut,
@@ -124,7 +124,7 @@ fn run(hosts: &mut Hosts) {
     println!("With the hosts {side:?} on one side: {counts:#?}");
 }
 
-/// Counts the due times that must have a result by now.
+/// Counts the scheduled times that must have a result by now.
 fn judge(hosts: &Hosts, jobs: &[Job], split: &Split) -> BTreeMap<&'static str, usize> {
     let (api, read) = (hosts.api(0, Program::Cron), now());
     let mut counts = BTreeMap::new();

@@ -59,16 +59,16 @@ fn checks_over_tls_and_tcp_pass_and_readiness_holds_a_deployment() {
     }
     let site = Cluster::start(1, 1);
     let service = site.service(&[]);
-    let (api, folder) = (&service.api, site.folder().to_str().unwrap());
+    let (api, directory) = (&service.api, site.directory().to_str().unwrap());
     let key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=elsewhere";
-    let request = format!("req -x509 {key} -keyout {folder}/key -out {folder}/certificate");
+    let request = format!("req -x509 {key} -keyout {directory}/key -out {directory}/certificate");
     run("openssl", &request.split(' ').collect::<Vec<_>>());
     let tls = format!(
-        "openssl s_server -www -accept $PORT1 -key {folder}/key -cert {folder}/certificate"
+        "openssl s_server -www -accept $PORT1 -key {directory}/key -cert {directory}/certificate"
     );
     let check = |protocol| json!({ "protocol": protocol, "portIndex": 1, "intervalSeconds": 0.5 });
     let app = json!({
-        "id": "web", "cmd": format!("busybox httpd -f -p $PORT0 -h {folder} & {tls}"),
+        "id": "web", "cmd": format!("busybox httpd -f -p $PORT0 -h {directory} & {tls}"),
         "portDefinitions": [{ "name": "www" }, {}],
         "healthChecks": [check("HTTPS"), check("TCP")],
         "readinessChecks": [{

@@ -30,14 +30,14 @@ const HTTPIE: &[&str] = &[
 struct Seeds<'a> {
     site: &'a Cluster,
     api: &'a Api,
-    folder: PathBuf,
+    directory: PathBuf,
     replacements: Vec<(&'static str, String)>,
 }
 
 #[test]
 fn the_documents_apps_do_what_they_say() {
-    if let Some(folder) = shared("seeds") {
-        with_engine("the_documents_apps_do_what_they_say", folder, |seeds| {
+    if let Some(directory) = shared("seeds") {
+        with_engine("the_documents_apps_do_what_they_say", directory, |seeds| {
             seeds.send("POST", "", "basic-0", JSON).expect(201);
             seeds.invalid();
             seeds.shell_loop();
@@ -56,7 +56,7 @@ fn apps_in_docker_are_checked_replaced_and_constrained() {
     let game = json!({ "id": GAME, "cpus": 0.1, "mem": 32, "container": { "docker": docker } });
     let checks = json!([{ "protocol": "HTTP", "intervalSeconds": 1, "maxConsecutiveFailures": 2 }]);
     let line = "while echo $$: hello marathon; do sleep 0.1; done";
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for (name, app) in [
         ("registry-invalid", json!({ "id": "/tools/nothing" })),
         (
@@ -73,19 +73,19 @@ fn apps_in_docker_are_checked_replaced_and_constrained() {
             json!({ "constraints": [["hostname", "LIKE", HOSTS[1]]] }),
         ),
     ] {
-        let file = folder.path().join(format!("marathon-app-{name}.json"));
+        let file = directory.path().join(format!("marathon-app-{name}.json"));
         fs::write(file, app.to_string()).unwrap();
     }
     let test = "apps_in_docker_are_checked_replaced_and_constrained";
-    with_engine(test, folder.path().to_owned(), |seeds| {
+    with_engine(test, directory.path().to_owned(), |seeds| {
         seeds.invalid();
         seeds.shell_loop();
     });
 }
 
-/// Runs `first`, and then the steps of a health check and of a constraint. `folder` has the
+/// Runs `first`, and then the steps of a health check and of a constraint. `directory` has the
 /// definitions.
-fn with_engine(test: &str, folder: PathBuf, first: fn(&Seeds<'_>)) {
+fn with_engine(test: &str, directory: PathBuf, first: fn(&Seeds<'_>)) {
     let programs = [
         "dockerd",
         "docker-registry",
@@ -100,10 +100,13 @@ fn with_engine(test: &str, folder: PathBuf, first: fn(&Seeds<'_>)) {
     }
     let (registry, engine) = (Registry::start(), Engine::start(true).unwrap());
     let mut site = Cluster::start(1, 0);
-    let mut replacements = stand_ins::images(&registry, site.folder());
+    let mut replacements = stand_ins::images(&registry, site.directory());
     let archive = "http://get.dataman.io/packages/jenkins-on-mesos.tgz";
-    replacements.push((archive, stand_ins::jenkins(site.folder())));
-    let path = format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", site.folder().display());
+    replacements.push((archive, stand_ins::jenkins(site.directory())));
+    let path = format!(
+        "{}:/usr/sbin:/usr/bin:/sbin:/bin",
+        site.directory().display()
+    );
     let variables = format!(
         "--executor_environment_variables={}",
         json!({ "PATH": path })
@@ -117,7 +120,7 @@ fn with_engine(test: &str, folder: PathBuf, first: fn(&Seeds<'_>)) {
     let seeds = Seeds {
         site: &site,
         api: &service.api,
-        folder,
+        directory,
         replacements,
     };
     first(&seeds);
@@ -132,7 +135,7 @@ impl Seeds<'_> {
     /// `curl -H HEADER -d @FILE -X METHOD http://HOST:PORT/v2/apps/ID`.
     fn send(&self, method: &str, id: &str, name: &str, headers: &[&str]) -> Response {
         let name = format!("marathon-app-{name}.json");
-        let mut content = fs::read_to_string(self.folder.join(&name)).unwrap();
+        let mut content = fs::read_to_string(self.directory.join(&name)).unwrap();
         for (theirs, ours) in &self.replacements {
             content = content.replace(theirs, ours);
         }
@@ -193,7 +196,7 @@ impl Seeds<'_> {
         self.send("POST", "", "hello-world", JSON).expect(201);
         self.send("POST", "", "jenkins", HTTPIE).expect(201);
         let reply = self.send("POST", "", "chronos", JSON).expect(201).json();
-        let documented = fs::read(self.folder.join("marathon-app-chronos.reply.json")).unwrap();
+        let documented = fs::read(self.directory.join("marathon-app-chronos.reply.json")).unwrap();
         assert_same_shape(&reply, &serde_json::from_slice(&documented).unwrap(), "");
 
         assert_pages(&settled(self.api, "docker-2048", 1), "2048");

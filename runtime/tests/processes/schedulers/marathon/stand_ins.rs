@@ -38,8 +38,8 @@ exec busybox httpd -f -p "${4#--httpPort=}" -h .
 "#;
 
 /// Uploads the images. Returns each name of the documents with the name in the registry.
-pub fn images(registry: &Registry, folder: &Path) -> Vec<(&'static str, String)> {
-    let programs = folder.join("bin");
+pub fn images(registry: &Registry, directory: &Path) -> Vec<(&'static str, String)> {
+    let programs = directory.join("bin");
     fs::create_dir(&programs).unwrap();
     fs::copy("/usr/bin/busybox", programs.join("busybox")).unwrap();
     for name in ["sh", "hostname", "httpd"] {
@@ -61,14 +61,17 @@ pub fn images(registry: &Registry, folder: &Path) -> Vec<(&'static str, String)>
     IMAGES.into_iter().enumerate().map(push).collect()
 }
 
-/// Puts `java` and the archive of Jenkins into `folder`. Returns the archive's path.
-pub fn jenkins(folder: &Path) -> String {
-    fs::write(folder.join("java"), JAVA).unwrap();
-    fs::set_permissions(folder.join("java"), fs::Permissions::from_mode(0o755)).unwrap();
-    fs::create_dir(folder.join("jenkins-on-mesos")).unwrap();
-    fs::write(folder.join("jenkins-on-mesos/jenkins.war"), "").unwrap();
-    let folder = folder.to_str().unwrap();
-    let archive = format!("{folder}/jenkins-on-mesos.tgz");
-    run("tar", &["-czf", &archive, "-C", folder, "jenkins-on-mesos"]);
+/// Puts `java` and the archive of Jenkins into `directory`. Returns the archive's path.
+pub fn jenkins(directory: &Path) -> String {
+    fs::write(directory.join("java"), JAVA).unwrap();
+    fs::set_permissions(directory.join("java"), fs::Permissions::from_mode(0o755)).unwrap();
+    fs::create_dir(directory.join("jenkins-on-mesos")).unwrap();
+    fs::write(directory.join("jenkins-on-mesos/jenkins.war"), "").unwrap();
+    let directory = directory.to_str().unwrap();
+    let archive = format!("{directory}/jenkins-on-mesos.tgz");
+    run(
+        "tar",
+        &["-czf", &archive, "-C", directory, "jenkins-on-mesos"],
+    );
     archive
 }

@@ -27,7 +27,7 @@ impl Site {
         let service = cluster.service(&flags);
         (cluster.masters[0].api).until("/tepui/v1/apps", "the scheduler is found", |_| true);
         // The task does not end while the file `hold` exists. It counts its starts in the volume.
-        let directory = cluster.folder().display();
+        let directory = cluster.directory().display();
         let cmd = format!(
             "trap 'while [ -e {directory}/hold ]; do sleep 0.05; done; exit' TERM; \
              echo >> data/starts; wc -l < data/starts > {directory}/starts; sleep 900 & wait"
@@ -91,7 +91,7 @@ impl Site {
         let hold = self.cluster.path("hold");
         fs::write(&hold, "").unwrap();
         let mut command = tepui();
-        command.env("XDG_CONFIG_HOME", self.cluster.folder());
+        command.env("XDG_CONFIG_HOME", self.cluster.directory());
         command.args(["volumes", &self.cluster.master_flag(), "move", "db"]);
         command.args(["--to", self.agent(1), "--yes"]);
         let moving = Running::start(&mut command, &self.cluster.path("move.log"));

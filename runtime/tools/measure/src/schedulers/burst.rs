@@ -29,13 +29,15 @@ pub async fn measure(plan: Plan, times: &mut Times) -> Result<(), String> {
     post(&instance.api, 0..due, |_| at).await?;
     times.add("posted", start.elapsed());
     if now().0 >= at.0 {
-        return Err(String::from("the jobs were stored after their due time"));
+        return Err(String::from(
+            "the jobs were stored after their scheduled time",
+        ));
     }
     times.stage = "waiting for the jobs to start";
     for (name, count) in [("first", 1), ("last", due)] {
         cluster.wait_for_launches(count).await;
         let late = u64::try_from(now().0 - at.0);
-        let late = late.map_err(|_| String::from("a job has started before its due time"))?;
+        let late = late.map_err(|_| String::from("a job has started before its scheduled time"))?;
         times.add(name, Duration::from_millis(late));
     }
     Ok(())

@@ -41,7 +41,7 @@ impl Instance {
             .args([command, "--logging_level=ERROR", "--end_with_parent"])
             .arg(format!("--master={masters}"))
             .arg(format!("--http_port={port}"))
-            .args(identity.map(|folder| format!("--security_dir={}", folder.display())))
+            .args(identity.map(|directory| format!("--security_dir={}", directory.display())))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .spawn();

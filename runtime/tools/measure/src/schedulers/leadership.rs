@@ -18,8 +18,8 @@ const FAULTS: [(&str, Signal, bool); 4] = [
 ];
 
 pub async fn measure(plan: Plan, times: &mut Times) -> Result<(), String> {
-    let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
-    let mut cluster = real_cluster(folder.path(), 0).await?;
+    let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
+    let mut cluster = real_cluster(directory.path(), 0).await?;
     let masters = cluster.masters().join(",");
     let mut instances = Vec::new();
     for (name, signal, with_master) in FAULTS {

@@ -98,10 +98,10 @@ pub async fn measure(plan: Plan) -> Report {
 }
 
 /// Starts three masters and these many real agents, and waits until the agents are registered.
-async fn real_cluster(folder: &Path, agents: usize) -> Result<Cluster, String> {
+async fn real_cluster(directory: &Path, agents: usize) -> Result<Cluster, String> {
     let cluster = super::secure::start(cluster::Plan {
         binary: own_binary().to_owned(),
-        folder: folder.to_owned(),
+        directory: directory.to_owned(),
         masters: 3,
         agents,
         resources: String::from("cpus:8;mem:8192;disk:4096;ports:[31000-32000]"),

@@ -9,8 +9,8 @@ const AGENTS: usize = 4;
 const INSTANCES: usize = 100;
 
 pub async fn on_real_agents(plan: Plan, times: &mut Times) -> Result<(), String> {
-    let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
-    let cluster = real_cluster(folder.path(), AGENTS).await?;
+    let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
+    let cluster = real_cluster(directory.path(), AGENTS).await?;
     rounds(&cluster.masters().join(","), plan, times).await
 }
 

@@ -34,28 +34,28 @@ const SAMPLE_EVERY: Duration = Duration::from_millis(100);
 const SAMPLES_PER_EXPORT: u32 = 15;
 
 impl Results {
-    /// Adds the case of a seed on processes of the binary `tepui`. Their files go to `folder`.
+    /// Adds the case of a seed on processes of the binary `tepui`. Their files go to `directory`.
     ///
     /// # Errors
     /// If a process cannot be started, or a file cannot be written.
-    pub fn add_real(&mut self, seed: u64, tepui: &Path, folder: &Path) -> io::Result<()> {
+    pub fn add_real(&mut self, seed: u64, tepui: &Path, directory: &Path) -> io::Result<()> {
         let mut rng = Rng::from_seed(seed, "predictions");
         // Each case has its own loopback addresses, because tasks bind fixed ports.
         let prefix = format!("127.{}.{}.1", 1 + seed / 250 % 250, seed % 250);
         let cluster = Cluster::draw(&mut rng, &prefix);
-        let mut nodes = Nodes::start(tepui, folder, &cluster)?;
+        let mut nodes = Nodes::start(tepui, directory, &cluster)?;
         live_through(&mut nodes, &cluster)?;
         let before = state(&nodes)?;
         let Some((mut change, features)) = Change::draw(&mut rng, &cluster, &before) else {
             return Ok(());
         };
         if let Action::Run(definition) = &mut change.action {
-            make_real(definition, "", folder);
+            make_real(definition, "", directory);
         }
         let answers = ask(&nodes, &change)?;
         let truth = match before.accepts(&change) {
             Ok(changed) => carry_out(&mut nodes, &before, &change, &changed)?,
-            Err(refusal) if nodes.run(&order(&change, folder))?.status.success() => {
+            Err(refusal) if nodes.run(&order(&change, directory))?.status.success() => {
                 return Err(io::Error::other(format!(
                     "accepted, but judged {refusal:?}"
                 )));
@@ -74,16 +74,16 @@ impl Results {
 }
 
 /// Replaces the simulated commands and checks in a definition. `parent` is the id of its group.
-fn make_real(definition: &mut Value, parent: &str, folder: &Path) {
+fn make_real(definition: &mut Value, parent: &str, directory: &Path) {
     let id = match definition["id"].as_str().unwrap_or_default() {
         absolute if absolute.starts_with('/') => absolute.to_owned(),
         relative => format!("{parent}/{relative}"),
     };
     let own = std::env::current_exe().expect("the program exists");
     let real = |simulated: &mut Value| {
-        let (own, folder) = (own.display(), folder.display());
+        let (own, directory) = (own.display(), directory.display());
         // The comment tells versions apart.
-        *simulated = format!("exec {own} serve {folder} {id} # {simulated}").into();
+        *simulated = format!("exec {own} serve {directory} {id} # {simulated}").into();
     };
     if let Some(command) = definition.get_mut("cmd") {
         real(command);
@@ -101,7 +101,7 @@ fn make_real(definition: &mut Value, parent: &str, folder: &Path) {
     }
     let members = definition.get_mut("apps").and_then(Value::as_array_mut);
     for member in members.into_iter().flatten() {
-        make_real(member, &id, folder);
+        make_real(member, &id, directory);
     }
 }
 
@@ -117,7 +117,7 @@ fn state(nodes: &Nodes) -> io::Result<State> {
         },
         services,
         export,
-        serving: program::serving(&nodes.folder),
+        serving: program::serving(&nodes.directory),
         fewest: Some(BTreeMap::new()),
     })
 }
@@ -160,12 +160,12 @@ fn live_through(nodes: &mut Nodes, cluster: &Cluster) -> io::Result<()> {
 
 fn deploy(nodes: &Nodes, definition: &Value) -> io::Result<()> {
     let mut definition = definition.clone();
-    make_real(&mut definition, "", &nodes.folder);
+    make_real(&mut definition, "", &nodes.directory);
     let change = Change {
         action: Action::Run(definition),
         force: true,
     };
-    let output = nodes.run(&order(&change, &nodes.folder))?;
+    let output = nodes.run(&order(&change, &nodes.directory))?;
     match output.status.success() {
         true => Ok(()),
         false => Err(io::Error::other(text(&output))),
@@ -179,7 +179,7 @@ fn take_step(nodes: &mut Nodes, step: &Value) -> io::Result<()> {
         nodes.cut_power(host);
         return Ok(());
     } else if let Some(app) = step["fail_checks"].as_str() {
-        return std::fs::write(program::failure_flag(&nodes.folder, app), "");
+        return std::fs::write(program::failure_flag(&nodes.directory, app), "");
     } else if let Some(definition) = step.pointer("/deploy/definitions/0") {
         return deploy(nodes, definition);
     } else if let Some(app) = step["scale"]["app"].as_str() {
@@ -213,9 +213,9 @@ fn text(output: &Output) -> String {
 }
 
 /// The command that makes a change, without waiting for it. A loss has none.
-fn order(change: &Change, folder: &Path) -> Vec<String> {
+fn order(change: &Change, directory: &Path) -> Vec<String> {
     let line = match &change.action {
-        Action::Run(_) => format!("run {} --no-wait", change.rehearsal(folder)[0]),
+        Action::Run(_) => format!("run {} --no-wait", change.rehearsal(directory)[0]),
         Action::Scale(app, count) => format!("scale {app} {count} --no-wait"),
         Action::Restart(app) => format!("restart {app} --no-wait"),
         Action::Drain { host, starts_first } if *starts_first => {
@@ -237,7 +237,7 @@ fn ask(nodes: &Nodes, change: &Change) -> io::Result<Vec<(Tool, Answer)>> {
         format!("--within={}s", WITHIN.as_secs()),
         "--jobs=1".to_owned(),
     ];
-    words.extend(change.rehearsal(&nodes.folder));
+    words.extend(change.rehearsal(&nodes.directory));
     let output = nodes.run(&words)?;
     let rehearsed = (Prediction::of_rehearsal(code(&output)), text(&output));
     let mut answers = vec![(Tool::Rehearse, rehearsed)];
@@ -247,7 +247,7 @@ fn ask(nodes: &Nodes, change: &Change) -> io::Result<Vec<(Tool, Answer)>> {
         answers.push((Tool::WhatIf, (prediction, text(&output))));
         return Ok(answers);
     }
-    let mut words = order(change, &nodes.folder);
+    let mut words = order(change, &nodes.directory);
     words.extend(["--dry-run".to_owned(), "--json".to_owned()]);
     let preview: Value = serde_json::from_slice(&nodes.run(&words)?.stdout).unwrap_or_default();
     // Without that field, a preview may also have nothing to say about room.
@@ -267,11 +267,11 @@ fn carry_out(
     match &change.action {
         Action::Lose(host) => nodes.cut_power(host),
         Action::Drain { .. } => {
-            let mut drain = nodes.command(&order(change, &nodes.folder));
+            let mut drain = nodes.command(&order(change, &nodes.directory));
             nodes.spawn(&mut drain, "drain");
         }
         Action::Run(_) | Action::Scale(..) | Action::Restart(_) => {
-            let output = nodes.run(&order(change, &nodes.folder))?;
+            let output = nodes.run(&order(change, &nodes.directory))?;
             if !output.status.success() {
                 return Ok(Truth::NotDone(text(&output)));
             }
@@ -281,7 +281,7 @@ fn carry_out(
     loop {
         for _ in 0..SAMPLES_PER_EXPORT {
             sleep(SAMPLE_EVERY);
-            let serving = program::serving(&nodes.folder);
+            let serving = program::serving(&nodes.directory);
             for (app, count) in &mut fewest {
                 *count = serving.get(app).copied().unwrap_or(0).min(*count);
             }

@@ -31,7 +31,7 @@ const AGENT_FLAGS: [&str; 5] = [
 /// All processes end when this is dropped.
 pub struct Nodes {
     tepui: PathBuf,
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     master: Api,
     /// By host.
     agents: BTreeMap<String, Running>,
@@ -64,12 +64,12 @@ fn resource(item: &Resource, mount: &Path) -> Value {
 
 impl Nodes {
     /// Starts the master, the agents and the scheduler, without any app.
-    pub fn start(tepui: &Path, folder: &Path, cluster: &Cluster) -> io::Result<Nodes> {
-        std::fs::create_dir_all(folder.join("tasks"))?;
+    pub fn start(tepui: &Path, directory: &Path, cluster: &Cluster) -> io::Result<Nodes> {
+        std::fs::create_dir_all(directory.join("tasks"))?;
         let ports = free_ports(2)?;
         let mut nodes = Nodes {
             tepui: tepui.into(),
-            folder: folder.into(),
+            directory: directory.into(),
             master: Api(format!("127.0.0.1:{}", ports[0])),
             agents: BTreeMap::new(),
             others: Vec::new(),
@@ -104,19 +104,19 @@ impl Nodes {
             let is_complete = has_scheduler && export.agents.len() == cluster.hosts.len();
             (is_complete && nodes.run(&["apps"]).ok()?.status.success()).then_some(())
         });
-        std::fs::write(folder.join("secret"), "value")?;
+        std::fs::write(directory.join("secret"), "value")?;
         let mut secret = nodes.command(&["secret", "set", SECRET, "--yes"]);
         secret
-            .stdin(std::fs::File::open(folder.join("secret"))?)
+            .stdin(std::fs::File::open(directory.join("secret"))?)
             .output()?;
         Ok(nodes)
     }
 
     fn start_agent(&mut self, info: &AgentInfo) -> io::Result<()> {
         let host = &info.hostname;
-        let (folder, mount) = (
-            self.folder.join(host),
-            self.folder.join(format!("{host}-disk")),
+        let (directory, mount) = (
+            self.directory.join(host),
+            self.directory.join(format!("{host}-disk")),
         );
         std::fs::create_dir_all(&mount)?;
         let resources = Value::from_iter(info.resources.iter().map(|one| resource(one, &mount)));
@@ -125,13 +125,13 @@ impl Nodes {
             format!("--ip={host}"),
             format!("--hostname={host}"),
             format!("--port={}", info.port),
-            format!("--work_dir={}", folder.join("work").display()),
-            format!("--runtime_dir={}", folder.join("run").display()),
+            format!("--work_dir={}", directory.join("work").display()),
+            format!("--runtime_dir={}", directory.join("run").display()),
             format!("--resources={resources}"),
             format!("--attributes={}", info.attributes),
         ]);
         agent.args(info.domain.as_ref().map(|own| domain(&own.region)));
-        let log = self.folder.join(format!("{host}.log"));
+        let log = self.directory.join(format!("{host}.log"));
         (self.agents).insert(host.clone(), Running::start(&mut agent, &log));
         Ok(())
     }
@@ -139,7 +139,7 @@ impl Nodes {
     /// A command that knows the master.
     pub fn command(&self, words: &[impl AsRef<std::ffi::OsStr>]) -> Command {
         let mut command = Command::new(&self.tepui);
-        command.args(words).current_dir(&self.folder);
+        command.args(words).current_dir(&self.directory);
         command
             .env("TEPUI_MASTER", &self.master.0)
             .stdin(Stdio::null());
@@ -152,7 +152,7 @@ impl Nodes {
 
     /// Starts a command that runs until the end of the case, or until it is done.
     pub fn spawn(&mut self, command: &mut Command, name: &str) {
-        let log = self.folder.join(format!("{name}.log"));
+        let log = self.directory.join(format!("{name}.log"));
         (self.others).push(Running::start(command.stdout(Stdio::null()), &log));
     }
 
@@ -165,7 +165,7 @@ impl Nodes {
     /// Kills the agent of a host, and the programs of its tasks.
     pub fn cut_power(&mut self, host: &str) {
         self.agents.remove(host);
-        for process in program::processes(&self.folder) {
+        for process in program::processes(&self.directory) {
             if process.host == host {
                 // It may just have ended.
                 let _ = kill(Pid::from_raw(process.pid), Signal::SIGKILL);

@@ -16,20 +16,20 @@ const STARTS_IN: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// The file whose existence makes the instances of an app fail their checks.
-pub fn failure_flag(folder: &Path, app: &str) -> PathBuf {
-    folder.join(format!("failing{}", app.replace('/', "-")))
+pub fn failure_flag(directory: &Path, app: &str) -> PathBuf {
+    directory.join(format!("failing{}", app.replace('/', "-")))
 }
 
 /// Serves as an instance of `app` until a signal ends the process.
 ///
 /// # Errors
 /// If its port is taken, or a file cannot be written.
-pub fn serve(folder: &Path, app: &str) -> io::Result<()> {
+pub fn serve(directory: &Path, app: &str) -> io::Result<()> {
     let host = env::var("HOST").unwrap_or_default();
-    let record = folder.join("tasks").join(std::process::id().to_string());
+    let record = directory.join("tasks").join(std::process::id().to_string());
     fs::write(&record, format!("{host} "))?;
     thread::sleep(STARTS_IN);
-    let (flag, healthy) = (failure_flag(folder, app), Path::new("healthy"));
+    let (flag, healthy) = (failure_flag(directory, app), Path::new("healthy"));
     if let Ok(port) = env::var("PORT0") {
         let (listener, flag) = (TcpListener::bind(format!("{host}:{port}"))?, flag.clone());
         thread::spawn(move || {
@@ -63,10 +63,10 @@ pub struct Process {
     pub serves: Option<PathId>,
 }
 
-/// The processes of the case in `folder`.
-pub fn processes(folder: &Path) -> Vec<Process> {
+/// The processes of the case in `directory`.
+pub fn processes(directory: &Path) -> Vec<Process> {
     let mut all = Vec::new();
-    for entry in fs::read_dir(folder.join("tasks"))
+    for entry in fs::read_dir(directory.join("tasks"))
         .into_iter()
         .flatten()
         .flatten()
@@ -90,9 +90,12 @@ pub fn processes(folder: &Path) -> Vec<Process> {
 }
 
 /// How many instances of each app serve.
-pub fn serving(folder: &Path) -> BTreeMap<PathId, u64> {
+pub fn serving(directory: &Path) -> BTreeMap<PathId, u64> {
     let mut counts = BTreeMap::new();
-    for app in processes(folder).into_iter().filter_map(|one| one.serves) {
+    for app in processes(directory)
+        .into_iter()
+        .filter_map(|one| one.serves)
+    {
         *counts.entry(app).or_default() += 1;
     }
     counts

@@ -1,6 +1,6 @@
 //! Clusters that have capacity, but whose state makes "Fits" wrong.
 
-use super::Folder;
+use super::Directory;
 use std::time::Duration;
 use tepui_capacity::sample::{self, Cluster, agent_id, put};
 use tepui_capacity::{Capacity, Doubt, Outage, Verdict};
@@ -35,8 +35,8 @@ fn running() -> Cluster {
     cluster
 }
 
-fn saved(export: &Export) -> Folder {
-    Folder::with(|copy| *copy = tepui_export::file::write(export))
+fn saved(export: &Export) -> Directory {
+    Directory::with(|copy| *copy = tepui_export::file::write(export))
 }
 
 /// Neither a rehearsal nor a preview says that a third instance fits.

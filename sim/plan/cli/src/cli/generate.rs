@@ -23,8 +23,8 @@ pub(super) struct Generate {
     #[arg(long, default_value_t = 600,
           value_parser = clap::value_parser!(u64).range(1..=COUNT_MAX))]
     tasks: u64,
-    /// The folder to which `machines.csv` and `tasks.csv` are written.
-    #[arg(long, value_name = "FOLDER")]
+    /// The directory to which `machines.csv` and `tasks.csv` are written.
+    #[arg(long, value_name = "DIR")]
     out: PathBuf,
 }
 

@@ -21,11 +21,11 @@ pub(super) struct Outputs {
     /// Write the report as a single HTML file with pictures and tables.
     #[arg(long, value_name = "FILE", help_heading = "Reports")]
     html: Option<PathBuf>,
-    /// Write all figures to this folder, each table as a CSV file.
-    #[arg(long, value_name = "FOLDER", help_heading = "Reports")]
+    /// Write all figures to this directory, each table as a CSV file.
+    #[arg(long, value_name = "DIR", help_heading = "Reports")]
     csv: Option<PathBuf>,
-    /// Write each picture to this folder as PNG.
-    #[arg(long, value_name = "FOLDER", help_heading = "Reports")]
+    /// Write each picture to this directory as PNG.
+    #[arg(long, value_name = "DIR", help_heading = "Reports")]
     png: Option<PathBuf>,
     /// The command line, as the user can repeat it.
     #[arg(skip)]
@@ -57,11 +57,11 @@ impl Outputs {
             let written = fs::write(path, report.html(&origin)?);
             written.map_err(|source| PlanError::file(path, source))?;
         }
-        if let Some(folder) = &self.csv {
-            report.write_csv(folder)?;
+        if let Some(directory) = &self.csv {
+            report.write_csv(directory)?;
         }
         match &self.png {
-            Some(folder) => report.write_png(folder),
+            Some(directory) => report.write_png(directory),
             None => Ok(()),
         }
     }

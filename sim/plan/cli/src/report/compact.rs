@@ -126,8 +126,8 @@ impl Compacted<'_> {
             pending => format!("as long as at most {} find no place", count(pending)),
         };
         report.summary = vec![format!(
-            "{load}, {} of them, are placed again and again on fewer of {}, {until}. \
-             Machines are taken away in an order that a seed draws, {}.",
+            "{load}, {} of them, are placed repeatedly on fewer of {}, {until}. Machines are \
+             taken away in an order that a seed draws, {}.",
             count(best.tasks),
             counted(self.machines, "machine", "machines"),
             counted(self.seeds.len(), "time", "times")

@@ -118,19 +118,19 @@ impl Report {
     ///
     /// # Errors
     /// If a file cannot be written.
-    pub fn write_csv(&self, folder: &Path) -> Result<(), PlanError> {
-        write_tables(folder, &self.data)
+    pub fn write_csv(&self, directory: &Path) -> Result<(), PlanError> {
+        write_tables(directory, &self.data)
     }
 
     /// Writes each picture to a PNG file.
     ///
     /// # Errors
     /// If a picture cannot be drawn or written.
-    pub fn write_png(&self, folder: &Path) -> Result<(), PlanError> {
-        let made = fs::create_dir_all(folder);
-        made.map_err(|source| PlanError::file(folder, source))?;
+    pub fn write_png(&self, directory: &Path) -> Result<(), PlanError> {
+        let made = fs::create_dir_all(directory);
+        made.map_err(|source| PlanError::file(directory, source))?;
         for figure in self.parts.iter().flat_map(|part| &part.figures) {
-            let path = folder.join(format!("{}.png", figure.name));
+            let path = directory.join(format!("{}.png", figure.name));
             let drawn = figure.plot.png(&path);
             drawn.map_err(|error| undrawn(&path.display().to_string(), &error))?;
         }
@@ -138,11 +138,11 @@ impl Report {
     }
 }
 
-/// Writes each table to the CSV file of its name, and creates the folder if it is missing.
-pub(crate) fn write_tables(folder: &Path, tables: &[(&str, Table)]) -> Result<(), PlanError> {
-    fs::create_dir_all(folder).map_err(|source| PlanError::file(folder, source))?;
+/// Writes each table to the CSV file of its name, and creates the directory if it is missing.
+pub(crate) fn write_tables(directory: &Path, tables: &[(&str, Table)]) -> Result<(), PlanError> {
+    fs::create_dir_all(directory).map_err(|source| PlanError::file(directory, source))?;
     for (name, table) in tables {
-        let path = folder.join(format!("{name}.csv"));
+        let path = directory.join(format!("{name}.csv"));
         fs::write(&path, table.csv()).map_err(|source| PlanError::file(&path, source))?;
     }
     Ok(())

@@ -280,9 +280,9 @@ mod tests {
     use super::*;
 
     fn types(name: &str, text: &str) -> Result<Vec<MachineType>, String> {
-        let folder = std::env::temp_dir().join(format!("tepui-types-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
-        let path = folder.join(name);
+        let directory = std::env::temp_dir().join(format!("tepui-types-{}", std::process::id()));
+        std::fs::create_dir_all(&directory).unwrap();
+        let path = directory.join(name);
         std::fs::write(&path, text).unwrap();
         let mut snapshot = Snapshot {
             models: vec!["T4".to_owned()],

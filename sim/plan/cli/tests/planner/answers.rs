@@ -233,7 +233,7 @@ fn machines_are_recommended_only_if_they_help() {
     let files = [("c.yaml", TWO_RACKS)];
     let ask = |name: &str, command: &str, status: u8, texts: &[&str]| {
         let page = says(name, &files, command, status, texts);
-        page.replace(&format!("{}/", folder(name)), "")
+        page.replace(&format!("{}/", directory(name)), "")
     };
     // After the loss of a rack, the constraint `rack:GROUP_BY:2` allows more tasks only on machines
     // in a new rack.
@@ -258,7 +258,7 @@ fn machines_are_recommended_only_if_they_help() {
     says("tied", &files, lose, 2, &texts);
 }
 
-fn folder(name: &str) -> String {
+fn directory(name: &str) -> String {
     format!("{}/pages-{name}", env!("CARGO_TARGET_TMPDIR"))
 }
 

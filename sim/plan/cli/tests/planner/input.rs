@@ -8,11 +8,11 @@ use tepui_plan::fit::Occupied;
 use tepui_plan::input::{Given, Mapping, Pages, Wanted, read_lists};
 use tepui_plan_cli::yaml::{parse_cluster, read_release};
 
-/// Writes a file with this text to a folder of this test process.
+/// Writes a file with this text to a directory of this test process.
 pub fn file(name: &str, text: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(std::process::id().to_string());
-    std::fs::create_dir_all(&folder).unwrap();
-    let path = folder.join(name);
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(std::process::id().to_string());
+    std::fs::create_dir_all(&directory).unwrap();
+    let path = directory.join(name);
     let mut file = std::fs::File::create(&path).unwrap();
     file.write_all(text.as_bytes()).unwrap();
     path

@@ -8,9 +8,9 @@ use tepui_plan::input::files::{
 use tepui_plan::input::{Given, Mapping, Wanted, read_lists};
 
 pub fn file(name: &str, text: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(std::process::id().to_string());
-    std::fs::create_dir_all(&folder).unwrap();
-    let path = folder.join(name);
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(std::process::id().to_string());
+    std::fs::create_dir_all(&directory).unwrap();
+    let path = directory.join(name);
     std::fs::write(&path, text).unwrap();
     path
 }

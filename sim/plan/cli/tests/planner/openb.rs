@@ -37,10 +37,10 @@ fn rows(path: &Path) -> Vec<BTreeMap<String, String>> {
     lines.map(row).collect()
 }
 
-fn workload(folder: &Path, trace: &str, nodes: &str) -> Workload {
+fn workload(directory: &Path, trace: &str, nodes: &str) -> Workload {
     read(
-        &folder.join(format!("openb_node_list_{nodes}_node.csv")),
-        &folder.join(format!("openb_pod_list_{trace}.csv")),
+        &directory.join(format!("openb_node_list_{nodes}_node.csv")),
+        &directory.join(format!("openb_pod_list_{trace}.csv")),
         &Mapping::default(),
     )
     .unwrap()
@@ -48,16 +48,16 @@ fn workload(folder: &Path, trace: &str, nodes: &str) -> Workload {
 
 #[test]
 fn every_policy_replays_to_the_expected_figures() {
-    let Some(folder) = openb() else { return };
-    let workload = workload(&folder, "default", "gpu");
+    let Some(directory) = openb() else { return };
+    let workload = workload(&directory, "default", "gpu");
     let measure = workload.measure();
     let mut wrong = Vec::new();
-    for row in rows(&folder.join("expected/inflation_default.csv")) {
+    for row in rows(&directory.join("expected/inflation_default.csv")) {
         let Ok(policy) = Policy::from_str(&row["policy"]) else {
             wrong.push(format!("no policy {}", row["policy"]));
             continue;
         };
-        let order = folder.join(format!("orders/default_seed{}.json", row["seed"]));
+        let order = directory.join(format!("orders/default_seed{}.json", row["seed"]));
         let order = read_order(&order, &workload).unwrap();
         let found = replay(&workload, &order, &measure, policy, 1);
         let integers = [
@@ -102,13 +102,13 @@ fn every_policy_replays_to_the_expected_figures() {
 
 #[test]
 fn as_much_fits_as_expected() {
-    let Some(folder) = openb() else { return };
-    let workload = workload(&folder, "default", "gpu");
+    let Some(directory) = openb() else { return };
+    let workload = workload(&directory, "default", "gpu");
     let measure = workload.measure();
-    let order = read_order(&folder.join("orders/default_seed42.json"), &workload).unwrap();
+    let order = read_order(&directory.join("orders/default_seed42.json"), &workload).unwrap();
     let mut wrong = Vec::new();
     let mut filled = BTreeMap::new();
-    for row in rows(&folder.join("expected/headroom.csv")) {
+    for row in rows(&directory.join("expected/headroom.csv")) {
         let policy = Policy::from_str(&row["policy"]).unwrap();
         let number = |name: &str| row[name].parse::<i64>().unwrap();
         let load = number("load") as u32;
@@ -135,12 +135,12 @@ fn as_much_fits_as_expected() {
 
 #[test]
 fn as_many_machines_are_needed_as_expected() {
-    let Some(folder) = openb() else { return };
+    let Some(directory) = openb() else { return };
     let mut wrong = Vec::new();
-    let rows = rows(&folder.join("expected/compaction.csv"));
-    let workload = workload(&folder, "default", "gpu");
+    let rows = rows(&directory.join("expected/compaction.csv"));
+    let workload = workload(&directory, "default", "gpu");
     let measure = workload.measure();
-    let order = read_order(&folder.join("orders/default_seed42.json"), &workload).unwrap();
+    let order = read_order(&directory.join("orders/default_seed42.json"), &workload).unwrap();
     for row in &rows {
         let policy = Policy::from_str(&row["policy"]).unwrap();
         let compaction = Compaction::new(
@@ -161,17 +161,17 @@ fn as_many_machines_are_needed_as_expected() {
 
 #[test]
 fn other_traces_replay_to_the_expected_figures() {
-    let Some(folder) = openb() else { return };
+    let Some(directory) = openb() else { return };
     let mut wrong = Vec::new();
     let mut done = BTreeMap::new();
-    for row in rows(&folder.join("expected/other_traces.csv")) {
+    for row in rows(&directory.join("expected/other_traces.csv")) {
         let policy = Policy::from_str(&row["policy"]).unwrap();
         let (trace, seed) = (row["trace"].clone(), row["seed"].clone());
         let replayed = done
             .entry((trace, seed, policy))
             .or_insert_with_key(|(trace, seed, _)| {
-                let workload = workload(&folder, trace, "gpu");
-                let order = folder.join(format!("orders/{trace}_seed{seed}.json"));
+                let workload = workload(&directory, trace, "gpu");
+                let order = directory.join(format!("orders/{trace}_seed{seed}.json"));
                 let order = read_order(&order, &workload).unwrap();
                 replay(&workload, &order, &workload.measure(), policy, 1)
             });
@@ -202,10 +202,10 @@ const PUBLISHED_RANDOM: [(u32, f64); 5] = [
 
 #[test]
 fn random_placement_is_as_bad_as_published_and_the_order_of_policies_is_the_same() {
-    let Some(folder) = openb() else { return };
-    let workload = workload(&folder, "default", "gpu");
+    let Some(directory) = openb() else { return };
+    let workload = workload(&directory, "default", "gpu");
     let measure = workload.measure();
-    let order = read_order(&folder.join("orders/default_seed42.json"), &workload).unwrap();
+    let order = read_order(&directory.join("orders/default_seed42.json"), &workload).unwrap();
     let runs: Vec<_> = (1..11)
         .map(|seed| replay(&workload, &order, &measure, Policy::Random, seed))
         .collect();
@@ -243,10 +243,10 @@ fn random_placement_is_as_bad_as_published_and_the_order_of_policies_is_the_same
 
 #[test]
 fn what_is_given_up_and_moved_is_no_less_than_it_was() {
-    let Some(folder) = openb() else { return };
-    let workload = workload(&folder, "default", "gpu");
+    let Some(directory) = openb() else { return };
+    let workload = workload(&directory, "default", "gpu");
     let measure = workload.measure();
-    let order = read_order(&folder.join("orders/default_seed42.json"), &workload).unwrap();
+    let order = read_order(&directory.join("orders/default_seed42.json"), &workload).unwrap();
     let filled = |policy, load| Snapshot::filled(&workload, &order, &measure, policy, (load, 1)).0;
     let terms =
         |snapshot: &Snapshot| Terms::new(snapshot, &Exempt::default(), CostBy::Tasks).unwrap();

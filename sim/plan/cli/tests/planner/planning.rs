@@ -20,20 +20,20 @@ const SEED: u64 = 4;
 const MACHINES: usize = 60;
 const TASKS: usize = 600;
 
-fn folder() -> PathBuf {
+fn directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios/capacity")
 }
 
 fn small() -> Workload {
-    let [machines, tasks] = ["machines.csv", "tasks.csv"].map(|name| folder().join(name));
+    let [machines, tasks] = ["machines.csv", "tasks.csv"].map(|name| directory().join(name));
     read(&machines, &tasks, &Mapping::default()).unwrap()
 }
 
 /// Compares a text with a file of the repository, or writes the file if `TEPUI_REWRITE` is set.
 fn is_kept(name: &str, found: &str) {
-    let path = folder().join(name);
+    let path = directory().join(name);
     if std::env::var_os("TEPUI_REWRITE").is_some() {
-        fs::create_dir_all(folder()).unwrap();
+        fs::create_dir_all(directory()).unwrap();
         fs::write(&path, found).unwrap();
     }
     let kept = fs::read_to_string(&path).unwrap_or_default();
@@ -109,7 +109,7 @@ fn report(command: &[&str], run: &str) -> BTreeMap<String, Vec<u8>> {
     let out = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("planning-{}-{run}", command[0]));
     let mut typed: Vec<OsString> = command.iter().map(OsString::from).collect();
     for (flag, name) in [("--nodes", "machines.csv"), ("--tasks", "tasks.csv")] {
-        typed.extend([OsString::from(flag), folder().join(name).into()]);
+        typed.extend([OsString::from(flag), directory().join(name).into()]);
     }
     let _ = fs::remove_dir_all(&out);
     fs::create_dir_all(&out).unwrap();

@@ -27,10 +27,13 @@ machines:
 running:
   - { name: web, instances: 40, shape: 'cpus=1,mem=1024', on: [w-1, w-2] }
   - { name: train, shape: 'cpus=4,mem=8192,gpus=1', on: [g] }";
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("pages-rare");
-    let command = format!("fragmentation --cluster c.yaml --csv {}", folder.display());
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("pages-rare");
+    let command = format!(
+        "fragmentation --cluster c.yaml --csv {}",
+        directory.display()
+    );
     says("rare", cluster, &command, 0, &["0.0 of 3.0 GPUs"]);
-    let machines = fs::read_to_string(folder.join("machines.csv")).unwrap();
+    let machines = fs::read_to_string(directory.join("machines.csv")).unwrap();
     let fragments = machines
         .lines()
         .skip(1)
@@ -161,9 +164,9 @@ running:{kinds}"
 
 /// Reads two lists. Returns the error, or the warnings.
 fn read(name: &str, machines: &str, tasks: &str) -> Result<String, String> {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("reasons-{name}"));
-    fs::create_dir_all(&folder).unwrap();
-    let [m, t] = ["m.csv", "t.csv"].map(|file| folder.join(file));
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("reasons-{name}"));
+    fs::create_dir_all(&directory).unwrap();
+    let [m, t] = ["m.csv", "t.csv"].map(|file| directory.join(file));
     fs::write(&m, machines).unwrap();
     fs::write(&t, tasks).unwrap();
     let given = read_lists(&m, Some(&t), &Mapping::default());

@@ -1,4 +1,4 @@
-//! Random cron lines, and their due times by the rules of crontab(5).
+//! Random cron lines, and their scheduled times by the rules of crontab(5).
 
 use super::dates::Date;
 use super::{HORIZON, LISTED_MAX, Listing};

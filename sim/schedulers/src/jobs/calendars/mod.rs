@@ -1,5 +1,5 @@
-//! Compares the due times of random schedules with lists that are made day by day, also through
-//! clock changes, changes of the leader, and changes of the zone rules.
+//! Compares the scheduled times of random schedules with lists that are made day by day, also
+//! through clock changes, changes of the leader, and changes of the zone rules.
 
 mod cron;
 mod dates;
@@ -25,18 +25,19 @@ const CALENDAR: &str = "jobs.due-times-follow-the-calendar";
 
 /// The zones' offsets are right until then.
 const HORIZON: i64 = NEW_YEAR + 420 * DAY;
-/// A list of due times ends soon after it has so many.
+/// A list of scheduled times ends soon after it has so many.
 const LISTED_MAX: usize = 3_000;
 
-/// A schedule, and its first due times.
+/// A schedule, and its first scheduled times.
 struct Listing {
     text: String,
     times: Vec<i64>,
-    /// The number of all its due times, if that is limited.
+    /// The number of all its scheduled times, if that is limited.
     count: Option<u64>,
 }
 
-/// A scheduler with one disabled job, which gives each due time a result as soon as it has come.
+/// A scheduler with one disabled job, which gives each scheduled time a result as soon as it has
+/// come.
 struct Bench {
     jobs: Jobs,
     entries: Entries,
@@ -130,7 +131,7 @@ fn follow(rng: &mut Rng, listing: &Listing, zone: Zone, posted: i64) -> Result<(
     let calendar = Calendar::new(&schedule, Wall(posted));
     if let Some(first) = times.first() {
         let shown = calendar.due_times(Wall(0)).next();
-        same("the first due time", &shown, &Some(Wall(*first)))?;
+        same("the first scheduled time", &shown, &Some(Wall(*first)))?;
     }
     let mut bench = Bench::new(posted);
     bench.post(schedule)?;
@@ -160,7 +161,11 @@ fn follow(rng: &mut Rng, listing: &Listing, zone: Zone, posted: i64) -> Result<(
         same("the preview", &shown, &next)?;
         same("the results", &status.totals().skipped, &(spent as u64))?;
         let last = status.history().next().map(|record| record.last_due.0);
-        same("the last due time", &last.as_ref(), &times[..spent].last())?;
+        same(
+            "the last scheduled time",
+            &last.as_ref(),
+            &times[..spent].last(),
+        )?;
         let left = listing.count.map(|count| count - spent as u64);
         same("the runs left", &status.runs_left(), &left)?;
         let local = local_text(now, zone.offset(now));

@@ -29,7 +29,7 @@ pub(super) fn same<T: PartialEq + Debug>(
     })
 }
 
-/// Whether both have the same open runs and the same next due time.
+/// Whether both have the same open runs and the same next scheduled time.
 pub(super) fn is_in_step(model: &JobModel, status: &JobStatus) -> bool {
     let ids = status.runs().iter().map(|run| run.id);
     status.next_run() == model.next_due().map(Wall) && ids.eq(model.runs.iter().map(|run| run.id))

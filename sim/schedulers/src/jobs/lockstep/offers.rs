@@ -31,7 +31,7 @@ pub(super) struct Room {
     pub amounts: [f64; 3],
 }
 
-/// The order of launches: high priority first, then the oldest due time.
+/// The order of launches: high priority first, then the oldest scheduled time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Turn {
     is_ordinary: bool,

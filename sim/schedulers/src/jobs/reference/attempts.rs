@@ -95,7 +95,7 @@ impl OpenRun {
 
     fn queue(&mut self, at: i64) {
         let mut not_before = Wall(at);
-        // A clock that was set back must not start a due time early.
+        // A clock that was set back must not start a scheduled time early.
         if self.cause.is_scheduled() {
             not_before = not_before.max(self.due);
         }

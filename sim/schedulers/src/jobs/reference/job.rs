@@ -43,12 +43,13 @@ pub(in crate::jobs) struct JobModel {
     pub totals: Totals,
     /// Of all successful runs, oldest first.
     pub durations: Vec<Duration>,
-    /// Before this time, the scheduler may leave further due times for later, to bound its writes.
+    /// Before this time, the scheduler may leave further scheduled times for later, to bound its
+    /// writes.
     pub rests_until: i64,
     pub task_ids: BTreeSet<TaskId>,
     /// The task ids of deleted jobs with this name.
     pub former_ids: BTreeSet<TaskId>,
-    /// The latest due time that was spent, of any schedule.
+    /// The latest scheduled time that was spent, of any schedule.
     pub(super) last_due: Option<i64>,
     next_id: u64,
     /// For each parent, the rounds in which it has ended as required since this job's last round.
@@ -213,7 +214,7 @@ impl JobModel {
             job: Arc::clone(&self.job),
             record: Arc::new(record.clone()),
         });
-        // Consecutive due times that did not run for the same reason share one record.
+        // Consecutive scheduled times that did not run for the same reason share one record.
         if let Some(last) = self.history.last_mut()
             && matches!(record.outcome, Outcome::Missed(_) | Outcome::Skipped(_))
             && last.outcome == record.outcome

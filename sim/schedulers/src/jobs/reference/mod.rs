@@ -26,7 +26,7 @@ use tepui_core::time::{Now, Time, Wall};
 use tepui_jobs::{Config, Job, JobName, Metrics, Output, Phase};
 use tepui_workload::SecretVersions;
 
-/// For each ancestor without parents, the due time of its run that led to a run.
+/// For each ancestor without parents, the scheduled time of its run that led to a run.
 type Round = BTreeMap<JobName, Wall>;
 
 #[derive(Debug)]

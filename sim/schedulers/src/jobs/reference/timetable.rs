@@ -1,10 +1,10 @@
-//! Schedules with a fixed period, and their due times. Times are milliseconds since 1970.
+//! Schedules with a fixed period, and their scheduled times. Times are milliseconds since 1970.
 
 use crate::jobs::series::MINUTE;
 use tepui_core::time::Wall;
 use tepui_jobs::{Schedule, format_utc};
 
-/// How a schedule names its first due time.
+/// How a schedule names its first scheduled time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::jobs) enum Start {
     At(i64),
@@ -63,7 +63,7 @@ impl Plan {
     }
 }
 
-/// A posted schedule, and how many of its due times are spent.
+/// A posted schedule, and how many of its scheduled times are spent.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::jobs) struct Timetable {
     pub plan: Plan,
@@ -99,7 +99,7 @@ impl Timetable {
         self.nth(self.spent)
     }
 
-    /// How many due times lie before `until`, spent or not.
+    /// How many scheduled times lie before `until`, spent or not.
     pub fn count_before(&self, until: i64) -> u64 {
         let span = (until - self.first).max(0).unsigned_abs();
         let count = span.div_ceil(self.plan.period.unsigned_abs());
@@ -110,7 +110,7 @@ impl Timetable {
         self.nth(self.count_before(from))
     }
 
-    /// The schedule that users read after `spent` due times.
+    /// The schedule that users read after `spent` scheduled times.
     pub fn shown(&self, spent: u64) -> Plan {
         if self.plan.start == Start::Cron {
             return self.plan;

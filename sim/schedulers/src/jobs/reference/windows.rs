@@ -1,4 +1,4 @@
-//! Which due times run, which are given up, and for which reason.
+//! Which scheduled times run, which are given up, and for which reason.
 
 use super::Shared;
 use super::job::{JobModel, OpenRun};
@@ -49,7 +49,7 @@ impl JobModel {
         self.give_up_before(self.oldest_to_run(now), past, shared);
     }
 
-    /// No due time before this time may run any more.
+    /// No scheduled time before this time may run any more.
     fn oldest_to_run(&self, now: i64) -> i64 {
         let on_time = now - self.epsilon();
         match (self.job.catch_up, self.timetable) {
@@ -62,7 +62,7 @@ impl JobModel {
         }
     }
 
-    /// Due times before this time had no subscribed leader within their epsilon.
+    /// Scheduled times before this time had no subscribed leader within their epsilon.
     fn leaderless_before(&self, shared: &Shared) -> i64 {
         match shared.subscribed_at {
             Some(at) => at.0 - self.epsilon(),
@@ -97,7 +97,10 @@ impl JobModel {
     }
 
     fn spend(&mut self, count: u64, now: i64) {
-        let timetable = self.timetable.as_mut().expect("the job has due times");
+        let timetable = self
+            .timetable
+            .as_mut()
+            .expect("the job has scheduled times");
         timetable.spent += count;
         self.last_due = Some(timetable.time_of(timetable.spent - 1));
         self.rests_until = self.rests_until.max(now + REST);
@@ -126,7 +129,7 @@ impl JobModel {
         self.record(record, shared);
     }
 
-    /// Why a due time of a subscribed leader did not start.
+    /// Why a scheduled time of a subscribed leader did not start.
     fn obstacle(&self, shared: &Shared) -> Outcome {
         let has_begun = |run: &OpenRun| run.launch.is_some() || run.failures > 0;
         if self.runs.iter().any(|run| run.phase == Phase::Unreachable) {
@@ -140,12 +143,12 @@ impl JobModel {
         }
     }
 
-    /// Only the first attempt of a due time has a window.
+    /// Only the first attempt of a scheduled time has a window.
     fn has_window_ended(&self, run: &OpenRun, now: i64) -> bool {
         let decisive = match (run.cause, self.job.catch_up) {
             _ if run.failures > 0 => None,
             (Cause::Schedule, CatchUp::Never) => Some(run.due.0),
-            // The run gives way when the next due time is missed too.
+            // The run gives way when the next scheduled time is missed too.
             (Cause::Schedule | Cause::CatchUp, CatchUp::One) => {
                 self.timetable.and_then(|all| all.first_from(run.due.0 + 1))
             }

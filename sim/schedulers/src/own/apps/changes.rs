@@ -149,7 +149,7 @@ impl AppUsers {
         }
     }
 
-    /// Promotes the canaries that serve, and that would wait for ever.
+    /// Promotes the canaries that serve, and that would wait forever.
     pub(super) fn promote(&mut self, cx: &mut Context<'_>) {
         self.changes.is_watching = false;
         let Some((leader, now)) = cx.leader().zip(cx.leader_now()) else {

@@ -68,7 +68,7 @@ fn canaries_wait_for_their_promotion(bench: &mut Bench) -> Checked {
         for task in bench.instances(&old) {
             bench.crash(&task.id)?;
         }
-        bench.stays(SECOND / 2, "old tasks have a back-off too", |b| {
+        bench.stays(SECOND / 2, "old tasks have a backoff too", |b| {
             b.alive(&old) == 0
         })?;
         bench.wait(5 * SECOND)?;

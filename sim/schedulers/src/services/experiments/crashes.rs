@@ -41,11 +41,8 @@ fn crash_all(bench: &mut Bench, app: &App, delay: Duration) -> Checked {
             "the last failure is shown",
         )?;
     }
-    require(
-        bench.why(app).contains("delayed"),
-        "a back-off is explained",
-    )?;
-    bench.at_despite_failover(due, "launches follow the back-off", |b| b.alive(app) > 0)?;
+    require(bench.why(app).contains("delayed"), "a backoff is explained")?;
+    bench.at_despite_failover(due, "launches follow the backoff", |b| b.alive(app) > 0)?;
     require(
         bench.alive(app) == tasks.len(),
         "all tasks are replaced together",
@@ -87,7 +84,7 @@ fn delays_grow_and_end(bench: &mut Bench) -> Checked {
                 bench.put(&app)?;
             }
             let is_whole = bench.alive(&app) == instances as usize;
-            require(is_whole, "a reset or a new version ends the back-off")?;
+            require(is_whole, "a reset or a new version ends the backoff")?;
             bench.finish(&app)?;
         }
     }
@@ -292,7 +289,7 @@ fn only_current_tasks_delay_launches(bench: &mut Bench) -> Checked {
     bench.exit(&task.id, TaskState::Gone)?;
     let id = bench.any_task(&app)?.id.clone();
     bench.kill(&id)?;
-    bench.within(SECOND, "a task that is replaced causes no back-off", |b| {
+    bench.within(SECOND, "a task that is replaced causes no backoff", |b| {
         b.alive(&app) == 2
     })
 }

@@ -306,7 +306,7 @@ fn a_failed_container_ends_its_instance(bench: &mut Bench) -> Checked {
         !bench.keeps(&task.id),
         "an instance ends with a container that fails",
     )?;
-    bench.after(delay, "it is replaced after its back-off", |b| {
+    bench.after(delay, "it is replaced after its backoff", |b| {
         b.launched(&app) == 2
     })?;
     bench.within(15 * SECOND, "its other containers end", |b| {
@@ -342,9 +342,7 @@ fn only_unchecked_containers_may_finish(bench: &mut Bench) -> Checked {
         !bench.keeps(&task.id),
         "an instance ends with its checked or its last container",
     )?;
-    bench.after(
-        app.backoff.first,
-        "it is replaced after its back-off",
-        |b| b.launched(&app) == 2,
-    )
+    bench.after(app.backoff.first, "it is replaced after its backoff", |b| {
+        b.launched(&app) == 2
+    })
 }

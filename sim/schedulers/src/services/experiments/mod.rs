@@ -5,7 +5,7 @@
 //! | promise | rules |
 //! |---|---|
 //! | `checks-follow-the-guide` | health checks, readiness checks, and their probes |
-//! | `crashes-follow-the-guide` | back-off, launch timeout, unreachable tasks |
+//! | `crashes-follow-the-guide` | backoff, launch timeout, unreachable tasks |
 //! | `kills-follow-the-guide` | load balancers, draining, and the choice of tasks |
 //! | `upgrades-follow-the-guide` | upgrade strategy, minimum uptime, dependencies, force |
 //! | `rollouts-follow-the-guide` | deadlines, returns, and the history of versions |

@@ -56,7 +56,7 @@ impl Deployers {
             let (apps, mode) = (vec![(id, AppChange::Scale(left))], Mode::Update);
             return Some(forced(Change::Apps { apps, mode }));
         }
-        // `/shop/db` waits for ever for such an agent.
+        // `/shop/db` waits forever for such an agent.
         let hosts = (1..=self.settings.agents).map(|number| format!("agent-{number}"));
         let lost = hosts.filter(|host| !cx.connected_agents().contains(&host.as_str()));
         let lost: Vec<String> = lost.collect();
@@ -72,7 +72,7 @@ impl Deployers {
             let tasks = Selection::App { id, host };
             return Some(Request::Kill { tasks, wipe: true });
         }
-        // `/solo` waits for ever for an agent that has come back under another id.
+        // `/solo` waits forever for an agent that has come back under another id.
         let solo = leader.app(&path("/solo"))?;
         let lost = solo
             .tasks

@@ -21,18 +21,18 @@ fn hostile_members_are_refused() {
         (Layer::new().file("../a", b""), "leads out"),
         (Layer::new().file("a/../../b", b""), "leads out"),
         (Layer::new().file("/../a", b""), "leads out"),
-        (Layer::new().file("./", b""), "root must be a folder"),
+        (Layer::new().file("./", b""), "root must be a directory"),
         (
             Layer::new()
                 .extended(&[("path", deep.as_bytes())])
                 .file("a", b""),
-            "too many folders",
+            "too many directories",
         ),
         (Layer::new().hard_link("a", "../../etc/passwd"), "leads out"),
         (Layer::new().hard_link("a", "/etc/passwd"), "does not have"),
         (Layer::new().hard_link("a", "etc/passwd"), "does not have"),
         (
-            Layer::new().folder("b").hard_link("a", "b"),
+            Layer::new().directory("b").hard_link("a", "b"),
             "no file of the layer",
         ),
         (
@@ -48,7 +48,7 @@ fn hostile_members_are_refused() {
         ),
         (
             Layer::new().file("a/b", b"").file("a", b""),
-            "replaces a folder",
+            "replaces a directory",
         ),
         (
             Layer::new().add(EntryType::GNUSparse, "a", "", b""),
@@ -101,21 +101,21 @@ fn absolute_names_start_in_the_layer() {
         return;
     }
     let outside = tempfile::tempdir().unwrap();
-    let folder = outside.path().to_str().unwrap();
+    let directory = outside.path().to_str().unwrap();
     fs::write(outside.path().join("old"), "host").unwrap();
     let attempt = unpack_layer(
         Layer::new()
-            .folder("/")
-            .folder(folder)
-            .file(&format!("{folder}/new"), b"layer")
-            .file(&format!("/{folder}/.wh.old"), b"")
-            .hard_link("/bin/link", &format!("{folder}/new"))
-            .symlink("/out", folder)
+            .directory("/")
+            .directory(directory)
+            .file(&format!("{directory}/new"), b"layer")
+            .file(&format!("/{directory}/.wh.old"), b"")
+            .hard_link("/bin/link", &format!("{directory}/new"))
+            .symlink("/out", directory)
             .file("/out/../beside", b""),
     );
     attempt.result.as_ref().unwrap();
     assert_eq!(fs::read(attempt.path("bin/link")).unwrap(), b"layer");
-    assert!(attempt.path(&folder[1..]).join("old").exists());
+    assert!(attempt.path(&directory[1..]).join("old").exists());
     assert!(attempt.path("beside").is_file());
     assert_eq!(fs::read(outside.path().join("old")).unwrap(), b"host");
     assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 1);
@@ -140,7 +140,7 @@ fn links_do_not_lead_out_of_the_layer() {
             attempt.error()
         );
         let inside = target.trim_start_matches("../").trim_start_matches("..");
-        let layer = Layer::new().folder(inside.trim_start_matches('/'));
+        let layer = Layer::new().directory(inside.trim_start_matches('/'));
         let attempt = unpack_layer(layer.symlink("out", &target).file("out/file", b""));
         attempt.result.as_ref().unwrap();
         assert!(
@@ -154,18 +154,18 @@ fn links_do_not_lead_out_of_the_layer() {
 }
 
 #[test]
-fn links_cannot_stack_folders_without_end() {
+fn links_cannot_stack_directories_without_end() {
     if !is_root() {
         return;
     }
     let deep = "d/".repeat(40);
-    let mut layer = Layer::new().folder(&deep).symlink("l0", &deep);
+    let mut layer = Layer::new().directory(&deep).symlink("l0", &deep);
     for level in 0..8 {
         let (link, next) = (format!("l{level}"), format!("l{}", level + 1));
         let path = format!("{link}/{deep}");
-        layer = layer.folder(&path).symlink(&next, &path);
+        layer = layer.directory(&path).symlink(&next, &path);
     }
-    assert!(unpack_layer(layer).error().contains("too many folders"));
+    assert!(unpack_layer(layer).error().contains("too many directories"));
 }
 
 #[test]
@@ -219,11 +219,11 @@ fn a_full_disk_and_a_cancelled_pull_end_the_work() {
             cancelled: &AtomicBool::new(cancelled),
             make_room: &full,
         };
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let result = unpack(
             blob,
             &Digest::of(&archive),
-            &folder.path().join("fs"),
+            &directory.path().join("fs"),
             &guard,
         );
         let error = result.unwrap_err();
@@ -237,8 +237,8 @@ fn the_fence_refuses_writes_outside_the_layer_but_room_is_made_there() {
     if !tepui_isolation::fence::is_available() {
         return tepui_check::skip("the kernel has no Landlock");
     }
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name);
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
     fs::write(path("other"), "kept").unwrap();
     let guard = Guard {
         limits: Limits::default(),

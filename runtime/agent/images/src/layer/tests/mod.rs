@@ -50,7 +50,7 @@ impl Layer {
         self.add(EntryType::Regular, name, "", content)
     }
 
-    fn folder(self, name: &str) -> Layer {
+    fn directory(self, name: &str) -> Layer {
         self.add(EntryType::Directory, name, "", b"")
     }
 
@@ -92,15 +92,15 @@ fn header(kind: EntryType, name: &str, size: usize) -> Header {
     header
 }
 
-/// The result of unpacking, and the folder with it in `fs`.
+/// The result of unpacking, and the directory with it in `fs`.
 struct Attempt {
     result: Result<Unpacked, Error>,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl Attempt {
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join("fs").join(name)
+        self.directory.path().join("fs").join(name)
     }
 
     fn error(&self) -> String {
@@ -113,7 +113,7 @@ impl Attempt {
 
 /// Unpacks `blob`, which contains `archive`.
 fn unpack_blob(blob: &[u8], archive: &[u8], limits: Limits) -> Attempt {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut file: File = tempfile::tempfile().unwrap();
     file.write_all(blob).unwrap();
     file.seek(SeekFrom::Start(0)).unwrap();
@@ -122,9 +122,9 @@ fn unpack_blob(blob: &[u8], archive: &[u8], limits: Limits) -> Attempt {
         cancelled: &AtomicBool::new(false),
         make_room: &|_| Ok(()),
     };
-    let target = folder.path().join("fs");
+    let target = directory.path().join("fs");
     let result = unpack(file, &Digest::of(archive), &target, &guard);
-    Attempt { result, folder }
+    Attempt { result, directory }
 }
 
 fn unpack_layer(layer: Layer) -> Attempt {

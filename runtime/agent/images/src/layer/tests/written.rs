@@ -106,11 +106,11 @@ fn deletions_become_marks_of_overlayfs() {
         Layer::new()
             .file("etc/.wh.passwd", b"")
             .file(".wh..wh.plnk", b"")
-            // The mark may come before or after the folder's own entry and contents.
+            // The mark may come before or after the directory's own entry and contents.
             .file("early/.wh..wh..opq", b"")
-            .folder("early/")
+            .directory("early/")
             .file("early/file", b"")
-            .folder("late/")
+            .directory("late/")
             .file("late/file", b"")
             .header(mark, b"")
             // Deleted and made anew in the same layer.
@@ -120,7 +120,7 @@ fn deletions_become_marks_of_overlayfs() {
             .file("file", b"x")
             .file("other", b"x")
             .file(".wh.other", b"")
-            .folder("again")
+            .directory("again")
             .file(".wh.again", b""),
     );
     assert!(!attempt.result.as_ref().unwrap().opaque);
@@ -165,7 +165,7 @@ fn later_members_replace_earlier_ones() {
             .symlink("b", "a")
             .file("b", b"b")
             .symlink("c", "d")
-            .folder("c/")
+            .directory("c/")
             .file("c/x", b"x")
             .hard_link("a", "./a")
             .hard_link("b", "a"),
@@ -177,13 +177,13 @@ fn later_members_replace_earlier_ones() {
 }
 
 #[test]
-fn folders_are_reached_through_links_of_the_layer() {
+fn directories_are_reached_through_links_of_the_layer() {
     if !is_root() {
         return;
     }
     let attempt = unpack_layer(
         Layer::new()
-            .folder("usr/lib/")
+            .directory("usr/lib/")
             .symlink("lib", "usr/lib")
             .symlink("absolute", "/usr/lib")
             .symlink("up", "../../../usr/lib")
@@ -257,8 +257,8 @@ fn sparse_files_keep_their_holes() {
     if !is_root() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("holes");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("holes");
     let file = fs::File::create(&path).unwrap();
     // So many parts that their map has several blocks.
     for part in 1..60 {
@@ -274,7 +274,7 @@ fn sparse_files_keep_their_holes() {
             version,
             "holes",
         ]);
-        let archive = tar.current_dir(&folder).output().unwrap().stdout;
+        let archive = tar.current_dir(&directory).output().unwrap().stdout;
         let attempt = unpack_blob(&archive, &archive, Limits::default());
         assert!(attempt.result.as_ref().unwrap().bytes < 1 << 20);
         assert!(fs::read(attempt.path("holes")).unwrap() == fs::read(&path).unwrap());

@@ -1,10 +1,10 @@
 //! Archives of persistent volumes. They share the reader of tar with the layers of images.
 //!
-//! An archive is a POSIX tar with one folder for each volume. Every folder comes before its
+//! An archive is a POSIX tar with one directory for each volume. Every directory comes before its
 //! contents, and these follow it without interruption. The last member is [`CHECKSUM`].
 //!
 //! A volume's contents are not trusted, and neither is an archive. Both directions work relative to
-//! open folders, with one part of a name at a time, and follow no link.
+//! open directories, with one part of a name at a time, and follow no link.
 
 mod pack;
 mod unpack;

@@ -31,8 +31,8 @@ const ATTRIBUTES_BYTES_MAX: usize = 512 << 10;
 const NAME_BYTES: usize = 100;
 const ID_MAX: u32 = 0o777_7777;
 
-/// Writes an archive of `volumes`: the name of each in the archive, and its folder. A folder that
-/// does not exist is empty there. Sockets and devices are left out.
+/// Writes an archive of `volumes`: the name of each in the archive, and its directory. A directory
+/// that does not exist is empty there. Sockets and devices are left out.
 ///
 /// # Errors
 /// When a file cannot be read, when something is mounted in a volume, or when `sink` fails.
@@ -45,11 +45,11 @@ pub fn pack(volumes: &[(String, PathBuf)], sink: impl Write) -> io::Result<()> {
         links_bytes: 0,
         buffer: vec![0; 2 * ATTRIBUTE_BYTES_MAX],
     };
-    for (name, folder) in volumes {
-        // A volume gets its folder from its first task.
-        if !folder.try_exists()? {
+    for (name, directory) in volumes {
+        // A volume gets its directory from its first task.
+        if !directory.try_exists()? {
             packer.name = format!("{name}/").into_bytes();
-            let around = folder.ancestors().find_map(|one| one.metadata().ok());
+            let around = directory.ancestors().find_map(|one| one.metadata().ok());
             let around = around.ok_or(io::ErrorKind::NotFound)?;
             packer.describe((EntryType::Directory, 0), b"", &around, Records::default())?;
             continue;
@@ -58,7 +58,7 @@ pub fn pack(volumes: &[(String, PathBuf)], sink: impl Write) -> io::Result<()> {
         // Volumes may be on different disks when they are restored.
         packer.links.clear();
         packer.links_bytes = 0;
-        let written = File::open(folder).and_then(|folder| packer.add(&folder, 0));
+        let written = File::open(directory).and_then(|directory| packer.add(&directory, 0));
         written.map_err(|error| about(&packer.name, &error))?;
     }
     let Hashing { mut sink, hasher } = packer.out;
@@ -111,7 +111,7 @@ impl<W: Write> Packer<W> {
         let kind = found.file_type();
         let open = || File::open(format!("/proc/self/fd/{}", place.as_raw_fd()));
         if kind.is_dir() {
-            return self.folder(&open()?, &found, depth);
+            return self.directory(&open()?, &found, depth);
         }
         if !kind.is_file() && !kind.is_symlink() && !kind.is_fifo() {
             return Ok(());
@@ -128,15 +128,15 @@ impl<W: Write> Packer<W> {
         self.describe((kind, 0), &link, &found, Records::default())
     }
 
-    fn folder(&mut self, folder: &File, found: &Metadata, depth: usize) -> io::Result<()> {
+    fn directory(&mut self, directory: &File, found: &Metadata, depth: usize) -> io::Result<()> {
         if depth >= DEPTH_MAX {
-            return Err(refused("it lies in too many folders"));
+            return Err(refused("it lies in too many directories"));
         }
         self.name.push(b'/');
-        let records = self.attributes(folder)?;
+        let records = self.attributes(directory)?;
         self.describe((EntryType::Directory, 0), b"", found, records)?;
         let length = self.name.len();
-        for entry in Dir::read_from(folder)? {
+        for entry in Dir::read_from(directory)? {
             let entry = entry?;
             let name = entry.file_name();
             if [c".", c".."].contains(&name) {
@@ -145,7 +145,7 @@ impl<W: Write> Packer<W> {
             self.name.truncate(length);
             self.name.extend_from_slice(name.to_bytes());
             let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-            match openat2(folder, name, flags, Mode::empty(), ResolveFlags::NO_XDEV) {
+            match openat2(directory, name, flags, Mode::empty(), ResolveFlags::NO_XDEV) {
                 // A running task has removed it.
                 Err(Errno::NOENT) => {}
                 Err(Errno::XDEV) => return Err(refused("something is mounted there")),

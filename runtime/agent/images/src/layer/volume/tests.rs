@@ -9,27 +9,27 @@ use tar::EntryType;
 
 const HOLE: u64 = 9 << 30;
 
-fn packed(folder: &Path) -> Vec<u8> {
+fn packed(directory: &Path) -> Vec<u8> {
     let mut archive = Vec::new();
-    pack(&[("data".into(), folder.into())], &mut archive).unwrap();
+    pack(&[("data".into(), directory.into())], &mut archive).unwrap();
     archive
 }
 
-fn restore(archive: &[u8], folder: &Path, trusts_programs: bool) -> Result<(), String> {
+fn restore(archive: &[u8], directory: &Path, trusts_programs: bool) -> Result<(), String> {
     let target = Target {
         name: "data".into(),
-        folder: folder.into(),
+        directory: directory.into(),
         bytes_max: 1 << 20,
     };
     unpack(archive, &[target], trusts_programs).map_err(|error| error.to_string())
 }
 
 /// All that an archive should keep, a line for each file.
-fn listing(folder: &Path) -> String {
+fn listing(directory: &Path) -> String {
     let script = "find . -printf '%p %y %m %U:%G %Ts %n %l ' \\( -type f -printf '%s\\n' -o \
                   -printf '\\n' \\) | sort; find . -type f -size -2000k -exec cksum {} + | sort";
     let mut shell = Command::new("sh");
-    let listed = shell.args(["-c", script]).current_dir(folder).output();
+    let listed = shell.args(["-c", script]).current_dir(directory).output();
     String::from_utf8_lossy(&listed.unwrap().stdout).into_owned()
 }
 
@@ -71,9 +71,9 @@ fn tar_and_the_agent_restore_all_kinds_of_files() {
     let mut tar = Command::new("tar");
     let tar = tar.args(["-xpf", "saved.tar"]).current_dir(root.path());
     assert!(tar.output().unwrap().status.success());
-    for folder in [&copy, &by_tar] {
-        assert_eq!(listing(folder), listing(&volume));
-        let (sparse, mut text) = (File::open(folder.join("sparse")).unwrap(), [0; 6]);
+    for directory in [&copy, &by_tar] {
+        assert_eq!(listing(directory), listing(&volume));
+        let (sparse, mut text) = (File::open(directory.join("sparse")).unwrap(), [0; 6]);
         sparse.read_exact_at(&mut text, HOLE).unwrap();
         assert!(&text == b"middle" && sparse.metadata().unwrap().blocks() < 1000);
     }
@@ -160,7 +160,7 @@ fn an_archive_must_have_each_volume_also_if_that_was_never_used() {
     let targets = |attempt: &str| {
         ["data", "logs"].map(|name| Target {
             name: name.into(),
-            folder: root.path().join(format!("{attempt}-{name}")),
+            directory: root.path().join(format!("{attempt}-{name}")),
             bytes_max: 1 << 20,
         })
     };

@@ -1,4 +1,4 @@
-//! Fills new folders from the archive of volumes.
+//! Fills new directories from the archive of volumes.
 
 use super::super::archive::{Archive, Member};
 use super::super::{attributes, refused};
@@ -29,14 +29,14 @@ const DAMAGED: &str =
 pub struct Target {
     /// The volume's name in the archive.
     pub name: String,
-    /// The folder to create. No other process may have access to the folder around it.
-    pub folder: PathBuf,
+    /// The directory to create. No other process may have access to the directory around it.
+    pub directory: PathBuf,
     /// The most disk space that the files may take.
     pub bytes_max: u64,
 }
 
-/// Creates the folder of each target. Without `trusts_programs`, files lose
-/// their set-user-id and set-group-id bits. Only root keeps the owners.
+/// Creates the directory of each target. Without `trusts_programs`, files lose their set-user-id
+/// and set-group-id bits. Only root keeps the owners.
 ///
 /// # Errors
 /// When the archive is invalid, truncated, damaged or too large, when it lacks a target, or when
@@ -78,7 +78,7 @@ pub fn unpack(source: impl Read, targets: &[Target], trusts_programs: bool) -> i
     if checking.tail != trailer(checking.hasher) {
         return Err(refused(format!("{DAMAGED}: its checksum is wrong")));
     }
-    match targets.iter().find(|target| !target.folder.exists()) {
+    match targets.iter().find(|target| !target.directory.exists()) {
         Some(Target { name, .. }) => Err(refused(format!(
             "the archive lacks the volume {name}, so it is of another app"
         ))),
@@ -89,7 +89,7 @@ pub fn unpack(source: impl Read, targets: &[Target], trusts_programs: bool) -> i
 struct Unpacker<'a> {
     targets: &'a [Target],
     trusts_programs: bool,
-    /// The folders around the current member, the volume's own first.
+    /// The directories around the current member, the volume's own first.
     open: Vec<(File, Member)>,
     /// The space that the current volume takes, and may take.
     used: u64,
@@ -106,7 +106,7 @@ impl Unpacker<'_> {
             return self.begin(member);
         };
         if parts(&described.name)? != around {
-            return Err(refused("it does not follow its folder in the archive"));
+            return Err(refused("it does not follow its directory in the archive"));
         }
         let parent = parent.try_clone()?;
         // Each of these calls fails if the name exists, also as a link.
@@ -114,8 +114,8 @@ impl Unpacker<'_> {
             EntryType::Directory => {
                 mkdirat(&parent, *name, Mode::RWXU)?;
                 self.charge(&parent, name)?;
-                let folder = open_folder(&parent, name)?;
-                self.open.push((folder, member));
+                let directory = open_directory(&parent, name)?;
+                self.open.push((directory, member));
                 return Ok(());
             }
             EntryType::Link => {
@@ -125,13 +125,13 @@ impl Unpacker<'_> {
             EntryType::Regular => self.file(&parent, name, &member, content)?,
             EntryType::Symlink => symlinkat(member.link.as_slice(), &parent, *name)?,
             EntryType::Fifo => mknodat(&parent, *name, FileType::Fifo, Mode::RUSR, 0)?,
-            _ => return Err(refused("it is no file, folder, link or pipe")),
+            _ => return Err(refused("it is no file, directory, link or pipe")),
         }
         self.charge(&parent, name)?;
         self.describe(&parent, name, &member)
     }
 
-    /// Creates the folder of a volume.
+    /// Creates the directory of a volume.
     fn begin(&mut self, member: Member) -> io::Result<()> {
         let name = member.name.strip_suffix(b"/").unwrap_or(&member.name);
         let mut targets = self.targets.iter();
@@ -141,19 +141,19 @@ impl Unpacker<'_> {
             let names = names.join(", ");
             return Err(refused(format!("the app has no such volume, only {names}")));
         };
-        std::fs::create_dir(&target.folder)?;
+        std::fs::create_dir(&target.directory)?;
         (self.used, self.bytes_max) = (0, target.bytes_max);
-        self.open.push((File::open(&target.folder)?, member));
+        self.open.push((File::open(&target.directory)?, member));
         Ok(())
     }
 
-    /// Finishes all but the first `kept` open folders. Their contents would have changed their
+    /// Finishes all but the first `kept` open directories. Their contents would have changed their
     /// times, and have inherited their ACLs.
     fn close(&mut self, kept: usize) -> io::Result<()> {
         while self.open.len() > kept {
-            let (folder, member) = self.open.pop().expect("the list is not empty");
-            let described = set_attributes(&folder, &member);
-            let described = described.and_then(|()| self.describe(&folder, b".", &member));
+            let (directory, member) = self.open.pop().expect("the list is not empty");
+            let described = set_attributes(&directory, &member);
+            let described = described.and_then(|()| self.describe(&directory, b".", &member));
             described.map_err(|error| about(&member.name, &error))?;
         }
         Ok(())
@@ -204,11 +204,11 @@ impl Unpacker<'_> {
         if parts(&volume.name)? != [*first] {
             return Err(refused("it is a hard link that leads out of its volume"));
         }
-        let mut folder = root.try_clone()?;
+        let mut directory = root.try_clone()?;
         for part in around {
-            folder = open_folder(&folder, part)?;
+            directory = open_directory(&directory, part)?;
         }
-        Ok(linkat(folder, *target, parent, name, AtFlags::empty())?)
+        Ok(linkat(directory, *target, parent, name, AtFlags::empty())?)
     }
 
     /// Counts the space of a new file.
@@ -267,12 +267,12 @@ fn parts(name: &[u8]) -> io::Result<Vec<&[u8]>> {
         return Err(refused("its name may lead out of the volume"));
     }
     match parts.len() > DEPTH_MAX + 1 {
-        true => Err(refused("it lies in too many folders")),
+        true => Err(refused("it lies in too many directories")),
         false => Ok(parts),
     }
 }
 
-fn open_folder(parent: impl AsFd, name: &[u8]) -> io::Result<File> {
+fn open_directory(parent: impl AsFd, name: &[u8]) -> io::Result<File> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     Ok(openat(parent, name, flags, Mode::empty())?.into())
 }

@@ -1,4 +1,4 @@
-//! Hides folders of the host from a container that has no root file system of its own.
+//! Hides directories of the host from a container that has no root file system of its own.
 
 use super::super::Explain;
 use super::filesystem;
@@ -15,36 +15,36 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::thread;
 
-const FOLDER: OFlags = OFlags::DIRECTORY
+const DIRECTORY: OFlags = OFlags::DIRECTORY
     .union(OFlags::NOFOLLOW)
     .union(OFlags::CLOEXEC);
 
-/// Makes a file system that has only these empty folders.
-pub(super) fn make(folders: &[PathBuf]) -> Result<OwnedFd, String> {
+/// Makes a file system that has only these empty directories.
+pub(super) fn make(directories: &[PathBuf]) -> Result<OwnedFd, String> {
     let attributes = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;
     let cover = filesystem("tmpfs", &[("mode", "755"), ("size", "4k")], attributes)?;
-    for folder in folders {
-        make_folder(&cover, folder).cannot(format_args!("create {}", folder.display()))?;
+    for directory in directories {
+        make_directory(&cover, directory).cannot(format_args!("create {}", directory.display()))?;
     }
     Ok(cover)
 }
 
-/// Opens a folder, and creates what is missing of its path. Follows no link.
-fn make_folder(start: &OwnedFd, path: &Path) -> Result<OwnedFd, Errno> {
+/// Opens a directory, and creates what is missing of its path. Follows no link.
+fn make_directory(start: &OwnedFd, path: &Path) -> Result<OwnedFd, Errno> {
     let mode = Mode::from_raw_mode(0o755);
-    let mut folder = openat(start, ".", FOLDER, Mode::empty())?;
+    let mut directory = openat(start, ".", DIRECTORY, Mode::empty())?;
     for name in path.strip_prefix("/").unwrap_or(path) {
-        let is_new = mkdirat(&folder, name, mode).is_ok();
-        folder = openat(&folder, name, FOLDER, Mode::empty())?;
+        let is_new = mkdirat(&directory, name, mode).is_ok();
+        directory = openat(&directory, name, DIRECTORY, Mode::empty())?;
         if is_new {
             // The agent's umask may close it to other users.
-            fchmod(&folder, mode)?;
+            fchmod(&directory, mode)?;
         }
     }
-    Ok(folder)
+    Ok(directory)
 }
 
-/// Makes a hidden folder of the host visible at `target` in the running container of `process`.
+/// Makes a hidden directory of the host visible at `target` in the running container of `process`.
 /// Does nothing if it is visible there already.
 ///
 /// # Errors
@@ -80,11 +80,11 @@ fn attach(copy: &OwnedFd, target: &Path) -> Result<(), Errno> {
         .parent()
         .zip(target.file_name())
         .ok_or(Errno::INVAL)?;
-    let above = make_folder(&open("/", FOLDER, Mode::empty())?, above)?;
+    let above = make_directory(&open("/", DIRECTORY, Mode::empty())?, above)?;
     fchdir(&above)?;
-    // A deleted folder of the same name may be mounted there. Usually nothing is.
+    // A deleted directory of the same name may be mounted there. Usually nothing is.
     let _ = unmount(name, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW);
-    let point = make_folder(&above, Path::new(name))?;
+    let point = make_directory(&above, Path::new(name))?;
     let both = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
     move_mount(copy, "", &point, "", both)
 }

@@ -34,7 +34,7 @@ use system::System;
 /// The file systems of a container that was made.
 pub(super) struct Made {
     pub(super) tree: Tree,
-    /// Files and folders that will belong to the program's user.
+    /// Files and directories that will belong to the program's user.
     pub(super) owned: Vec<OwnedFd>,
     /// The container's user namespace, if it has an id map.
     pub(super) user_namespace: Option<OwnedFd>,
@@ -76,8 +76,8 @@ pub(super) fn make(spec: &ContainerSpec, program: Option<&mut Program>) -> Resul
     system.attach(&mut tree)?;
     let owned = volumes::attach(volumes, &mut tree)?;
     if let Some(own) = &spec.root {
-        if let Some(folder) = &spec.program.working_dir {
-            tree.make_folder(folder)?;
+        if let Some(directory) = &spec.program.working_dir {
+            tree.make_directory(directory)?;
         }
         if own.is_read_only() {
             read_only::protect(tree.root())?;

@@ -1,7 +1,7 @@
 //! Gives files to the program's user.
 
 use super::super::Explain;
-use super::tree::is_folder;
+use super::tree::is_directory;
 use rustix::fs::{AtFlags, Dir, FileType, Gid, Mode, OFlags, Uid, chownat, fstat, openat};
 use rustix::io::Errno;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -21,28 +21,29 @@ pub(in super::super) fn set_owner(
     chownat(file, "", Some(user), group, AtFlags::EMPTY_PATH)
 }
 
-/// Makes `owner` (user and group) the owner of a file, or of a folder and all that is in it. Does
-/// nothing if the user owns it already: a volume can have millions of files, and running containers
-/// that use them too.
+/// Makes `owner` (user and group) the owner of a file, or of a directory and all that is in it.
+/// Does nothing if the user owns it already: a volume can have millions of files, and running
+/// containers that use them too.
 pub(in super::super) fn give(file: &OwnedFd, owner: (u32, u32)) -> Result<(), String> {
     let what = "give a file to the program's user";
     if fstat(file).cannot(what)?.st_uid == owner.0 {
         return Ok(());
     }
-    if is_folder(file).cannot(what)? {
+    if is_directory(file).cannot(what)? {
         give_contents(file.as_fd(), owner, 0).cannot(what)?;
     }
-    // The folder itself comes last. If this process ends before, the next start repeats the work.
+    // The directory itself comes last. If this process ends before, the next start repeats the
+    // work.
     set_owner(file, owner.0, Some(owner.1)).cannot(what)
 }
 
-fn give_contents(folder: BorrowedFd<'_>, owner: (u32, u32), depth: usize) -> Result<(), Errno> {
+fn give_contents(directory: BorrowedFd<'_>, owner: (u32, u32), depth: usize) -> Result<(), Errno> {
     if depth > DEPTH_MAX {
         return Ok(());
     }
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let mut folder = Dir::new(openat(folder, ".", flags, Mode::empty())?)?;
-    while let Some(entry) = folder.read() {
+    let mut directory = Dir::new(openat(directory, ".", flags, Mode::empty())?)?;
+    while let Some(entry) = directory.read() {
         let entry = entry?;
         let name = entry.file_name();
         if [c".", c".."].contains(&name) {
@@ -50,18 +51,18 @@ fn give_contents(folder: BorrowedFd<'_>, owner: (u32, u32), depth: usize) -> Res
         }
         // Work with the open file: another container may put a different one in its place.
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let file = match openat(folder.fd()?, name, flags, Mode::empty()) {
+        let file = match openat(directory.fd()?, name, flags, Mode::empty()) {
             Err(Errno::NOENT) => continue,
             file => file?,
         };
         let found = fstat(&file)?;
-        let is_folder = FileType::from_raw_mode(found.st_mode) == FileType::Directory;
-        // A file with several names may also be one outside of the folder.
-        if !is_folder && found.st_nlink > 1 {
+        let is_directory = FileType::from_raw_mode(found.st_mode) == FileType::Directory;
+        // A file with several names may also be one outside of the directory.
+        if !is_directory && found.st_nlink > 1 {
             continue;
         }
         set_owner(&file, owner.0, Some(owner.1))?;
-        if is_folder {
+        if is_directory {
             give_contents(file.as_fd(), owner, depth + 1)?;
         }
     }

@@ -28,14 +28,14 @@ const ADD_LAYER: &str = "lowerdir+";
 /// The longest text of options for one mount.
 const OPTIONS_BYTES_MAX: usize = 4095;
 
-/// Mounts a folder as the layer of an image, to find out whether the kernel and the folder's file
-/// system allow it. Writes nothing. The calling thread must have a private mount namespace.
+/// Mounts a directory as the layer of an image, to find out whether the kernel and the directory's
+/// file system allow it. Writes nothing. The calling thread must have a private mount namespace.
 pub(in super::super) fn try_layer(
     path: &Path,
     user_namespace: Option<&OwnedFd>,
 ) -> Result<(), String> {
-    // Without an upper folder, an overlay needs two layers. `/dev` exists everywhere.
-    let layers = [layer(path, user_namespace)?, folder(Path::new("/dev"))?];
+    // Without an upper directory, an overlay needs two layers. `/dev` exists everywhere.
+    let layers = [layer(path, user_namespace)?, directory(Path::new("/dev"))?];
     overlay(ADD_LAYER, &layers, &[]).map(drop)
 }
 
@@ -47,8 +47,8 @@ pub(super) fn open(
     owner: u32,
 ) -> Result<OwnedFd, String> {
     match root {
-        Root::Folder { path, .. } => {
-            let root = copy(&folder(path)?, OpenTreeFlags::AT_RECURSIVE);
+        Root::Directory { path, .. } => {
+            let root = copy(&directory(path)?, OpenTreeFlags::AT_RECURSIVE);
             let root = root.cannot(format_args!("open {}", path.display()))?;
             hide(&root).cannot(format_args!("mount {}", path.display()))?;
             Ok(root)
@@ -59,8 +59,8 @@ pub(super) fn open(
             work,
             ..
         } => {
-            let (upper, work) = (folder(upper)?, folder(work)?);
-            // The container's root folder has the owner and permissions of this one.
+            let (upper, work) = (directory(upper)?, directory(work)?);
+            // The container's root directory has the owner and permissions of this one.
             super::set_owner(&upper, owner, Some(owner))
                 .and_then(|()| fchmod(&upper, Mode::from_raw_mode(0o755)))
                 .cannot("prepare the upper layer")?;
@@ -76,8 +76,8 @@ pub(super) fn open(
     }
 }
 
-/// Attaches a mount on top of the root folder. Paths start below it, so none leads there, but the
-/// kernel accepts it as a part of this namespace. It disappears together with the old root.
+/// Attaches a mount on top of the root directory. Paths start below it, so none leads there, but
+/// the kernel accepts it as a part of this namespace. It disappears together with the old root.
 pub(super) fn hide(mount: &OwnedFd) -> Result<(), Errno> {
     move_mount(mount, "", CWD, "/", MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)
 }
@@ -90,23 +90,23 @@ pub(super) fn remove(mount: &OwnedFd) -> Result<(), Errno> {
     )
 }
 
-fn folder(path: &Path) -> Result<OwnedFd, String> {
+fn directory(path: &Path) -> Result<OwnedFd, String> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
     open_file(path, flags, Mode::empty()).cannot(format_args!("open {}", path.display()))
 }
 
-/// Makes an independent copy of the mount that a folder is in. It starts at the folder.
-fn copy(folder: &OwnedFd, flags: OpenTreeFlags) -> Result<OwnedFd, Errno> {
+/// Makes an independent copy of the mount that a directory is in. It starts at the directory.
+fn copy(directory: &OwnedFd, flags: OpenTreeFlags) -> Result<OwnedFd, Errno> {
     let flags = flags
         | OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
         | OpenTreeFlags::AT_EMPTY_PATH;
-    open_tree(folder, "", flags)
+    open_tree(directory, "", flags)
 }
 
 /// Opens a layer. With a user namespace, its files belong to the namespace's ids.
 fn layer(path: &Path, user_namespace: Option<&OwnedFd>) -> Result<OwnedFd, String> {
-    let original = folder(path)?;
+    let original = directory(path)?;
     let Some(namespace) = user_namespace else {
         return Ok(original);
     };
@@ -122,7 +122,7 @@ fn layer(path: &Path, user_namespace: Option<&OwnedFd>) -> Result<OwnedFd, Strin
 }
 
 /// Mounts layers on top of each other, the highest first. `option` is [`ADD_LAYER`]. `writable` are
-/// the upper folder and that for overlayfs itself.
+/// the upper directory and that for overlayfs itself.
 fn overlay(
     option: &str,
     layers: &[OwnedFd],
@@ -136,8 +136,8 @@ fn overlay(
         for layer in layers {
             fsconfig_set_string(&fs, option, name(layer))?;
         }
-        for (option, folder) in writable {
-            fsconfig_set_string(&fs, *option, name(folder))?;
+        for (option, directory) in writable {
+            fsconfig_set_string(&fs, *option, name(directory))?;
         }
         fsconfig_create(&fs)?;
         // The container's devices are in its /dev. Those in layers are ignored.
@@ -152,8 +152,8 @@ fn overlay(
         Err(Errno::INVAL) => {
             let layers: Vec<_> = layers.iter().map(name).collect();
             let mut options = format!("lowerdir={}", layers.join(":"));
-            for (option, folder) in writable {
-                options.push_str(&format!(",{option}={}", name(folder)));
+            for (option, directory) in writable {
+                options.push_str(&format!(",{option}={}", name(directory)));
             }
             overlay_at_once(&options)
         }
@@ -180,7 +180,7 @@ fn overlay_at_once(options: &str) -> Result<OwnedFd, String> {
         Some(options.as_c_str()),
     )
     .cannot("mount the layers")?;
-    // Of all paths, this one leads to what is mounted on top of the root folder.
+    // Of all paths, this one leads to what is mounted on top of the root directory.
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     open_file("/..", flags, Mode::empty()).cannot("open the mounted layers")
 }
@@ -253,15 +253,15 @@ mod tests {
     #[test]
     fn older_kernels_get_all_layers_at_once() {
         apart(|| {
-            let folder = tempfile::tempdir().unwrap();
-            let path = |name: &str| folder.path().join(name);
+            let directory = tempfile::tempdir().unwrap();
+            let path = |name: &str| directory.path().join(name);
             for name in ["low", "high", "upper", "work"] {
                 fs::create_dir(path(name)).unwrap();
                 fs::write(path(name).join("name"), name).unwrap_or_default();
             }
             fs::remove_file(path("upper/name")).unwrap();
             let [low, high, upper, work] =
-                ["low", "high", "upper", "work"].map(|name| super::folder(&path(name)).unwrap());
+                ["low", "high", "upper", "work"].map(|name| super::directory(&path(name)).unwrap());
             // This kernel rejects the option as older ones reject the real one.
             let writable = [("upperdir", upper), ("workdir", work)];
             let root = overlay("unknown+", &[high, low], &writable).unwrap();

@@ -1,7 +1,7 @@
 //! The file systems of the kernel in a container: `/proc`, `/sys` and `/dev`.
 
 use super::super::Explain;
-use super::tree::{Tree, is_folder};
+use super::tree::{Tree, is_directory};
 use super::{filesystem, has_own_pids, read_only};
 use crate::spec::ContainerSpec;
 use rustix::fs::{
@@ -181,14 +181,14 @@ fn copy_device(path: &Path, dev: &OwnedFd) -> Result<(), Errno> {
     if !matches!(kind, FileType::CharacterDevice | FileType::BlockDevice) {
         return Err(Errno::NODEV);
     }
-    for folder in name
+    for directory in name
         .ancestors()
         .skip(1)
         .collect::<Vec<_>>()
         .into_iter()
         .rev()
     {
-        match mkdirat(dev, folder, Mode::from_raw_mode(0o755)) {
+        match mkdirat(dev, directory, Mode::from_raw_mode(0o755)) {
             Ok(()) | Err(Errno::EXIST | Errno::NOENT) => {}
             Err(error) => return Err(error),
         }
@@ -221,7 +221,7 @@ fn protect(tree: &Tree) -> Result<(), String> {
     for path in HIDDEN.into_iter().filter(exists) {
         let what = format_args!("hide {path}").to_string();
         let found = tree.open(path, OFlags::PATH).cannot(&what)?;
-        let cover = match is_folder(&found).cannot(&what)? {
+        let cover = match is_directory(&found).cannot(&what)? {
             true => filesystem("tmpfs", &[("size", "0")], MountAttrFlags::MOUNT_ATTR_RDONLY)?,
             false => open_tree(&nothing, "", clone).cannot(&what)?,
         };

@@ -24,7 +24,7 @@ const TRIES_MAX: usize = 32;
 /// How the kernel marks the file system of `/proc`.
 const PROC: u64 = 0x9fa0;
 
-/// A root folder. No link in it leads out of it.
+/// A root directory. No link in it leads out of it.
 pub(in super::super) struct Tree {
     root: OwnedFd,
     /// The owner of missing mount points; `None` if they are not created.
@@ -60,7 +60,7 @@ impl Tree {
         Ok(())
     }
 
-    /// The files in a folder.
+    /// The files in a directory.
     pub(super) fn at(path: &Path) -> Result<Tree, String> {
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let root = open(path, flags, Mode::empty());
@@ -101,7 +101,7 @@ impl Tree {
                 Mode::empty(),
                 resolve,
             ) {
-                // A folder on the way was moved, so the kernel cannot tell whether it left the
+                // A directory on the way was moved, so the kernel cannot tell whether it left the
                 // root.
                 Err(Errno::AGAIN) => {}
                 result => return result,
@@ -135,10 +135,10 @@ impl Tree {
     /// Attaches a mount that has no place yet.
     pub(super) fn attach(&self, mount: &OwnedFd, path: &Path) -> Result<(), String> {
         let what = format_args!("mount {}", path.display()).to_string();
-        let is_folder = is_folder(mount).cannot(&what)?;
+        let is_directory = is_directory(mount).cannot(&what)?;
         let point = match self.open(path, OFlags::PATH) {
             Err(Errno::NOENT) if self.creator.is_some() => self
-                .create(path, is_folder, 0)
+                .create(path, is_directory, 0)
                 .map_err(explain)
                 .cannot(&what)?,
             point => point.cannot(&what)?,
@@ -153,13 +153,13 @@ impl Tree {
         attach_at(mount, &point).cannot(&what)
     }
 
-    /// Covers a file or folder of the kernel that exists.
+    /// Covers a file or directory of the kernel that exists.
     pub(super) fn cover(&self, mount: &OwnedFd, path: &str) -> Result<(), Errno> {
         attach_at(mount, &self.open(path, OFlags::PATH)?)
     }
 
-    /// Attaches a file system of the kernel. Its mount point must be a real folder: if an image has
-    /// a link there, programs would look for the kernel's files somewhere else.
+    /// Attaches a file system of the kernel. Its mount point must be a real directory: if an image
+    /// has a link there, programs would look for the kernel's files somewhere else.
     pub(super) fn attach_system(&self, mount: &OwnedFd, path: &str) -> Result<(), String> {
         let what = format!("mount {path}");
         let path = Path::new(path);
@@ -174,8 +174,8 @@ impl Tree {
         attach_at(mount, &point.cannot(&what)?).cannot(&what)
     }
 
-    /// Makes sure that a folder exists.
-    pub(super) fn make_folder(&self, path: &Path) -> Result<(), String> {
+    /// Makes sure that a directory exists.
+    pub(super) fn make_directory(&self, path: &Path) -> Result<(), String> {
         match self.open(path, OFlags::PATH) {
             Err(Errno::NOENT) => self.create(path, true, 0).map(drop),
             found => found.map(drop),
@@ -184,47 +184,52 @@ impl Tree {
         .cannot(format_args!("create {}", path.display()))
     }
 
-    /// Creates a file or folder, with the folders above it.
-    fn create(&self, path: &Path, is_folder: bool, links: usize) -> Result<OwnedFd, Errno> {
+    /// Creates a file or directory, with the directories above it.
+    fn create(&self, path: &Path, is_directory: bool, links: usize) -> Result<OwnedFd, Errno> {
         let parts: Vec<&OsStr> = path.strip_prefix("/").unwrap_or(path).iter().collect();
         let mut here = PathBuf::new();
-        let mut folder = self.open("/", OFlags::PATH)?;
+        let mut directory = self.open("/", OFlags::PATH)?;
         for (index, part) in parts.iter().enumerate() {
             let above = here.clone();
             here.push(part);
             let made = match self.open(&here, OFlags::PATH) {
                 Err(Errno::NOENT) => {
                     let is_last = index + 1 == parts.len();
-                    self.create_in(&folder, part, is_folder || !is_last)
+                    self.create_in(&directory, part, is_directory || !is_last)
                 }
                 found => {
-                    folder = found?;
+                    directory = found?;
                     continue;
                 }
             };
             if made == Err(Errno::EXIST) && links < LINKS_MAX {
                 // There is a link that leads nowhere. Create what it names.
-                let target = readlinkat(&folder, *part, Vec::new())?;
+                let target = readlinkat(&directory, *part, Vec::new())?;
                 let target = above.join(OsStr::from_bytes(target.as_bytes()));
                 let rest: PathBuf = parts[index + 1..].iter().collect();
-                return self.create(&target.join(rest), is_folder, links + 1);
+                return self.create(&target.join(rest), is_directory, links + 1);
             }
             made?;
-            folder = self.open(&here, OFlags::PATH)?;
+            directory = self.open(&here, OFlags::PATH)?;
         }
-        Ok(folder)
+        Ok(directory)
     }
 
-    fn create_in(&self, folder: &OwnedFd, name: &OsStr, is_folder: bool) -> Result<(), Errno> {
+    fn create_in(
+        &self,
+        directory: &OwnedFd,
+        name: &OsStr,
+        is_directory: bool,
+    ) -> Result<(), Errno> {
         // A volume belongs to the host. It must not change because of where others are mounted.
-        if !self.own.contains(&mount_id(folder)?) {
+        if !self.own.contains(&mount_id(directory)?) {
             return Err(Errno::XDEV);
         }
-        if is_folder {
-            mkdirat(folder, name, Mode::from_raw_mode(0o755))?;
+        if is_directory {
+            mkdirat(directory, name, Mode::from_raw_mode(0o755))?;
         } else {
             let flags = OFlags::CREATE | OFlags::EXCL | OFlags::WRONLY | OFlags::CLOEXEC;
-            openat(folder, name, flags, Mode::from_raw_mode(0o644))?;
+            openat(directory, name, flags, Mode::from_raw_mode(0o644))?;
         }
         let Some(owner) = self.creator.filter(|owner| *owner != 0) else {
             return Ok(());
@@ -234,7 +239,7 @@ impl Tree {
             Gid::from_raw_unchecked(owner),
         );
         chownat(
-            folder,
+            directory,
             name,
             Some(user),
             Some(group),
@@ -243,7 +248,7 @@ impl Tree {
     }
 }
 
-/// Describes why a missing file or folder was not created.
+/// Describes why a missing file or directory was not created.
 fn explain(error: Errno) -> String {
     match error {
         Errno::XDEV => String::from(
@@ -264,7 +269,7 @@ fn attach_at(mount: &OwnedFd, point: &OwnedFd) -> Result<(), Errno> {
     move_mount(mount, "", point, "", both)
 }
 
-pub(super) fn is_folder(file: impl AsFd) -> Result<bool, Errno> {
+pub(super) fn is_directory(file: impl AsFd) -> Result<bool, Errno> {
     let kind = FileType::from_raw_mode(fstat(file)?.st_mode);
     Ok(kind == FileType::Directory)
 }
@@ -293,7 +298,7 @@ mod tests {
         tree.create(Path::new("/etc/dangling"), false, 0).unwrap();
         assert!(root.join("run/new/file").is_file());
         symlink("loop", root.join("loop")).unwrap();
-        assert!(tree.make_folder(Path::new("/loop/x")).is_err());
+        assert!(tree.make_directory(Path::new("/loop/x")).is_err());
         fs::write(root.join("etc/passwd"), "0123456789").unwrap();
         assert!(
             tree.read("etc/passwd", 9)

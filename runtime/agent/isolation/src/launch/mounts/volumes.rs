@@ -1,4 +1,4 @@
-//! Files and folders that a container shares with the host, and files in memory.
+//! Files and directories that a container shares with the host, and files in memory.
 
 use super::super::Explain;
 use super::tree::Tree;
@@ -42,11 +42,14 @@ pub(super) fn prepare(mounts: &[Mount]) -> Result<Vec<Volume<'_>>, String> {
     let mounts = mounts.iter();
     let opened = mounts.map(|mount| match mount {
         Mount::Bind(bind) => self::bind(bind),
-        Mount::Tmpfs(folder) => tmpfs(folder),
+        Mount::Tmpfs(directory) => tmpfs(directory),
         Mount::Secret(secret) => in_memory(&secret.target, &secret.contents, true),
         Mount::Text { target, text } => in_memory(target, text.as_bytes(), false),
-        Mount::Cover { target, folders } => Ok(Volume {
-            mount: cover::make(folders)?,
+        Mount::Cover {
+            target,
+            directories,
+        } => Ok(Volume {
+            mount: cover::make(directories)?,
             target,
             access: Access::Write,
             owned: None,
@@ -77,7 +80,7 @@ pub(super) fn attach(volumes: Vec<Volume<'_>>, tree: &mut Tree) -> Result<Vec<Ow
 
 fn bind(bind: &Bind) -> Result<Volume<'_>, String> {
     let around = bind.within.as_ref().filter(|_| bind.refuses_links);
-    let around = around.map(|folder| format!(" in {}", folder.display()));
+    let around = around.map(|directory| format!(" in {}", directory.display()));
     let what = format!(
         "open {}{}",
         bind.source.display(),
@@ -85,10 +88,10 @@ fn bind(bind: &Bind) -> Result<Volume<'_>, String> {
     );
     let source = match &bind.within {
         None => open(&bind.source, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()),
-        Some(folder) => {
+        Some(directory) => {
             let mut resolve = ResolveFlags::empty();
             resolve.set(ResolveFlags::NO_SYMLINKS, bind.refuses_links);
-            Tree::at(folder)?.open_with(&bind.source, OFlags::PATH, resolve)
+            Tree::at(directory)?.open_with(&bind.source, OFlags::PATH, resolve)
         }
     };
     if bind.refuses_links && matches!(source, Err(Errno::LOOP)) {
@@ -118,12 +121,12 @@ fn bind(bind: &Bind) -> Result<Volume<'_>, String> {
     })
 }
 
-fn tmpfs(folder: &Tmpfs) -> Result<Volume<'_>, String> {
-    let (mode, size) = (format!("{:o}", folder.mode), folder.bytes.to_string());
+fn tmpfs(directory: &Tmpfs) -> Result<Volume<'_>, String> {
+    let (mode, size) = (format!("{:o}", directory.mode), directory.bytes.to_string());
     let attributes = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;
     Ok(Volume {
         mount: filesystem("tmpfs", &[("mode", &mode), ("size", &size)], attributes)?,
-        target: &folder.target,
+        target: &directory.target,
         access: Access::Write,
         owned: None,
         is_own: true,

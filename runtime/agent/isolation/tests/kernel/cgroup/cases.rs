@@ -1,4 +1,4 @@
-//! What must hold whichever versions of control groups a host has.
+//! What must hold whichever versions of cgroups a host has.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -26,7 +26,7 @@ impl Bed {
         let groups = Groups::find(&name);
         let bed = Bed { name, groups };
         if !bed.groups.is_usable() {
-            tepui_check::skip("this process may not create control groups");
+            tepui_check::skip("this process may not create cgroups");
             return None;
         }
         let missing = needed.iter().find_map(|needed| bed.groups.missing(*needed));
@@ -354,11 +354,15 @@ fn only_old_empty_groups_are_swept() {
     wait_until("a process", || busy.is_populated());
     for group in [&empty, &busy] {
         let files = group.procs_files();
-        let folders = files.iter().flat_map(|file| file.ancestors());
-        let folder = folders.filter(|path| path.ends_with("empty") || path.ends_with("busy"));
-        for folder in folder {
+        let directories = files.iter().flat_map(|file| file.ancestors());
+        let directory =
+            directories.filter(|path| path.ends_with("empty") || path.ends_with("busy"));
+        for directory in directory {
             let hours_ago = SystemTime::now() - Duration::from_secs(7_200);
-            File::open(folder).unwrap().set_modified(hours_ago).unwrap();
+            File::open(directory)
+                .unwrap()
+                .set_modified(hours_ago)
+                .unwrap();
         }
     }
     bed.groups.sweep();

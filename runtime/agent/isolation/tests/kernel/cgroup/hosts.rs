@@ -67,15 +67,15 @@ fn an_ordinary_user_can_track_processes() {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap();
     let unified = mounts.lines().find(|line| line.starts_with("cgroup2 "));
     let (true, Some(unified)) = (rustix::process::geteuid().is_root(), unified) else {
-        tepui_check::skip("needs root and control groups of version 2");
+        tepui_check::skip("needs root and cgroups of version 2");
         return;
     };
     let unified = Path::new(unified.split(' ').nth(1).unwrap());
-    // The checkout can be in a folder that only root may enter. The copy is made by a program,
+    // The checkout can be in a directory that only root may enter. The copy is made by a program,
     // because a file cannot be run while a child of another test has it open for writing.
-    let folder = tempfile::tempdir().unwrap();
-    fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o755)).unwrap();
-    let binary = folder.path().join("cases");
+    let directory = tempfile::tempdir().unwrap();
+    fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o755)).unwrap();
+    let binary = directory.path().join("cases");
     let mut copy = Command::new("install");
     copy.arg(std::env::current_exe().unwrap()).arg(&binary);
     assert!(copy.status().unwrap().success());

@@ -1,4 +1,4 @@
-//! Control groups: what they limit, what they report, and that they end everything.
+//! Cgroups: what they limit, what they report, and that they end everything.
 //!
 //! The cases run on this host as it is, then without some of its hierarchies, and then under a
 //! kernel that has only version 2. They need root, and are skipped without it.

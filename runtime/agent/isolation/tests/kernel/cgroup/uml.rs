@@ -27,8 +27,8 @@ sleep 10
 ";
 
 /// Compiles the shim. Without a compiler, older processors work nevertheless.
-fn shim(folder: &Path) -> Option<String> {
-    let (source, library) = (folder.join("uml.c"), folder.join("uml.so"));
+fn shim(directory: &Path) -> Option<String> {
+    let (source, library) = (directory.join("uml.c"), directory.join("uml.so"));
     fs::write(&source, SHIM).unwrap();
     let mut compiler = Command::new("cc");
     compiler.args(["-shared", "-fPIC", "-O1", "-o"]);
@@ -44,8 +44,8 @@ fn all_cases_hold_with_only_version_2() {
         tepui_check::skip("needs user-mode Linux (Debian's package 'user-mode-linux')");
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let init = folder.path().join("init");
+    let directory = tempfile::tempdir().unwrap();
+    let init = directory.path().join("init");
     let binary = std::env::current_exe().unwrap();
     let binary = binary.to_string_lossy();
     fs::write(&init, INIT.replace("$TEST_BINARY", &binary)).unwrap();
@@ -56,10 +56,10 @@ fn all_cases_hold_with_only_version_2() {
         .args(["root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro"])
         .args(["con=null", "con0=null,fd:1"])
         .arg(format!("init={}", init.display()))
-        // The kernel panics if it cannot create a folder in its home.
-        .env("HOME", folder.path())
-        .env("TMPDIR", folder.path());
-    if let Some(library) = shim(folder.path()) {
+        // The kernel panics if it cannot create a directory in its home.
+        .env("HOME", directory.path())
+        .env("TMPDIR", directory.path());
+    if let Some(library) = shim(directory.path()) {
         command.env("LD_PRELOAD", library);
     }
     let output = command.output().unwrap();

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use tepui_isolation::network::{Attached, Dns, Join, Networks, OwnChildren, PortMapping};
 use tepui_isolation::network::{Children, Running, Settings, within};
 
-/// Longer than any plug-in takes, even on a busy machine.
+/// Longer than any plugin takes, even on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A bridge with address translation and mapped ports, as most hosts have one.
@@ -23,13 +23,13 @@ const FRONT: &str = r#"{"cniVersion": "1.0.0", "name": "front", "plugins": [
     {"type": "portmap", "capabilities": {"portMappings": true}}
 ]}"#;
 
-/// A file in the old form, with one plug-in and no version.
+/// A file in the old form, with one plugin and no version.
 const BACK: &str = r#"{"name": "back", "type": "bridge", "bridge": "test-back",
     "ipam": {"type": "host-local", "subnet": "10.77.2.0/24"}}"#;
 
-/// A folder with configurations and plug-ins, removed at the end. Nothing else may be left then.
+/// A directory with configurations and plugins, removed at the end. Nothing else may be left then.
 pub struct Bed {
-    pub folder: tempfile::TempDir,
+    pub directory: tempfile::TempDir,
     pub networks: Networks,
 }
 
@@ -39,24 +39,27 @@ impl Bed {
             std::env::var_os(super::BED).is_some(),
             "run the test that starts these"
         );
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         for name in ["net", "plugins"] {
-            fs::create_dir(folder.path().join(name)).unwrap();
+            fs::create_dir(directory.path().join(name)).unwrap();
         }
-        let networks = networks(folder.path(), PATIENCE);
-        let bed = Bed { folder, networks };
+        let networks = networks(directory.path(), PATIENCE);
+        let bed = Bed {
+            directory,
+            networks,
+        };
         bed.configure("10-front.conflist", FRONT);
         bed.configure("20-back.conf", BACK);
         bed
     }
 
     pub fn configure(&self, name: &str, text: &str) {
-        fs::write(self.folder.path().join("net").join(name), text).unwrap();
+        fs::write(self.directory.path().join("net").join(name), text).unwrap();
     }
 
-    /// Installs a shell script as a plug-in.
+    /// Installs a shell script as a plugin.
     pub fn install(&self, name: &str, script: &str) {
-        let path = self.folder.path().join("plugins").join(name);
+        let path = self.directory.path().join("plugins").join(name);
         fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     }
@@ -67,7 +70,7 @@ impl Bed {
 
     /// Checks that no trace of any container is left.
     pub fn assert_clean(&self) {
-        let state = self.folder.path().join("state");
+        let state = self.directory.path().join("state");
         let names = |path: &Path| {
             let entries = fs::read_dir(path).into_iter().flatten().flatten();
             let names = entries.map(|entry| entry.file_name().into_string().unwrap());
@@ -89,11 +92,11 @@ impl Bed {
     }
 }
 
-fn networks(folder: &Path, plugin_timeout: Duration) -> Networks {
+fn networks(directory: &Path, plugin_timeout: Duration) -> Networks {
     let settings = Settings {
-        config_dir: folder.join("net"),
-        plugins_dirs: vec![folder.join("plugins"), PathBuf::from("/usr/lib/cni")],
-        state_dir: folder.join("state"),
+        config_dir: directory.join("net"),
+        plugins_dirs: vec![directory.join("plugins"), PathBuf::from("/usr/lib/cni")],
+        state_dir: directory.join("state"),
         plugin_timeout,
     };
     Networks::new(settings, Arc::new(OwnChildren))
@@ -199,7 +202,7 @@ fn failures_are_explained_and_leave_nothing() {
         let text = FRONT.replace("portmap", name).replace("front", name);
         bed.configure(&format!("{name}.conflist"), &text);
     }
-    let impatient = networks(bed.folder.path(), Duration::from_millis(1_500));
+    let impatient = networks(bed.directory.path(), Duration::from_millis(1_500));
     for (requested, expected) in [
         (&["nope"][..], "Unknown CNI network 'nope'"),
         (
@@ -208,12 +211,12 @@ fn failures_are_explained_and_leave_nothing() {
         ),
         (
             &["back", "refuses"],
-            "the plug-in 'refuses' cannot attach container x, network 'refuses': no such rack",
+            "the plugin 'refuses' cannot attach container x, network 'refuses': no such rack",
         ),
-        (&["absent"], "the plug-in 'absent' is not in"),
+        (&["absent"], "the plugin 'absent' is not in"),
         (&["hangs"], "did not end within 1.5 s and was killed"),
     ] {
-        // On a busy host, the real plug-ins may also exceed the short limit.
+        // On a busy host, the real plugins may also exceed the short limit.
         let agent = match requested {
             ["hangs"] => &impatient,
             _ => &bed.networks,
@@ -221,7 +224,7 @@ fn failures_are_explained_and_leave_nothing() {
         let error = agent.attach("x", &joins(requested)).unwrap_err();
         println!("{error}");
         assert!(error.contains(expected), "{error}");
-        // The failing plug-ins also fail to detach. Once they are gone, the sweep succeeds.
+        // The failing plugins also fail to detach. Once they are gone, the sweep succeeds.
         for name in ["refuses", "hangs", "absent"] {
             bed.install(name, "exit 0");
         }
@@ -232,7 +235,7 @@ fn failures_are_explained_and_leave_nothing() {
             "echo '{\"code\": 100, \"msg\": \"no such rack\"}'; exit 1",
         );
         bed.install("hangs", "sleep 1000 & sleep 1000");
-        fs::remove_file(bed.folder.path().join("plugins/absent")).unwrap();
+        fs::remove_file(bed.directory.path().join("plugins/absent")).unwrap();
     }
 }
 
@@ -242,7 +245,7 @@ fn the_next_agent_recovers_and_sweeps() {
     let bed = Bed::new();
     let kept = bed.join("kept", &["front"]);
     bed.join("over", &["front", "back"]);
-    let next = networks(bed.folder.path(), PATIENCE);
+    let next = networks(bed.directory.path(), PATIENCE);
     assert_eq!(next.recover("kept").unwrap(), Some(kept));
     assert_eq!(next.recover("unknown").unwrap(), None);
     assert_eq!(sweep(&next, |id| id != "kept"), [""; 0]);
@@ -256,16 +259,16 @@ fn the_next_agent_recovers_and_sweeps() {
 #[ignore = "all_cases_hold_in_namespaces_of_their_own runs it"]
 fn nothing_is_left_if_the_agent_dies_while_a_plugin_runs() {
     let bed = Bed::new();
-    let at = |name: &str| bed.folder.path().join(name);
+    let at = |name: &str| bed.directory.path().join(name);
     // It does the work of `firewall`, but late.
     let script = format!(
         "cd {}; test $CNI_COMMAND = DEL || {{ touch began; sleep 1; }}\n\
          /usr/lib/cni/firewall; test $CNI_COMMAND = DEL || touch ended",
-        bed.folder.path().display()
+        bed.directory.path().display()
     );
     bed.install("slow", &script);
     bed.configure("10-front.conflist", &FRONT.replace("portmap", "slow"));
-    // The first agent never learns of the plug-in's end.
+    // The first agent never learns of the plugin's end.
     let settings = bed.networks.settings().clone();
     let first = Networks::new(settings, Arc::new(Dying(at("plugins/slow"))));
     let attaching = thread::spawn(move || first.attach("x", &joins(&["front"])));
@@ -287,13 +290,13 @@ fn nothing_is_left_if_the_agent_dies_while_a_plugin_runs() {
 #[ignore = "all_cases_hold_in_namespaces_of_their_own runs it"]
 fn a_plugin_that_hangs_while_it_detaches_is_killed_by_the_next_agent() {
     let bed = Bed::new();
-    let at = |name: &str| bed.folder.path().join(name);
+    let at = |name: &str| bed.directory.path().join(name);
     // The first call to detach hangs, and keeps a pipe open. Its shell stays: during an `exec`, a
     // process has no environment to be found by.
     let script = format!(
         "cd {}; test $CNI_COMMAND = DEL && mkdir hangs && {{ sleep 1000 >pipe; exit; }}\n\
          exec /usr/lib/cni/firewall",
-        bed.folder.path().display()
+        bed.directory.path().display()
     );
     output("mkfifo", &[at("pipe").to_str().unwrap()]);
     bed.install("stuck", &script);
@@ -307,10 +310,10 @@ fn a_plugin_that_hangs_while_it_detaches_is_killed_by_the_next_agent() {
     let pipe = fs::File::open(at("pipe")).unwrap();
     let reading = thread::spawn(move || std::io::read_to_string(pipe));
     // On a busy host this is also too short for the next call, which is repeated below.
-    let _ = networks(bed.folder.path(), Duration::from_millis(500)).detach(&name);
+    let _ = networks(bed.directory.path(), Duration::from_millis(500)).detach(&name);
     let began = Instant::now();
     while !reading.is_finished() {
-        assert!(began.elapsed() < PATIENCE, "the plug-in still runs");
+        assert!(began.elapsed() < PATIENCE, "the plugin still runs");
         thread::sleep(Duration::from_millis(5));
     }
     bed.networks.detach(&name).unwrap();
@@ -336,7 +339,7 @@ impl Children for Dying {
 fn a_container_waits_until_its_predecessor_is_detached() {
     let bed = Bed::new();
     bed.join("again", &["front"]);
-    let next = networks(bed.folder.path(), PATIENCE);
+    let next = networks(bed.directory.path(), PATIENCE);
     let left = next.leftovers(|_| true);
     assert_eq!(next.recover("again").unwrap(), None);
     let starting = next.clone();

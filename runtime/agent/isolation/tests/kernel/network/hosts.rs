@@ -1,4 +1,4 @@
-//! Networks on hosts with a strict firewall, or with other versions of the plug-ins.
+//! Networks on hosts with a strict firewall, or with other versions of the plugins.
 
 use super::cases::{Bed, PATIENCE, joins, output};
 use std::fs;
@@ -23,7 +23,7 @@ fn other_hosts_reach_mapped_ports_where_forwarding_is_dropped() {
         let connect = || TcpStream::connect_timeout(&to, patience).is_ok();
         within(Path::new("/run/netns/other"), connect).unwrap()
     };
-    // Only the second has the plug-in `firewall`.
+    // Only the second has the plugin `firewall`.
     for network in ["front", "bridge"] {
         let mut requests = joins(&[network]);
         requests[0].port_mappings.push(PortMapping {
@@ -52,7 +52,7 @@ fn other_hosts_reach_mapped_ports_where_forwarding_is_dropped() {
 #[ignore = "all_cases_hold_in_namespaces_of_their_own runs it"]
 fn the_version_is_one_that_all_plugins_have() {
     let bed = Bed::new();
-    let seen = bed.folder.path().join("seen");
+    let seen = bed.directory.path().join("seen");
     let script = format!(
         r#"test $CNI_COMMAND = VERSION && exec echo '{{"supportedVersions": ["0.3.1", "0.4.0"]}}'
         cat >{0}; grep -q '"cniVersion":"1' {0} && exec echo '{{"code": 1}}'

@@ -1,4 +1,4 @@
-//! All parts together: a launched container with a network, its own files, and a control group.
+//! All parts together: a launched container with a network, its own files, and a cgroup.
 
 use super::cases::{Bed, PATIENCE};
 use std::fs;
@@ -15,7 +15,7 @@ fn a_launched_container_has_its_network_and_group() {
     let bed = Bed::new();
     let attached = bed.join("web", &["front"]);
     let files = attached.etc_files("web-1", |_| Dns::default()).unwrap();
-    let hosts = bed.folder.path().join("hosts");
+    let hosts = bed.directory.path().join("hosts");
     fs::write(&hosts, &files.hosts).unwrap();
     let groups = Groups::find(&format!("tepui-test-{}-launched", std::process::id()));
     let group = groups.create("web", &Limits::new(0.5, 64 << 20)).unwrap();

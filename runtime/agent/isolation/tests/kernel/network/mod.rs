@@ -1,4 +1,4 @@
-//! Networks of containers, with the real plug-ins of the distribution.
+//! Networks of containers, with the real plugins of the distribution.
 //!
 //! The cases run in network and mount namespaces of their own, so they do not touch the host's
 //! network, firewall or address leases. They need root, and are skipped without it.
@@ -12,7 +12,7 @@ use std::process::Command;
 /// Set for the cases, so that they never run on the host itself.
 const BED: &str = "TEPUI_TEST_NETWORK";
 
-/// What the plug-ins change is hidden behind fresh file systems.
+/// What the plugins change is hidden behind fresh file systems.
 const SCRIPT: &str = "
     mount -t tmpfs tmpfs /run
     mkdir -p /var/lib/cni && mount -t tmpfs tmpfs /var/lib/cni

@@ -69,7 +69,7 @@ pub struct LibprocessFlags {
     )]
     pub libprocess: bool,
     /// The networks in which those schedulers may run, as in 10.0.3.0/24,10.0.4.7 [default: all in
-    /// an open cluster, none in a secure one].
+    /// an insecure cluster, none in a secure one].
     #[arg(long = "libprocess_networks", env = "TEPUI_LIBPROCESS_NETWORKS")]
     #[arg(value_name = "NETWORKS", value_delimiter = ',', value_parser = network)]
     pub libprocess_networks: Vec<String>,
@@ -103,7 +103,7 @@ struct Inbox {
 enum Delivery {
     /// The body stays encoded, so that it counts in the budget of all bodies.
     Message(MessageName, Bytes),
-    /// The scheduler's login has succeeded. An open cluster checks no credential.
+    /// The scheduler's login has succeeded. An insecure cluster checks no credential.
     LoggedIn(Option<Credential>),
 }
 

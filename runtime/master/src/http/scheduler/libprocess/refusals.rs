@@ -1,4 +1,4 @@
-//! Tells operators about drivers that try in vain. A driver repeats its message for ever, and tells
+//! Tells operators about drivers that try in vain. A driver repeats its message forever, and tells
 //! its user nothing.
 
 use crate::http::ui::Mirror;

@@ -86,7 +86,7 @@ pub(super) async fn run(driver: Driver, inbox: Receiver<Delivery>) {
     match end {
         End::Quiet => {}
         End::Error => link::close(outbound.link).await,
-        // The driver ignores a broken connection, and would wait for ever.
+        // The driver ignores a broken connection, and would wait forever.
         End::Broken => driver.abort(DISCONNECTED).await,
     }
 }

@@ -10,16 +10,16 @@ use tepui_plan_cli::cli;
 /// empty text if there is none. Pictures are removed from the page, and so are the headers that
 /// cells repeat for narrow screens.
 pub fn ask(name: &str, files: &[(&str, &str)], command: &str) -> (u8, String) {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("pages-{name}"));
-    let _ = fs::remove_dir_all(&folder);
-    fs::create_dir_all(&folder).unwrap();
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("pages-{name}"));
+    let _ = fs::remove_dir_all(&directory);
+    fs::create_dir_all(&directory).unwrap();
     for (file, text) in files {
-        fs::write(folder.join(file), text).unwrap();
+        fs::write(directory.join(file), text).unwrap();
     }
-    let page = folder.join("page.html");
+    let page = directory.join("page.html");
     let is_file = |word: &str| files.iter().any(|(file, _)| *file == word);
     let words = command.split(' ').map(|word| match is_file(word) {
-        true => folder.join(word).into(),
+        true => directory.join(word).into(),
         false => OsString::from(word),
     });
     let typed = words.chain([OsString::from("--html"), page.clone().into()]);

@@ -1,6 +1,6 @@
 //! Makes a secure cluster before its first master runs.
 
-use super::{Folder, json};
+use super::{Directory, json};
 use crate::api::{Identity, Issued, OPERATOR, OwnAuthority, Signer};
 use crate::bytes::id_of;
 use crate::certificates::{self, Authority, Pin, Subject, key_digest};
@@ -22,7 +22,7 @@ pub struct Founding {
     token: String,
 }
 
-impl Folder {
+impl Directory {
     /// The founding, until a master has stored it.
     pub fn founding(&self) -> Result<Option<Founding>, String> {
         self.read_json(FOUNDING)
@@ -88,20 +88,20 @@ pub fn operator(pin: Pin) -> (Issued, [Change; 2]) {
 /// `names` are the host's IP addresses and DNS names. Until the master has led, another call
 /// returns the same token.
 pub fn found(
-    folder: &Folder,
+    directory: &Directory,
     address: &str,
     names: &[String],
     own: Option<&OwnAuthority>,
     lifetime: Duration,
 ) -> Result<String, String> {
-    if folder.identity()?.is_some() {
-        let path = folder.path().display();
-        let token = folder.founding()?.map(|founding| founding.token);
+    if directory.identity()?.is_some() {
+        let path = directory.path().display();
+        let token = directory.founding()?.map(|founding| founding.token);
         return token.ok_or_else(|| format!("{path} belongs to a cluster already"));
     }
     let authority = new_authority(own)?;
-    let (public_key, cluster_key) = (folder.ensure_key()?.public(), ClusterKey::generate());
-    folder.add_cluster_key(&cluster_key)?;
+    let (public_key, cluster_key) = (directory.ensure_key()?.public(), ClusterKey::generate());
+    directory.add_cluster_key(&cluster_key)?;
     let (digest, sealed) = (key_digest(&public_key), authority.key().to_der());
     let (id, sealed) = (host_id(&digest), cluster_key.seal(seal::AUTHORITY, &sealed));
     let host = new_host(names.to_vec(), Some(MasterId(1)), &digest, 1);
@@ -139,7 +139,7 @@ pub fn found(
             lifetime_seconds: lifetime.as_secs(),
         }),
     };
-    let (founding, writer) = (Founding { changes, token }, folder.writer()?);
+    let (founding, writer) = (Founding { changes, token }, directory.writer()?);
     writer.write(FOUNDING, &json(&founding))?;
     // The identity is last: without it, another call begins anew.
     writer.identity(&identity)?;

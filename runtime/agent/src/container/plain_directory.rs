@@ -1,7 +1,7 @@
-//! Folders for executors whose ids are unsafe in paths. The id of a job's task has colons, which
-//! break `PATH` and make, and may have blanks, which break shell lines.
+//! Directories for executors whose ids are unsafe in paths. The id of a job's task has colons,
+//! which break `PATH` and make, and may have blanks, which break shell lines.
 //!
-//! A link is not enough, because programs resolve it. So the executor's folder is
+//! A link is not enough, because programs resolve it. So the executor's directory is
 //! `sandboxes/<plain name>`, and `executors/<id>`, where tools look for it, is a link.
 
 use ring::digest::{SHA256, digest};
@@ -10,7 +10,7 @@ use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-/// The folders for executors in the folder of a framework.
+/// The directories for executors in the directory of a framework.
 pub const EXECUTORS: &str = "executors";
 pub const PLAIN: &str = "sandboxes";
 
@@ -24,10 +24,10 @@ fn is_plain(c: char) -> bool {
     !c.is_ascii() || c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-')
 }
 
-/// The real folder of the executor `id`, in the folder of its framework.
+/// The real directory of the executor `id`, in the directory of its framework.
 pub(super) fn of_executor(framework: &Path, id: &str) -> PathBuf {
     let usual = framework.join(EXECUTORS).join(id);
-    // Former releases have created the usual folder for any id.
+    // Former releases have created the usual directory for any id.
     if id.chars().all(is_plain) || fs::symlink_metadata(&usual).is_ok_and(|found| found.is_dir()) {
         return usual;
     }
@@ -39,19 +39,21 @@ pub(super) fn of_executor(framework: &Path, id: &str) -> PathBuf {
     framework.join(PLAIN).join(format!("{start}-{hash:016x}"))
 }
 
-/// For a folder with a plain name: the folder with the link to it, and the link's target.
-fn link_of(folder: &Path) -> Option<(PathBuf, PathBuf)> {
-    let around = folder.parent().filter(|around| around.ends_with(PLAIN))?;
-    let target = Path::new("..").join(PLAIN).join(folder.file_name()?);
+/// For a directory with a plain name: the directory with the link to it, and the link's target.
+fn link_of(directory: &Path) -> Option<(PathBuf, PathBuf)> {
+    let around = directory
+        .parent()
+        .filter(|around| around.ends_with(PLAIN))?;
+    let target = Path::new("..").join(PLAIN).join(directory.file_name()?);
     Some((around.with_file_name(EXECUTORS), target))
 }
 
-/// Creates the link to the real folder of the executor `id`, if it needs one.
-pub(super) fn link(folder: &Path, id: &str) -> io::Result<()> {
-    let Some((executors, target)) = link_of(folder) else {
+/// Creates the link to the real directory of the executor `id`, if it needs one.
+pub(super) fn link(directory: &Path, id: &str) -> io::Result<()> {
+    let Some((executors, target)) = link_of(directory) else {
         return Ok(());
     };
-    fs::write(folder.join(ID), id)?;
+    fs::write(directory.join(ID), id)?;
     super::sandbox::create_passable(&executors)?;
     match symlink(target, executors.join(id)) {
         // The executor has run before.
@@ -60,22 +62,22 @@ pub(super) fn link(folder: &Path, id: &str) -> io::Result<()> {
     }
 }
 
-/// Removes an empty folder above the sandboxes, and the link to it if there is one.
-pub(super) fn remove(folder: &Path) -> io::Result<()> {
-    let linked = link_of(folder).and_then(|(executors, _)| {
-        let id = fs::read_to_string(folder.join(ID)).ok()?;
+/// Removes an empty directory above the sandboxes, and the link to it if there is one.
+pub(super) fn remove(directory: &Path) -> io::Result<()> {
+    let linked = link_of(directory).and_then(|(executors, _)| {
+        let id = fs::read_to_string(directory.join(ID)).ok()?;
         Some((executors, id))
     });
     let Some((executors, id)) = linked else {
-        return fs::remove_dir(folder);
+        return fs::remove_dir(directory);
     };
-    fs::remove_file(folder.join(ID))?;
-    let removed = fs::remove_dir(folder);
+    fs::remove_file(directory.join(ID))?;
+    let removed = fs::remove_dir(directory);
     // An administrator may have deleted the link.
     let _ = fs::remove_file(executors.join(&id));
-    if folder.exists() {
+    if directory.exists() {
         // The executor was started again meanwhile, and has found the former link.
-        link(folder, &id)?;
+        link(directory, &id)?;
     }
     // It has other executors in most cases.
     let _ = fs::remove_dir(executors);
@@ -87,14 +89,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_new_folders_of_unsafe_ids_have_other_names() {
+    fn only_new_directories_of_unsafe_ids_have_other_names() {
         let framework = tempfile::tempdir().unwrap();
-        let folder = |id: &str| of_executor(framework.path(), id);
-        assert!(folder("web_a.1-é").ends_with("executors/web_a.1-é"));
-        assert_ne!(folder("a:b"), folder("a b"));
-        let long = folder(&format!(":{}", "\u{1f600}".repeat(63)));
+        let directory = |id: &str| of_executor(framework.path(), id);
+        assert!(directory("web_a.1-é").ends_with("executors/web_a.1-é"));
+        assert_ne!(directory("a:b"), directory("a b"));
+        let long = directory(&format!(":{}", "\u{1f600}".repeat(63)));
         fs::create_dir_all(long).unwrap();
         fs::create_dir_all(framework.path().join("executors/ct:1:0:old:")).unwrap();
-        assert!(folder("ct:1:0:old:").ends_with("executors/ct:1:0:old:"));
+        assert!(directory("ct:1:0:old:").ends_with("executors/ct:1:0:old:"));
     }
 }

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// recorder deletes its segments too.
 const RESERVED_BYTES: u64 = 1 << 30;
 
-/// A node that restarts again and again makes many small segments.
+/// A node that restarts repeatedly makes many small segments.
 const SEGMENTS_MAX: usize = 1000;
 
 /// A quiet node begins a segment this often, so that an incident needs only a part of its history.
@@ -30,7 +30,7 @@ pub const fn state_bytes_max(size: u64) -> u64 {
     size / 3
 }
 
-/// A segment in a folder.
+/// A segment in a directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Listed {
     pub number: u64,
@@ -41,16 +41,16 @@ pub struct Listed {
 
 impl Listed {
     #[must_use]
-    pub fn path(folder: &Path, number: u64) -> PathBuf {
-        folder.join(format!("{number:014}{EXTENSION}"))
+    pub fn path(directory: &Path, number: u64) -> PathBuf {
+        directory.join(format!("{number:014}{EXTENSION}"))
     }
 }
 
-/// The segments in a folder, the oldest first.
+/// The segments in a directory, the oldest first.
 ///
 /// # Errors
-/// If the folder cannot be read.
-pub fn list(folder: &Path) -> io::Result<Vec<Listed>> {
+/// If the directory cannot be read.
+pub fn list(directory: &Path) -> io::Result<Vec<Listed>> {
     let listed = |entry: fs::DirEntry| {
         let (name, about) = (entry.file_name(), entry.metadata().ok()?);
         Some(Listed {
@@ -63,7 +63,10 @@ pub fn list(folder: &Path) -> io::Result<Vec<Listed>> {
                 .map_or(0, |age| age.as_secs()),
         })
     };
-    let mut all: Vec<Listed> = fs::read_dir(folder)?.flatten().filter_map(listed).collect();
+    let mut all: Vec<Listed> = fs::read_dir(directory)?
+        .flatten()
+        .filter_map(listed)
+        .collect();
     all.sort_by_key(|segment| segment.number);
     Ok(all)
 }
@@ -73,16 +76,16 @@ fn create(path: &Path) -> io::Result<File> {
     options.write(true).create_new(true).mode(0o600).open(path)
 }
 
-/// Makes the folder, and reads or makes its key.
-pub fn key(folder: &Path) -> io::Result<Key> {
-    let path = folder.join("placeholders.key");
+/// Makes the directory, and reads or makes its key.
+pub fn key(directory: &Path) -> io::Result<Key> {
+    let path = directory.join("placeholders.key");
     let stored = fs::read(&path).ok().and_then(|bytes| bytes.try_into().ok());
     let mut bytes = stored.unwrap_or([0; 16]);
     // A crash may have left zeros.
     if bytes == [0; 16] {
         File::open("/dev/urandom")?.read_exact(&mut bytes)?;
         // On a full disk the key serves only this process, which records once there is space.
-        let _ = make(folder);
+        let _ = make(directory);
         let _ = fs::remove_file(&path);
         let _ = create(&path).and_then(|mut file| file.write_all(&bytes));
     }
@@ -90,16 +93,16 @@ pub fn key(folder: &Path) -> io::Result<Key> {
     Ok(Key([key as u64, (key >> 64) as u64]))
 }
 
-/// Keeps other processes from the folder, because each would delete the segments of the other.
-pub fn lock(folder: &Path) -> io::Result<Option<File>> {
-    // The first write reports a folder that cannot be made or opened.
-    let Ok(file) = make(folder).and_then(|()| File::open(folder)) else {
+/// Keeps other processes from the directory, because each would delete the segments of the other.
+pub fn lock(directory: &Path) -> io::Result<Option<File>> {
+    // The first write reports a directory that cannot be made or opened.
+    let Ok(file) = make(directory).and_then(|()| File::open(directory)) else {
         return Ok(None);
     };
     match file.try_lock() {
         Err(fs::TryLockError::WouldBlock) => Err(io::Error::other(format!(
             "another process records in {}: give each its own --recording_dir",
-            folder.display()
+            directory.display()
         ))),
         // Some file systems have no locks.
         _ => Ok(Some(file)),
@@ -107,8 +110,8 @@ pub fn lock(folder: &Path) -> io::Result<Option<File>> {
 }
 
 /// A missing parent is an error: a work directory that was deleted must stay so.
-fn make(folder: &Path) -> io::Result<()> {
-    match DirBuilder::new().mode(0o700).create(folder) {
+fn make(directory: &Path) -> io::Result<()> {
+    match DirBuilder::new().mode(0o700).create(directory) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         made => made,
     }
@@ -124,7 +127,7 @@ struct Open {
 }
 
 #[derive(Debug)]
-pub struct Folder {
+pub struct Directory {
     path: PathBuf,
     size: u64,
     pub(crate) reserved: u64,
@@ -134,9 +137,9 @@ pub struct Folder {
     trouble: String,
 }
 
-impl Folder {
-    pub fn new(path: PathBuf, size: u64) -> Folder {
-        Folder {
+impl Directory {
+    pub fn new(path: PathBuf, size: u64) -> Directory {
+        Directory {
             segments: list(&path).unwrap_or_default().into(),
             path,
             size,

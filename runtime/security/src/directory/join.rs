@@ -1,6 +1,6 @@
 //! Requests for an identity. They use a setup of their own, since the process may have none yet.
 
-use super::{Folder, host_id, json};
+use super::{Directory, host_id, json};
 use crate::api::{self, Identity, Join, Joined};
 use crate::bytes::hex;
 use crate::certificates::{self, Authority, Key, Subject, key_digest};
@@ -150,11 +150,11 @@ async fn post(
 /// Renews the identity of a host that has joined before, to find out whether it was revoked. If no
 /// master leads, `own` is returned: the host may be needed to elect one.
 pub async fn confirm(
-    folder: &Folder,
+    directory: &Directory,
     own: Identity,
     masters: &[String],
 ) -> Result<Identity, Refused> {
-    let key = folder.key()?;
+    let key = directory.key()?;
     let request = api::Renew {
         public_key: public_key(&key),
     };
@@ -163,12 +163,12 @@ pub async fn confirm(
         Ok(Ok(mut new)) => {
             // A master without a leader may answer from an old state.
             new.mode = new.mode.max(own.mode);
-            folder.replace(Some(&own), &new)?;
+            directory.replace(Some(&own), &new)?;
             Ok(new)
         }
         Ok(Err(refused)) if refused.is_final => Err(format!(
             "{} is from an earlier join, so the token is not used, and {refused}",
-            folder.path().display()
+            directory.path().display()
         )
         .into()),
         Ok(Err(_)) | Err(_) => Ok(own),
@@ -182,16 +182,16 @@ pub async fn confirm(
 /// A call after an interruption does not use the token again, and a host that has joined only
 /// calls [`confirm`].
 pub async fn join(
-    folder: &Folder,
+    directory: &Directory,
     masters: &[String],
     token: &Token,
     address: &str,
     names: &[String],
 ) -> Result<Identity, Refused> {
-    if let Some(identity) = folder.identity()? {
-        return confirm(folder, identity, masters).await;
+    if let Some(identity) = directory.identity()? {
+        return confirm(directory, identity, masters).await;
     }
-    let key = folder.ensure_key()?;
+    let key = directory.ensure_key()?;
     // The handshake proves that this host has the key. For that, any signer will do.
     let (now, public) = (certificates::now(), key.public());
     let host = host_id(&key_digest(&public)).0;
@@ -216,9 +216,9 @@ pub async fn join(
     let joined: Joined = patiently(|| ask(setup.clone(), masters, request, None)).await?;
     let keys = joined.keys.keys.iter();
     for key in keys.filter_map(|text| ClusterKey::read(text)) {
-        folder.add_cluster_key(&key)?;
+        directory.add_cluster_key(&key)?;
     }
     // Another process of this host may have been faster, with the same result.
-    folder.replace(None, &joined.identity)?;
+    directory.replace(None, &joined.identity)?;
     Ok(joined.identity)
 }

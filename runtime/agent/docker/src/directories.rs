@@ -1,7 +1,7 @@
-//! The folders of the host that a container mounts. Docker follows links in their paths, also those
-//! that a task has left there.
+//! The directories of the host that a container mounts. Docker follows links in their paths, also
+//! those that a task has left there.
 
-use crate::container::Folder;
+use crate::container::Directory;
 use crate::error::Error;
 use rustix::fs::{
     CWD, Gid, Mode, OFlags, ResolveFlags, Stat, Uid, fchmod, fchown, fstat, mkdirat, openat,
@@ -12,13 +12,13 @@ use std::ffi::OsStr;
 use std::os::fd::OwnedFd;
 use std::path::Component;
 
-/// Opens a file or folder as a path. Creates what is missing, if that is allowed. Blocks.
+/// Opens a file or directory as a path. Creates what is missing, if that is allowed. Blocks.
 ///
 /// # Errors
 /// When the path has a link in it, or does not exist and is not created.
-pub(crate) fn open(folder: &Folder) -> Result<OwnedFd, Error> {
-    let path = folder.root.join(&folder.below);
-    walk(folder).map_err(|error| Error::Host {
+pub(crate) fn open(directory: &Directory) -> Result<OwnedFd, Error> {
+    let path = directory.root.join(&directory.below);
+    walk(directory).map_err(|error| Error::Host {
         action: "mount a volume",
         reason: match error {
             Errno::LOOP => format!("{}: links are not allowed in its path", path.display()),
@@ -27,13 +27,13 @@ pub(crate) fn open(folder: &Folder) -> Result<OwnedFd, Error> {
     })
 }
 
-fn walk(folder: &Folder) -> Result<OwnedFd, Errno> {
+fn walk(directory: &Directory) -> Result<OwnedFd, Errno> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
-    let root = openat(CWD, &folder.root, flags, Mode::empty())?;
-    // New folders are like the root, so that a task can write to those in its sandbox.
+    let root = openat(CWD, &directory.root, flags, Mode::empty())?;
+    // New directories are like the root, so that a task can write to those in its sandbox.
     let like = fstat(&root)?;
     let mut current: OwnedFd = root;
-    for part in folder.below.components() {
+    for part in directory.below.components() {
         let Component::Normal(name) = part else {
             continue;
         };
@@ -42,7 +42,7 @@ fn walk(folder: &Folder) -> Result<OwnedFd, Errno> {
             openat2(&current, name, flags, Mode::empty(), within)
         };
         let entered = match enter() {
-            Err(Errno::NOENT) if folder.is_created => create(&current, name, &like)?,
+            Err(Errno::NOENT) if directory.is_created => create(&current, name, &like)?,
             entered => entered?,
         };
         current = entered;
@@ -61,11 +61,12 @@ fn create(around: &OwnedFd, name: &OsStr, like: &Stat) -> Result<OwnedFd, Errno>
     Ok(made)
 }
 
-/// A task can rename another folder to the name of the new one. That must keep its owner and mode.
-fn require_new(folder: &OwnedFd) -> Result<(), Errno> {
-    let is_own = fstat(folder)?.st_uid == rustix::process::geteuid().as_raw();
-    // Every folder has `.` and `..`.
-    let is_empty = rustix::fs::Dir::read_from(folder)?.nth(2).is_none();
+/// A task can rename another directory to the name of the new one. That must keep its owner and
+/// mode.
+fn require_new(directory: &OwnedFd) -> Result<(), Errno> {
+    let is_own = fstat(directory)?.st_uid == rustix::process::geteuid().as_raw();
+    // Every directory has `.` and `..`.
+    let is_empty = rustix::fs::Dir::read_from(directory)?.nth(2).is_none();
     if is_own && is_empty {
         Ok(())
     } else {
@@ -80,28 +81,28 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     #[test]
-    fn a_folder_with_contents_is_not_taken_for_a_new_one() {
-        let folder = tempfile::tempdir().unwrap();
-        let check = || require_new(&fs::File::open(folder.path()).unwrap().into());
+    fn a_directory_with_contents_is_not_taken_for_a_new_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let check = || require_new(&fs::File::open(directory.path()).unwrap().into());
         assert_eq!(check(), Ok(()));
-        fs::write(folder.path().join("file"), "").unwrap();
+        fs::write(directory.path().join("file"), "").unwrap();
         assert_eq!(check(), Err(Errno::EXIST));
     }
 
     #[test]
-    fn folders_are_created_and_links_refused() {
+    fn directories_are_created_and_links_refused() {
         let around = tempfile::tempdir().unwrap();
         let root = around.path().join("sandbox");
         fs::create_dir(&root).unwrap();
         fs::write(root.join("file"), "").unwrap();
         symlink(around.path(), root.join("out")).unwrap();
         let try_create = |below: &str| {
-            let folder = Folder {
+            let directory = Directory {
                 root: root.clone(),
                 below: below.into(),
                 is_created: below != "only/read",
             };
-            open(&folder).map(drop)
+            open(&directory).map(drop)
         };
         for fine in ["", ".", "file", "a/b/c", "a"] {
             assert_eq!(try_create(fine), Ok(()), "{fine}");

@@ -1,4 +1,4 @@
-//! One folder of a group: its part in one hierarchy.
+//! One directory of a group: its part in one hierarchy.
 
 use super::files::text;
 use super::hierarchy::{Controller, Version};
@@ -8,32 +8,34 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-/// The folder between a container and those nested in it, as in Mesos.
+/// The directory between a container and those nested in it, as in Mesos.
 const NESTED: &str = "mesos";
 
-/// The folder with the processes of a container in version 2. The kernel refuses processes in a
+/// The directory with the processes of a container in version 2. The kernel refuses processes in a
 /// group whose inner groups have limits.
 const LEAF: &str = "leaf";
 
-/// The most groups that one container may have. A container with access to control groups can
-/// create some of its own.
+/// The most groups that one container may have. A container with access to cgroups can create some
+/// of its own.
 const INNER_MAX: usize = 100_000;
 
-/// The permissions for other users than the agent's: a container can read its own folders, and pass
-/// through those above them without listing other containers.
+/// The permissions for other users than the agent's: a container can read its own directories, and
+/// pass through those above them without listing other containers.
 const READABLE: u32 = 0o755;
 const PASSABLE: u32 = 0o011;
 
 /// The part of a group that is in one hierarchy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Folder {
+#[serde(rename = "Folder")]
+pub struct Directory {
     pub path: PathBuf,
     pub version: Version,
-    /// What the folder limits. May be empty in version 2: the folder then only tracks processes.
+    /// What the directory limits. May be empty in version 2: the directory then only tracks
+    /// processes.
     pub controllers: Vec<Controller>,
 }
 
-impl Folder {
+impl Directory {
     pub fn has(&self, controller: Controller) -> bool {
         self.controllers.contains(&controller)
     }
@@ -48,25 +50,25 @@ impl Folder {
         }
     }
 
-    /// The folder of this name within this one.
-    pub fn child(&self, name: &str) -> Folder {
-        Folder {
+    /// The directory of this name within this one.
+    pub fn child(&self, name: &str) -> Directory {
+        Directory {
             path: self.path.join(name),
             ..self.clone()
         }
     }
 
-    /// The folder with all nested containers.
+    /// The directory with all nested containers.
     pub fn between(&self) -> PathBuf {
         self.path.join(NESTED)
     }
 
-    /// The folder of a nested container.
-    pub fn nested(&self, id: &str) -> Folder {
+    /// The directory of a nested container.
+    pub fn nested(&self, id: &str) -> Directory {
         self.child(NESTED).child(id)
     }
 
-    /// Creates the folder. An old one without processes is replaced, because its counters would
+    /// Creates the directory. An old one without processes is replaced, because its counters would
     /// be wrong.
     ///
     /// # Errors
@@ -77,8 +79,8 @@ impl Folder {
             if error.kind() == io::ErrorKind::AlreadyExists {
                 self.remove()?;
             } else {
-                // The folder for nested groups is created with the first of them. systemd can
-                // remove the folder for containers while it is empty.
+                // The directory for nested groups is created with the first of them. systemd can
+                // remove the directory for containers while it is empty.
                 let parent = self.path.parent();
                 parent.map_or(Err(error), make).map_err(failed)?;
             }
@@ -93,7 +95,7 @@ impl Folder {
         Ok(())
     }
 
-    /// Whether a process that is not a zombie is in the folder or below it.
+    /// Whether a process that is not a zombie is in the directory or below it.
     pub fn is_populated(&self) -> bool {
         match self.version {
             Version::One => !self.processes().is_empty(),
@@ -104,11 +106,11 @@ impl Folder {
         }
     }
 
-    /// The pids in the folder and below it.
+    /// The pids in the directory and below it.
     pub fn processes(&self) -> Vec<i32> {
         let mut pids = Vec::new();
-        for folder in with_inner(&self.path) {
-            let text = fs::read_to_string(folder.join("cgroup.procs")).unwrap_or_default();
+        for directory in with_inner(&self.path) {
+            let text = fs::read_to_string(directory.join("cgroup.procs")).unwrap_or_default();
             // A process in another pid namespace has the number 0.
             let found = text.lines().filter_map(|line| line.parse().ok());
             pids.extend(found.filter(|pid: &i32| *pid > 0));
@@ -116,25 +118,25 @@ impl Folder {
         pids
     }
 
-    /// Removes the folder and all below it. A missing folder is no error.
+    /// Removes the directory and all below it. A missing directory is no error.
     ///
     /// # Errors
     /// When a process is still in it.
     pub fn remove(&self) -> Result<(), String> {
         if self.version == Version::Two {
-            // Most groups have no other folder, and need not be listed. If this fails, the removal
-            // below reports it.
+            // Most groups have no other directory, and need not be listed. If this fails, the
+            // removal below reports it.
             let _ = fs::remove_dir(self.path.join(LEAF));
         }
         match fs::remove_dir(&self.path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {}
             _ => return Ok(()),
         }
-        // The control files need no removal: they belong to the folders.
-        for folder in with_inner(&self.path).iter().rev() {
-            match fs::remove_dir(folder) {
+        // The control files need no removal: they belong to the directories.
+        for directory in with_inner(&self.path).iter().rev() {
+            match fs::remove_dir(directory) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(format!("cannot remove {}: {error}", folder.display()));
+                    return Err(format!("cannot remove {}: {error}", directory.display()));
                 }
                 _ => {}
             }
@@ -143,7 +145,7 @@ impl Folder {
     }
 }
 
-/// Creates a folder that may exist already.
+/// Creates a directory that may exist already.
 pub fn make(path: &Path) -> io::Result<()> {
     match fs::create_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
@@ -153,7 +155,7 @@ pub fn make(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Sets the permissions of a folder that this process has just created.
+/// Sets the permissions of a directory that this process has just created.
 fn make_readable(path: &Path) {
     // Its limits hold even if they cannot be read.
     let _ = fs::set_permissions(path, fs::Permissions::from_mode(READABLE));
@@ -163,20 +165,20 @@ fn make_readable(path: &Path) {
 fn permit(path: &Path, added: u32) {
     let mode = fs::metadata(path).map(|found| found.permissions().mode());
     if let Some(mode) = mode.ok().filter(|mode| mode & added != added) {
-        // The folder may belong to another user. Its limits hold even if they cannot be read.
+        // The directory may belong to another user. Its limits hold even if they cannot be read.
         let _ = fs::set_permissions(path, fs::Permissions::from_mode(mode | added));
     }
 }
 
-/// The names of the groups in a folder.
+/// The names of the groups in a directory.
 pub fn names(path: &Path) -> Vec<String> {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
-    let folders = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
-    let names = folders.filter_map(|entry| entry.file_name().into_string().ok());
+    let directories = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+    let names = directories.filter_map(|entry| entry.file_name().into_string().ok());
     names.take(INNER_MAX).collect()
 }
 
-/// The folder and all below it, each before those within it.
+/// The directory and all below it, each before those within it.
 fn with_inner(path: &Path) -> Vec<PathBuf> {
     let mut found = vec![path.to_owned()];
     let mut next = 0;

@@ -1,4 +1,4 @@
-//! The folder of a local cluster. It shows how many masters the cluster has.
+//! The directory of a local cluster. It shows how many masters the cluster has.
 
 use super::{Failure, report};
 use std::fs;
@@ -6,22 +6,22 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// Each node has a folder with its name. The names of masters begin like this.
+/// Each node has a directory with its name. The names of masters begin like this.
 const MASTER: &str = "master-";
 
 /// How the names of all other files of a cluster begin.
 const OTHER_NAMES: [&str; 5] = ["agent-", "lock", "logs", "lost+found", "state"];
 
-/// Creates a folder for each master, and lets tasks reach their files.
+/// Creates a directory for each master, and lets tasks reach their files.
 ///
 /// # Errors
-/// If the folder contains a cluster with another number of masters. With fewer masters it might
+/// If the directory contains a cluster with another number of masters. With fewer masters it might
 /// never elect a leader, and starting more does not add them to the cluster.
-pub(super) fn prepare(folder: &Path, masters: u16) -> Result<(), Failure> {
-    let shown = folder.display();
+pub(super) fn prepare(directory: &Path, masters: u16) -> Result<(), Failure> {
+    let shown = directory.display();
     let failed = |error: io::Error| Failure::run(format!("cannot write to {shown}: {error}"));
     let mut found = 0;
-    for entry in fs::read_dir(folder).map_err(failed)? {
+    for entry in fs::read_dir(directory).map_err(failed)? {
         let name = entry.map_err(failed)?.file_name();
         let number = name.to_str().and_then(|name| name.strip_prefix(MASTER));
         found += u16::from(number.is_some_and(|number| number.parse::<u16>().is_ok()));
@@ -32,26 +32,26 @@ pub(super) fn prepare(folder: &Path, masters: u16) -> Result<(), Failure> {
              another --work_dir"
         )));
     }
-    // Create all folders before the first master starts. If this process is killed soon after, the
-    // next one still finds the right number of masters.
+    // Create all directories before the first master starts. If this process is killed soon after,
+    // the next one still finds the right number of masters.
     for number in 1..=masters {
-        fs::create_dir_all(folder.join(format!("{MASTER}{number}"))).map_err(failed)?;
+        fs::create_dir_all(directory.join(format!("{MASTER}{number}"))).map_err(failed)?;
     }
-    let_tasks_pass(folder).map_err(failed)
+    let_tasks_pass(directory).map_err(failed)
 }
 
 /// Tasks of other users than root pass through the directory to their sandboxes and volumes. A
 /// directory that also has other files keeps its permissions, which may protect them.
-fn let_tasks_pass(folder: &Path) -> io::Result<()> {
-    let mode = folder.metadata()?.permissions().mode();
+fn let_tasks_pass(directory: &Path) -> io::Result<()> {
+    let mode = directory.metadata()?.permissions().mode();
     if !nix::unistd::geteuid().is_root() || mode & 0o001 != 0 {
         return Ok(());
     }
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(directory)? {
         let name = entry?.file_name();
         let name = name.to_string_lossy();
         if !name.starts_with(MASTER) && !OTHER_NAMES.iter().any(|own| name.starts_with(own)) {
-            let shown = folder.display();
+            let shown = directory.display();
             report(format_args!(
                 "tasks of other users cannot reach their files: run 'chmod o+x {shown}', or \
                  choose an empty --work_dir"
@@ -59,18 +59,18 @@ fn let_tasks_pass(folder: &Path) -> io::Result<()> {
             return Ok(());
         }
     }
-    fs::set_permissions(folder, PermissionsExt::from_mode(mode | 0o011))
+    fs::set_permissions(directory, PermissionsExt::from_mode(mode | 0o011))
 }
 
 /// Whether the agent `name` had other resources when the cluster was last ready.
-pub(super) fn has_other_resources(folder: &Path, name: &str, resources: &str) -> bool {
-    let former = fs::read_to_string(folder.join(format!("{name}.resources")));
+pub(super) fn has_other_resources(directory: &Path, name: &str, resources: &str) -> bool {
+    let former = fs::read_to_string(directory.join(format!("{name}.resources")));
     former.is_ok_and(|former| former != resources)
 }
 
 /// Stores the resources with which the agent `name` has registered.
-pub(super) fn note_resources(folder: &Path, name: &str, resources: &str) -> Result<(), Failure> {
-    let path = folder.join(format!("{name}.resources"));
+pub(super) fn note_resources(directory: &Path, name: &str, resources: &str) -> Result<(), Failure> {
+    let path = directory.join(format!("{name}.resources"));
     let failed = |error| Failure::run(format!("cannot write {}: {error}", path.display()));
     fs::write(&path, resources).map_err(failed)
 }

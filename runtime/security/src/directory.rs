@@ -1,4 +1,4 @@
-//! The folder with a host's identity. All processes of the host share it.
+//! The directory with a host's identity. All processes of the host share it.
 //!
 //! | file | content |
 //! |---|---|
@@ -31,35 +31,36 @@ const IDENTITY: &str = "identity.json";
 /// The file with the trusted authorities in PEM.
 pub const AUTHORITY: &str = "authority.crt";
 
-/// A host's folder, which need not exist. Errors are sentences with the path.
+/// A host's directory, which need not exist. Errors are sentences with the path.
 #[derive(Clone, Debug)]
-pub struct Folder(PathBuf);
+pub struct Directory(PathBuf);
 
 /// The right to write. Readers need none, since files are replaced at once.
 struct Writer<'a> {
-    folder: &'a Folder,
+    directory: &'a Directory,
     locked: File,
 }
 
 impl Writer<'_> {
     fn write(&self, name: &str, text: &str) -> Result<(), String> {
-        let (fresh, path) = (self.folder.0.join("new"), self.folder.0.join(name));
+        let (fresh, path) = (self.directory.0.join("new"), self.directory.0.join(name));
         let written = || {
-            // Root also writes in a folder of another user, and must not follow that user's link.
+            // Root also writes in a directory of another user, and must not follow that user's
+            // link.
             let _ = fs::remove_file(&fresh);
             let mut options = File::options();
             let options = options.write(true).create_new(true).mode(0o600);
             let mut file = options.open(&fresh)?;
             // A master that is not root must be able to read what the agent has renewed. An error
             // is ignored, because some file systems have no owners.
-            let folder = self.locked.metadata()?;
-            let _ = fchown(&file, Some(folder.uid()), Some(folder.gid()));
+            let directory = self.locked.metadata()?;
+            let _ = fchown(&file, Some(directory.uid()), Some(directory.gid()));
             file.write_all(text.as_bytes())?;
             file.sync_all()?;
             fs::rename(&fresh, &path)?;
             self.locked.sync_all()?;
-            // The folder itself may be new. The one above it need not be readable.
-            File::open(self.folder.0.join("..")).map_or(Ok(()), |above| above.sync_all())
+            // The directory itself may be new. The one above it need not be readable.
+            File::open(self.directory.0.join("..")).map_or(Ok(()), |above| above.sync_all())
         };
         written().map_err(|error| format!("cannot write {}: {error}", path.display()))
     }
@@ -78,10 +79,10 @@ fn key_file(id: u64) -> String {
     format!("cluster-{id:016x}.key")
 }
 
-impl Folder {
+impl Directory {
     /// Neither reads nor creates anything.
-    pub fn new(path: impl Into<PathBuf>) -> Folder {
-        Folder(path.into())
+    pub fn new(path: impl Into<PathBuf>) -> Directory {
+        Directory(path.into())
     }
 
     /// The path as it was given.
@@ -92,7 +93,7 @@ impl Folder {
 
     fn writer(&self) -> Result<Writer<'_>, String> {
         let locked = || {
-            // Tasks may have to pass through the folders above it, so these get the usual mode.
+            // Tasks may have to pass through the directories above it, so these get the usual mode.
             self.0.parent().map_or(Ok(()), fs::create_dir_all)?;
             let mut builder = DirBuilder::new();
             builder.recursive(true).mode(0o700).create(&self.0)?;
@@ -103,7 +104,7 @@ impl Folder {
         };
         let locked = locked().map_err(|why| format!("cannot use {}: {why}", self.0.display()))?;
         Ok(Writer {
-            folder: self,
+            directory: self,
             locked,
         })
     }
@@ -125,7 +126,7 @@ impl Folder {
     fn damaged(&self, name: &str) -> String {
         let path = self.0.join(name);
         format!(
-            "{} is damaged or missing: restore it, or remove its folder and join again",
+            "{} is damaged or missing: restore it, or remove its directory and join again",
             path.display()
         )
     }
@@ -152,7 +153,7 @@ impl Folder {
         key.ok_or_else(|| self.damaged(KEY))
     }
 
-    /// The host's key. It is created if the folder has no key.
+    /// The host's key. It is created if the directory has no key.
     pub fn ensure_key(&self) -> Result<Key, String> {
         let writer = self.writer()?;
         if self.read(KEY)?.is_none() {

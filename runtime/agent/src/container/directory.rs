@@ -1,5 +1,5 @@
-//! Folders in which tasks can replace anything by a link at any time. The agent may be root, so it
-//! works relative to opened folders there, and follows no links.
+//! Directories in which tasks can replace anything by a link at any time. The agent may be root, so
+//! it works relative to opened directories there, and follows no links.
 
 use super::user::User;
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, chmodat, mkdirat, openat};
@@ -11,63 +11,63 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::{Component, Path, PathBuf};
 
-/// Opens a folder to list it.
+/// Opens a directory to list it.
 ///
 /// # Errors
 /// When it is missing, or a link, or its permissions do not allow it.
-pub fn open_folder(around: impl AsFd, name: impl Arg) -> Result<OwnedFd, Errno> {
+pub fn open_directory(around: impl AsFd, name: impl Arg) -> Result<OwnedFd, Errno> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     openat(around, name, flags, Mode::empty())
 }
 
-/// Opens a folder to reach what is in it. Needs no permission to list it.
+/// Opens a directory to reach what is in it. Needs no permission to list it.
 ///
 /// # Errors
 /// When it is missing, or a link.
-pub fn enter_folder(around: impl AsFd, name: impl Arg) -> Result<OwnedFd, Errno> {
+pub fn enter_directory(around: impl AsFd, name: impl Arg) -> Result<OwnedFd, Errno> {
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     openat(around, name, flags, Mode::empty())
 }
 
-/// As [`enter_folder`], but refuses a folder on which something is mounted: a task that is root can
-/// mount any folder of the host in its sandbox.
+/// As [`enter_directory`], but refuses a directory on which something is mounted: a task that is
+/// root can mount any directory of the host in its sandbox.
 ///
 /// # Errors
 /// When it is missing, or a link, or a mount point.
 pub fn enter_same_mount(around: &OwnedFd, name: impl Arg) -> io::Result<OwnedFd> {
-    let entered = enter_folder(around, name)?;
+    let entered = enter_directory(around, name)?;
     if mount_id(&entered)? != mount_id(around)? {
         return Err(Errno::XDEV.into());
     }
     Ok(entered)
 }
 
-/// The number of the mount to which an open folder belongs.
-fn mount_id(folder: &OwnedFd) -> io::Result<String> {
-    let path = format!("/proc/self/fdinfo/{}", folder.as_raw_fd());
+/// The number of the mount to which an open directory belongs.
+fn mount_id(directory: &OwnedFd) -> io::Result<String> {
+    let path = format!("/proc/self/fdinfo/{}", directory.as_raw_fd());
     let info = fs::read_to_string(path)?;
     let id = info.lines().find(|line| line.starts_with("mnt_id:"));
     id.map(str::to_owned)
         .ok_or_else(|| io::Error::other("the kernel does not tell mounts apart"))
 }
 
-/// A path to an open folder or file, for as long as it is open, even if it was moved. Only this
+/// A path to an open directory or file, for as long as it is open, even if it was moved. Only this
 /// process can use the path, and a child until it starts its program.
 #[must_use]
-pub fn path_of(folder: &impl AsRawFd) -> PathBuf {
-    PathBuf::from(format!("/proc/self/fd/{}", folder.as_raw_fd()))
+pub fn path_of(directory: &impl AsRawFd) -> PathBuf {
+    PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()))
 }
 
-/// Gives the owner of an open folder all permissions.
+/// Gives the owner of an open directory all permissions.
 ///
 /// # Errors
 /// When the host refuses.
-pub fn unlock(folder: &OwnedFd) -> Result<(), Errno> {
-    chmodat(CWD, path_of(folder), Mode::RWXU, AtFlags::empty())
+pub fn unlock(directory: &OwnedFd) -> Result<(), Errno> {
+    chmodat(CWD, path_of(directory), Mode::RWXU, AtFlags::empty())
 }
 
-/// Opens the folder around `path`, which is relative to a sandbox, and creates the missing ones on
-/// the way. Also returns the last part of `path`.
+/// Opens the directory around `path`, which is relative to a sandbox, and creates the missing ones
+/// on the way. Also returns the last part of `path`.
 ///
 /// # Errors
 /// When `path` leads out of the sandbox, or the disk refuses.
@@ -85,18 +85,20 @@ pub fn open_around<'a>(
         }
     }
     let name = parts.pop().ok_or("it has no path in the sandbox")?;
-    let failed = |error: Errno| format!("cannot open the folder around '{path}': {error}");
-    let mut folder = File::open(sandbox).map_err(|error| error.to_string())?;
+    let failed = |error: Errno| format!("cannot open the directory around '{path}': {error}");
+    let mut directory = File::open(sandbox).map_err(|error| error.to_string())?;
     for part in parts {
         // The mode that `fs::create_dir` uses.
-        let created = mkdirat(&folder, part, Mode::from_raw_mode(0o777));
-        folder = open_folder(&folder, part).map(File::from).map_err(failed)?;
+        let created = mkdirat(&directory, part, Mode::from_raw_mode(0o777));
+        directory = open_directory(&directory, part)
+            .map(File::from)
+            .map_err(failed)?;
         match created {
             Err(Errno::EXIST) => {}
             result => result
                 .map_err(failed)
-                .and_then(|()| user.give_file(&folder))?,
+                .and_then(|()| user.give_file(&directory))?,
         }
     }
-    Ok((folder, name))
+    Ok((directory, name))
 }

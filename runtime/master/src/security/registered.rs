@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::access::{self, Access, Bytes, Grant, HostId, Mode, Sealed, TokenId};
 use tepui_http::secure::{Name, Pin};
-use tepui_node::access::{Credential, Denied, Directory, How, Identifying, Known};
+use tepui_node::access::{Credential, Denied, How, Identifying, IdentityProvider, Known};
 use tepui_node::cli::security;
 use tepui_security::bytes::{digest, hex, unhex};
 use tepui_security::certificates;
@@ -33,7 +33,7 @@ const VERDICTS_MAX: usize = 4_096;
 /// The most tokens whose check is remembered.
 const CHECKED_MAX: usize = 1_024;
 
-/// The masters' [`Directory`].
+/// The masters' [`IdentityProvider`].
 #[derive(Debug)]
 pub(super) struct Registered {
     replica: Replica,
@@ -162,7 +162,7 @@ impl Registered {
         }
     }
 
-    /// Like [`Directory::identify`], for a credential that was presented to `server`.
+    /// Like [`IdentityProvider::identify`], for a credential that was presented to `server`.
     pub(super) async fn identify_at(
         &self,
         credential: &Credential,
@@ -286,7 +286,7 @@ impl Registered {
     }
 }
 
-impl Directory for Registered {
+impl IdentityProvider for Registered {
     /// The identity counts too, because the log is empty before the founding and after a disk was
     /// replaced.
     fn mode(&self) -> Mode {
