@@ -331,7 +331,8 @@ fn filtered(bench: &mut Bench<'_>, agents: usize, frameworks: usize, role_each: 
     let size = size(agents, frameworks, role_each);
     let mesos = mesos_ms(MESOS_FILTERED, agents, frameworks);
     let forever = mesos_ms(MESOS_DECLINED_FOREVER, agents, frameworks);
-    let (mut rounds, mut declining) = (0, None);
+    let mut rounds = 0;
+    let mut declining = None;
     bench.run("declined-forever", &size, forever, || {
         if rounds % frameworks == 0 {
             declining = Some(Cluster::new(agents, frameworks, role_each));

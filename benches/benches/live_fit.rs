@@ -17,8 +17,11 @@ const FRAMEWORKS: usize = 100;
 
 /// An agent in the format of a master's `/state`.
 fn agent(number: usize) -> String {
-    let (rack, zone, used) = (number % 200, number % 3, TASKS / AGENTS);
-    let (cpus, mem) = (0.5 * used as f64, 1024 * used);
+    let rack = number % 200;
+    let zone = number % 3;
+    let used = TASKS / AGENTS;
+    let cpus = 0.5 * used as f64;
+    let mem = 1024 * used;
     format!(
         r#"{{"id":"f981f135-5d3b-418d-ac44-3312c433fac3-S{number}","hostname":"host-{number}",
 "port":5051,"attributes":{{"rack":"r{rack}","zone":"z{zone}"}},"pid":"slave(1)@host-{number}:5051",
@@ -34,7 +37,9 @@ fn agent(number: usize) -> String {
 
 /// A task with one status.
 fn task(number: usize) -> String {
-    let (agent, port, app) = (number % AGENTS, 31_500 + number / AGENTS, number % 50);
+    let agent = number % AGENTS;
+    let port = 31_500 + number / AGENTS;
+    let app = number % 50;
     format!(
         r#"{{"id":"app-{app}.instance-{number:08}","name":"app-{app}","framework_id":
 "f981f135-5d3b-418d-ac44-3312c433fac3-0000","executor_id":"",

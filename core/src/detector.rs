@@ -105,8 +105,11 @@ impl Detector {
     /// Another master to ask who leads. The silent master is excluded: it was contacted at
     /// `address`, and has the number `id`, if that is known. `None` if there is no other master.
     pub fn other(&mut self, address: &str, id: Option<MasterId>) -> Option<String> {
-        let silent = self.named.iter().find(|master| Some(master.id) == id);
-        let silent = silent.map(|master| master.address.clone());
+        let silent = self
+            .named
+            .iter()
+            .find(|master| Some(master.id) == id)
+            .map(|master| master.address.clone());
         (0..self.masters.len())
             .map(|_| cycle(&self.masters, &mut self.next_asked))
             .find(|other| other != address && Some(other) != silent.as_ref())

@@ -157,8 +157,8 @@ impl Entry {
         }
         refuse_uncommitted(out)?;
         at(out.display(), fs::create_dir_all(out))?;
-        let files = at(draft.display(), fs::read_dir(&draft))?;
-        let mut files = files.collect::<Result<Vec<_>, _>>()?;
+        let mut files =
+            at(draft.display(), fs::read_dir(&draft))?.collect::<Result<Vec<_>, _>>()?;
         // The Markdown file marks the report as current, so it is copied last.
         files.sort_by_key(|file| file.path().extension().is_some_and(|ending| ending == "md"));
         for file in files {

@@ -58,7 +58,9 @@ impl Report {
 
     /// Adds a plot with one bar for each name and value. `unit` is that of the values.
     pub fn bars(&mut self, name: &str, title: &str, unit: &str, bars: Vec<(String, f64)>) {
-        let (title, x, y) = (title.to_owned(), unit.to_owned(), String::new());
+        let title = title.to_owned();
+        let x = unit.to_owned();
+        let y = String::new();
         let shape = Shape::Bars(bars);
         self.plot(name, Plot { title, x, y, shape });
     }

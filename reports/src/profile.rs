@@ -97,7 +97,8 @@ pub fn of(program: &Path, arguments: &[&str], parts: Parts, scratch: &Path) -> O
 /// first, and stacks are separated by empty lines.
 fn shares(stacks: &str, parts: Parts) -> Option<Profile> {
     let mut counts = vec![0_u32; parts.len()];
-    let (mut memory, mut all) = (0_u32, 0_u32);
+    let mut memory = 0_u32;
+    let mut all = 0_u32;
     for stack in stacks
         .split("\n\n")
         .filter(|stack| !stack.trim().is_empty())

@@ -124,7 +124,8 @@ impl Setup {
     /// How busy the host was before the command, and is now. Call it after the measured processes
     /// have ended.
     pub(crate) fn load(&self) -> String {
-        let (before, after) = (self.busy_before, busy_cores());
+        let before = self.busy_before;
+        let after = busy_cores();
         format!("other processes used {before:.1} cores just before, and {after:.1} just after")
     }
 }

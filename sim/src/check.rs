@@ -20,8 +20,7 @@ use tepui_core::words::counted;
 /// When the scenario is invalid or a seed fails. The message has each cause, and the command that
 /// shows the timeline of its smallest seed.
 pub fn check(scenario: impl AsRef<Path>, schedulers: &Schedulers, seeds: RangeInclusive<u64>) {
-    let plan = Plan::load_with(scenario.as_ref(), schedulers);
-    let plan = plan.unwrap_or_else(|bad| panic!("{bad}"));
+    let plan = Plan::load_with(scenario.as_ref(), schedulers).unwrap_or_else(|bad| panic!("{bad}"));
     let failed = failures(&plan, seeds);
     assert!(failed.is_empty(), "{failed}");
 }

@@ -129,7 +129,8 @@ mod tests {
     fn bytes_are_words_that_are_filled_up_with_zeros() {
         for length in 0..20 {
             let mut bytes: Vec<u8> = (1..=length).collect();
-            let (mut found, mut expected) = (TraceHash::default(), TraceHash::default());
+            let mut found = TraceHash::default();
+            let mut expected = TraceHash::default();
             found.bytes(&bytes);
             expected.word(length.into());
             bytes.extend([0; 8]);

@@ -68,7 +68,8 @@ mod tests {
     #[test]
     fn keys_are_reused_and_items_are_not_lost() {
         let mut slab = Slab::default();
-        let (a, b) = (slab.insert('a'), slab.insert('b'));
+        let a = slab.insert('a');
+        let b = slab.insert('b');
         assert_eq!(slab.take(a), 'a');
         let c = slab.insert('c');
         assert_eq!((c, slab.len()), (a, 2));

@@ -83,7 +83,8 @@ fn faults(patch: &str) -> Vec<String> {
 fn every_planted_bug_fits_the_tree() {
     let directories = ["sim/mutants", "runtime/tests/processes/data/soak/mutants"];
     let list = |path| fs::read_dir(root().join(path)).expect("the directory is there");
-    let (mut count, mut unfit) = (0, Vec::new());
+    let mut count = 0;
+    let mut unfit = Vec::new();
     for entry in directories.into_iter().flat_map(list) {
         let path = entry.expect("it can be listed").path();
         let patch = fs::read_to_string(&path).expect("a patch is text");

@@ -69,8 +69,10 @@ pub struct Host<'a> {
 
 impl<'a> Agents<'a> {
     pub fn of(export: &'a Export) -> Result<Agents<'a>, Error> {
-        let all = export.agents.iter();
-        let all = all.map(|(id, agent)| Host::of(export, id, agent));
+        let all = export
+            .agents
+            .iter()
+            .map(|(id, agent)| Host::of(export, id, agent));
         let states = export.agents.values().map(|agent| agent.state);
         let admitted = states.filter(|state| !matches!(state, AgentState::Unreachable(_)));
         let silent = admitted.clone().filter(|one| *one == AgentState::Silent);

@@ -46,8 +46,11 @@ struct Planned<'a> {
 impl Planned<'_> {
     /// The rules for the tasks of `app` during an action.
     fn placement(&self, app: &AppDifference, kind: ActionKind) -> AppPlacement {
-        let definition = app.after.as_ref().or(app.before.as_ref());
-        let definition = definition.expect("an app exists before or after its change");
+        let definition = app
+            .after
+            .as_ref()
+            .or(app.before.as_ref())
+            .expect("an app exists before or after its change");
         let mut placement = self.services.placement_after(definition, Some(kind));
         let is_paused = self.changed.is_paused;
         let keeps_version =
@@ -141,8 +144,10 @@ impl<'a> Capacity<'a> {
     }
 
     fn plan(&mut self, id: &FrameworkId, change: &Change, force: bool) -> Result<Changed, Error> {
-        let services = self.schedulers.get_mut(id);
-        let services = services.ok_or_else(|| Error::NoScheduler(id.clone()))?;
+        let services = self
+            .schedulers
+            .get_mut(id)
+            .ok_or_else(|| Error::NoScheduler(id.clone()))?;
         let planned = services.plan(change, force, self.agents.now());
         planned.map_err(Error::Refused)
     }
@@ -201,7 +206,8 @@ impl<'a> Capacity<'a> {
         self.agents.spend(placement.instances.len() as u64);
         let mut refill = None;
         if kind == ActionKind::Restart && !placement.is_held {
-            let (deployment, now) = (&planned.changed.deployment, self.agents.now());
+            let deployment = &planned.changed.deployment;
+            let now = self.agents.now();
             let previous =
                 (planned.services).version_beside_canaries(planned.change, deployment, app, now);
             placement.canaries = 0;

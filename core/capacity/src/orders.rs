@@ -267,12 +267,17 @@ impl Trial<'_, '_> {
     /// The error has the apps that wait, if it `explains`.
     fn run(&self, order: &Order, explains: bool) -> Result<(), Vec<Shortfall>> {
         let room = &mut self.question.room.clone();
-        let others = self.others.iter();
-        let others = others.filter(|one| order.deploys_others || !one.work.is_changing);
-        let mut others: Vec<Progress> = others.map(|one| one.begin()).collect();
-        let subjects = order.subjects.iter();
-        let subjects = subjects.map(|index| self.question.subjects[*index].begin());
-        let mut subjects: Vec<Progress> = subjects.collect();
+        let mut others: Vec<Progress> = self
+            .others
+            .iter()
+            .filter(|one| order.deploys_others || !one.work.is_changing)
+            .map(|one| one.begin())
+            .collect();
+        let mut subjects: Vec<Progress> = order
+            .subjects
+            .iter()
+            .map(|index| self.question.subjects[*index].begin())
+            .collect();
         subjects.sort_by_key(|one| one.step);
         // Which room is freed first matters to the others, and depends on the health of tasks.
         if matches!(order.arrival, Arrival::Singly(seed) if seed % 2 == 1) && !others.is_empty() {

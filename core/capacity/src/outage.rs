@@ -66,8 +66,10 @@ impl Capacity<'_> {
     }
 
     fn outage_of(&self, agents: &[AgentId], outage: Outage, scope: Scope) -> Verdict {
-        let agents = agents.iter().filter_map(|id| self.agents.index(id));
-        let agents: BTreeSet<usize> = agents.collect();
+        let agents: BTreeSet<usize> = agents
+            .iter()
+            .filter_map(|id| self.agents.index(id))
+            .collect();
         self.agents.spend(1 + agents.len() as u64);
         let mut question = Question {
             room: Room::new(&self.agents),

@@ -60,7 +60,8 @@ pub fn holds(room: &Room<'_>, all: &[&Progress], hidden: &Resources) -> bool {
 /// could spare.
 pub fn endangered_port(room: &Room<'_>, all: &[&Progress]) -> Option<Doubt> {
     for (index, progress) in all.iter().enumerate() {
-        let (work, count) = (&*progress.work, progress.missing());
+        let work = &*progress.work;
+        let count = progress.missing();
         let Some(port) = work.needs.ports.iter().find(|port| **port != 0) else {
             continue;
         };
@@ -129,7 +130,8 @@ impl Rivals {
             rivals.tasks = usize::MAX;
         }
         for other in others {
-            let (work, count) = (&other.work, other.missing());
+            let work = &other.work;
+            let count = other.missing();
             let amounts = times(&work.amounts(), count);
             add(&mut rivals.amounts, &amounts);
             if has_guarantees || work.role.top() == own.role.top() {
@@ -173,7 +175,8 @@ impl Rivals {
 }
 
 fn is_safe(room: &Room<'_>, progress: &Progress, rivals: &Rivals) -> bool {
-    let (work, count) = (&*progress.work, progress.missing());
+    let work = &*progress.work;
+    let count = progress.missing();
     if work.why_blocked.is_some() || work.has_volumes() || work.depends_on_first_choice {
         return count == 0 && !progress.has_kills();
     }
@@ -185,8 +188,10 @@ fn is_safe(room: &Room<'_>, progress: &Progress, rivals: &Rivals) -> bool {
     if (room.allowance(&work.role)).is_some_and(|left| !left.contains(&total)) {
         return false;
     }
-    let attempts = DIVISORS.iter().map(|k| rivals.attempt(&work.needs, *k));
-    let attempts = attempts.filter(|attempt| attempt.spoiled < rivals.tasks);
+    let attempts = DIVISORS
+        .iter()
+        .map(|k| rivals.attempt(&work.needs, *k))
+        .filter(|attempt| attempt.spoiled < rivals.tasks);
     let spare_agents = Attempt {
         needs: work.needs.clone(),
         spoiled: rivals.tasks,

@@ -38,8 +38,10 @@ pub fn bounded(resources: &Resources) -> Quantities {
 
 /// What counts towards the quotas on one agent, by top-level role.
 fn consumption<'h>(host: &'h Host<'_>) -> impl Iterator<Item = (Role, &'h Resource)> {
-    let reserved = host.total.iter();
-    let reserved = reserved.filter_map(|item| Some((item.kind.reserved_role()?.top(), item)));
+    let reserved = host
+        .total
+        .iter()
+        .filter_map(|item| Some((item.kind.reserved_role()?.top(), item)));
     let used = host.used.iter().flatten().filter(|item| is_bounded(item));
     reserved.chain(used.filter_map(|item| Some((item.kind.allocation.as_ref()?.top(), item))))
 }
@@ -110,8 +112,10 @@ impl Usage {
     pub fn allowance(&self, agents: &Agents<'_>, role: &Role) -> Option<Quantities> {
         let own = role.top();
         let quotas = agents.export.operator.quotas.iter();
-        let relevant = quotas.filter(|(role, quota)| **role == own || !quota.guarantees.is_zero());
-        let relevant: Vec<_> = relevant.map(|(a, b)| (a.clone(), b.clone())).collect();
+        let relevant: Vec<_> = quotas
+            .filter(|(role, quota)| **role == own || !quota.guarantees.is_zero())
+            .map(|(a, b)| (a.clone(), b.clone()))
+            .collect();
         if relevant.is_empty() {
             return None;
         }
@@ -134,7 +138,8 @@ impl Usage {
         let mut allocator = Allocator::new(Options::default(), agents.rng.clone());
         allocator.set_quotas(quotas)?;
         let framework_id = |name| FrameworkId::new(name).expect("it is a valid id");
-        let (asking, holding) = (FrameworkIndex::nth(0), FrameworkIndex::nth(1));
+        let asking = FrameworkIndex::nth(0);
+        let holding = FrameworkIndex::nth(1);
         let roles = core::slice::from_ref(role);
         allocator.add_framework(asking, framework_id("asking"), roles, &[])?;
         allocator.add_framework(holding, framework_id("holding"), &[], &[])?;
@@ -157,11 +162,13 @@ impl Usage {
 }
 
 pub fn plain(amounts: &Quantities) -> Resources {
-    let items = amounts.iter().filter(|(_, milli)| *milli > 0);
-    let items = items.map(|(name, milli)| {
-        let scalar = Scalar::from_milli(milli).unwrap_or(Scalar::MAX);
-        Resource::new(ResourceKind::plain(name), Value::Scalar(scalar))
-    });
+    let items = amounts
+        .iter()
+        .filter(|(_, milli)| *milli > 0)
+        .map(|(name, milli)| {
+            let scalar = Scalar::from_milli(milli).unwrap_or(Scalar::MAX);
+            Resource::new(ResourceKind::plain(name), Value::Scalar(scalar))
+        });
     Resources::new(items).unwrap_or_default()
 }
 

@@ -89,7 +89,8 @@ impl<'a> Room<'a> {
     /// The role has taken or returned the difference.
     fn set_free(&mut self, agent: usize, free: Resources, role: &Role) {
         if self.usage.is_on() {
-            let (before, after) = (bounded(self.free(agent)), bounded(&free));
+            let before = bounded(self.free(agent));
+            let after = bounded(&free);
             self.usage.consume(role, &before.saturating_sub(&after));
             self.usage.give_back(role, &after.saturating_sub(&before));
             if self.is_open(agent) {
@@ -166,7 +167,8 @@ impl<'a> Room<'a> {
             }
             Arrival::EmptiestFirst => {
                 let changed: Vec<usize> = self.changed.keys().copied().collect();
-                let (skipped, cpus) = (changed.clone(), needs.cpus);
+                let skipped = changed.clone();
+                let cpus = needs.cpus;
                 let roomy = (agents.by_room.iter().copied())
                     .take_while(move |agent| agents.all[*agent].free.scalar("cpus") >= cpus)
                     .filter(move |agent| skipped.binary_search(agent).is_err());
@@ -211,8 +213,9 @@ impl<'a> Room<'a> {
         let mut is_cut = true;
         while is_cut && !self.agents.is_spent() {
             is_cut = false;
-            let offers = batch.iter();
-            let offers = offers.filter_map(|agent| self.offer(*agent, work, allowance.as_ref()));
+            let offers = batch
+                .iter()
+                .filter_map(|agent| self.offer(*agent, work, allowance.as_ref()));
             let demand = Demand::new(&work.needs, count - placed.len());
             for placement in self.choose(offers.collect(), work, &demand) {
                 if let Some(left) = allowance {
@@ -245,7 +248,8 @@ impl<'a> Room<'a> {
         demand: &Demand<'_>,
     ) -> Vec<Placement> {
         let now = self.agents.now();
-        let (mut pool, mut waiting) = (self.pool(offers), Waiting::new(now));
+        let mut pool = self.pool(offers);
+        let mut waiting = Waiting::new(now);
         let census = &mut *work.census.borrow_mut();
         let mut placed = pool.place(now, demand, census, &mut waiting);
         if placed.len() < demand.count && work.has_groups {
@@ -284,7 +288,8 @@ impl<'a> Room<'a> {
 
     /// Launches a task on an idle reservation. Returns whether that is possible.
     pub fn relaunch(&mut self, work: &Work, reservation: &Reservation) -> bool {
-        let (key, agent) = (&*reservation.key, &reservation.agent);
+        let key = &*reservation.key;
+        let agent = &reservation.agent;
         let has_volumes = (self.pool_with(work, reservation))
             .is_some_and(|(_, pool)| pool.has_volumes(key, &agent.id, &work.needs));
         if !has_volumes
@@ -326,7 +331,8 @@ impl<'a> Room<'a> {
         };
         pool.on_event(now, &subscribed);
         pool.settle(now, false, &mut Vec::new());
-        let (demand, census) = (Demand::new(&work.needs, 1), work.census.borrow());
+        let demand = Demand::new(&work.needs, 1);
+        let census = work.census.borrow();
         let explanation = pool.explain(now, &demand, &census, &Waiting::new(now), EXPLAINED_MAX);
         let mut why = explanation.sentence;
         if self.agents.by_room.len() > EXPLAINED_MAX {

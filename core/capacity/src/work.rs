@@ -404,8 +404,11 @@ impl Work {
 
     /// The scalars of one task, with its volumes.
     pub fn amounts(&self) -> Quantities {
-        let volumes = self.needs.volumes.iter();
-        let volumes = volumes.map(|(_, one)| u32::try_from(one.size_mib).unwrap_or(u32::MAX));
+        let volumes = self
+            .needs
+            .volumes
+            .iter()
+            .map(|(_, one)| u32::try_from(one.size_mib).unwrap_or(u32::MAX));
         let disk = volumes.fold(self.needs.disk, |sum, mib| {
             sum.saturating_add(Scalar::from_units(mib))
         });

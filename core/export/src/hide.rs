@@ -28,8 +28,9 @@ impl Export {
                 add_load(&mut self.agents, &task.agent_id, &task.resources);
             }
             let tasks = framework.tasks.iter();
-            let used = tasks.filter_map(|task| Some((&task.agent_id, task.executor_id.as_ref()?)));
-            let used: BTreeSet<_> = used.collect();
+            let used: BTreeSet<_> = tasks
+                .filter_map(|task| Some((&task.agent_id, task.executor_id.as_ref()?)))
+                .collect();
             let executors = &mut framework.executors;
             for one in executors.extract_if(.., |one| !used.contains(&(&one.agent_id, &one.id))) {
                 add_load(&mut self.agents, &one.agent_id, &one.resources);
@@ -116,8 +117,9 @@ impl Export {
         }
         let taken = named.clone();
         named.retain(|role| !role.is_any() && !own.contains(role) && !is_visible(role));
-        let free = (1..).filter_map(|number| Role::new(&format!("other-{number}")).ok());
-        let free = free.filter(|role| !taken.contains(role));
+        let free = (1..)
+            .filter_map(|number| Role::new(&format!("other-{number}")).ok())
+            .filter(|role| !taken.contains(role));
         let names: BTreeMap<Role, Role> = named.into_iter().zip(free).collect();
         let is_hidden = |role: &Role| names.contains_key(&role.top());
         self.dissolve(&|item| item.kind.reserved_role().is_some_and(is_hidden));

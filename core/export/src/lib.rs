@@ -222,7 +222,8 @@ impl Jobs {
     pub fn check_parents(&self, job: &Job, earlier: &[Job]) -> Result<(), tepui_jobs::Error> {
         let all = self.definitions.iter().chain(earlier).chain([job]);
         let by_name: BTreeMap<_, _> = all.map(|one| (&one.name, one)).collect();
-        let (mut open, mut posts) = (Vec::from([job]), BTreeMap::new());
+        let mut open = Vec::from([job]);
+        let mut posts = BTreeMap::new();
         while let Some(next) = open.pop() {
             if posts.insert(&next.name, Post::from(next.clone())).is_none() {
                 let parents = next.trigger.parents();
@@ -233,7 +234,8 @@ impl Jobs {
             mono: Time::ZERO,
             wall: Wall(0),
         };
-        let (config, rng) = (tepui_jobs::Config::default(), Rng::from_seed(0, "reader"));
+        let config = tepui_jobs::Config::default();
+        let rng = Rng::from_seed(0, "reader");
         let empty = tepui_jobs::Jobs::restore(&config, now, 1, rng, &Entries::new());
         let request = Request::Post(posts.into_values().collect());
         empty.expect("it has no entries").check(&request)

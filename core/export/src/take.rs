@@ -82,7 +82,8 @@ impl Source {
     /// `None` unless the master leads.
     #[must_use]
     pub fn of(node: &MasterNode) -> Option<Source> {
-        let (leading, registry) = (node.leading()?, node.registry());
+        let leading = node.leading()?;
+        let registry = node.registry();
         Some(Source {
             snapshot: leading.snapshot(),
             settings: leading.config().clone(),
@@ -116,8 +117,9 @@ impl Source {
         for part in &self.snapshot.frameworks {
             let id = part.info.id.as_ref();
             let mut records = self.schedulers.iter();
-            let record = records.find(|(_, one)| Some(&one.term().framework_id) == id);
-            let record = record.filter(|_| viewer.sees_framework(&part.info));
+            let record = records
+                .find(|(_, one)| Some(&one.term().framework_id) == id)
+                .filter(|_| viewer.sees_framework(&part.info));
             let scheduler = match (record, &self.recorded) {
                 (Some((name, record)), None) => export.stored(name, record, &part.info, viewer)?,
                 (Some(_), Some(recorded)) => {
@@ -130,14 +132,22 @@ impl Source {
                 None => export.add_waiting_framework(part),
             }
             let has_apps = matches!(scheduler, Some(Scheduler::Apps(_)));
-            let tasks = part.tasks.iter().filter(|_| !has_apps);
-            let tasks = tasks.filter(|task| !viewer.sees_task(&part.info, &task.info));
+            let tasks = part
+                .tasks
+                .iter()
+                .filter(|_| !has_apps)
+                .filter(|task| !viewer.sees_task(&part.info, &task.info));
             hidden.extend(tasks.map(|task| (id, &task.info.task_id)));
             (export.frameworks).push(framework(part, &self.snapshot.agents, scheduler));
         }
-        let visible = self.snapshot.frameworks.iter().map(|part| &part.info);
-        let visible = visible.filter(|info| viewer.sees_framework(info));
-        let visible: BTreeSet<_> = visible.map(|info| &info.id).collect();
+        let visible: BTreeSet<_> = self
+            .snapshot
+            .frameworks
+            .iter()
+            .map(|part| &part.info)
+            .filter(|info| viewer.sees_framework(info))
+            .map(|info| &info.id)
+            .collect();
         export.retain_tasks(&|info, task| !hidden.contains(&(info.id.as_ref(), &task.id)));
         export.retain_frameworks(&|framework| visible.contains(&framework.info.id));
         let sees_app = |id: &PathId| viewer.may(Action::ViewApps, &Object::app(id.as_str()));
@@ -212,7 +222,8 @@ impl Export {
             mono: Time::ZERO,
             wall: self.taken_at,
         };
-        let (config, entries) = (tepui_jobs::Config::default(), entries_of(record.entries()));
+        let config = tepui_jobs::Config::default();
+        let entries = entries_of(record.entries());
         let all = Jobs::restore(&config, now, 1, Rng::from_seed(0, "reader"), &entries)?;
         let size = tepui_jobs::stored_default_size(&entries, record.term().number);
         Ok(Some(self.jobs(&all, size, framework, viewer)))
@@ -294,7 +305,8 @@ impl Export {
                 }
             }
         }
-        let (mut current, mut history) = (BTreeMap::new(), BTreeMap::new());
+        let mut current = BTreeMap::new();
+        let mut history = BTreeMap::new();
         for (name, secret) in secrets {
             if may_see(name) || named.contains(name) {
                 current.insert(name.clone(), secret.version);
@@ -343,8 +355,10 @@ fn framework(
 ) -> Framework {
     let mut executors = Vec::new();
     for agent in agents {
-        let own = agent.executors.iter();
-        let own = own.filter(|one| Some(&one.framework_id) == part.info.id.as_ref());
+        let own = agent
+            .executors
+            .iter()
+            .filter(|one| Some(&one.framework_id) == part.info.id.as_ref());
         executors.extend(own.map(|one| Executor {
             id: one.executor_id.clone(),
             agent_id: agent.id.clone(),

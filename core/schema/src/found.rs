@@ -76,12 +76,14 @@ impl Found {
         self.news += 1;
         let known = self.types.iter().position(|known| known.path == path);
         let number = known.unwrap_or_else(|| {
-            let entries = names.iter().map(|name| Entry {
-                name,
-                shape: self.place(),
-                optional: (kind == Kind::Enum).then_some(false),
-            });
-            let entries = entries.collect();
+            let entries = names
+                .iter()
+                .map(|name| Entry {
+                    name,
+                    shape: self.place(),
+                    optional: (kind == Kind::Enum).then_some(false),
+                })
+                .collect();
             self.types.push(Type {
                 path: path.to_string(),
                 kind,
@@ -188,8 +190,8 @@ impl Found {
             Shape::Named(number) => labels[*number].clone(),
             Shape::Of(name, parts) if parts.is_empty() => name.to_string(),
             Shape::Of(name, parts) => {
-                let texts = parts.iter().map(|part| self.text(*part, labels));
-                let texts: Vec<String> = texts.collect();
+                let texts: Vec<String> =
+                    parts.iter().map(|part| self.text(*part, labels)).collect();
                 match texts.len() {
                     count @ 3.. if texts.iter().all(|text| *text == texts[0]) => {
                         format!("{name}<{}*{count}>", texts[0])
@@ -210,11 +212,11 @@ fn labels(types: &[Type]) -> Vec<String> {
     };
     let mut parts = vec![1; types.len()];
     loop {
-        let labels = types
+        let labels: Vec<String> = types
             .iter()
             .zip(&parts)
-            .map(|(known, parts)| end(&known.path, *parts));
-        let labels: Vec<String> = labels.collect();
+            .map(|(known, parts)| end(&known.path, *parts))
+            .collect();
         let mut same: BTreeMap<&String, Vec<usize>> = BTreeMap::new();
         for (number, label) in labels.iter().enumerate() {
             same.entry(label).or_default().push(number);

@@ -15,11 +15,13 @@ impl Schema {
     pub fn pin(&self, directory: &str) {
         let paths = ["schema.txt", "versions.txt"].map(|name| Path::new(directory).join(name));
         let old = (paths.each_ref()).map(|path| fs::read_to_string(path).unwrap_or_default());
-        let versions = self.follows(&old[0], &old[1]);
-        let versions = versions.unwrap_or_else(|why| panic!("{}: {why}", paths[0].display()));
+        let versions = self
+            .follows(&old[0], &old[1])
+            .unwrap_or_else(|why| panic!("{}: {why}", paths[0].display()));
         for ((path, old), new) in paths.iter().zip(old).zip([self.to_string(), versions]) {
             if old != new {
-                let (rewrite, shown) = (std::env::var_os("TEPUI_REWRITE"), path.display());
+                let rewrite = std::env::var_os("TEPUI_REWRITE");
+                let shown = path.display();
                 assert!(
                     rewrite.is_some(),
                     "{shown} is out of date: run\n  {REWRITE}"

@@ -79,7 +79,8 @@ fn only_additions_with_defaults_are_accepted() {
 #[test]
 fn what_masters_agree_on_gains_only_fields_that_are_zero_by_default() {
     let first = schema_of::<first::Root>();
-    let (grown, heavy) = (schema_of::<grown::Root>(), schema_of::<heavy::Root>());
+    let grown = schema_of::<grown::Root>();
+    let heavy = schema_of::<heavy::Root>();
     assert_eq!(heavy.extends(&first), Ok(()));
     assert_eq!(heavy.adds_only_zeros(&first, &[]), Ok(()));
     for agreed in [["root"], ["Root"], ["Choice"]] {
@@ -91,8 +92,10 @@ fn what_masters_agree_on_gains_only_fields_that_are_zero_by_default() {
 
 #[test]
 fn a_version_names_one_schema() {
-    let (first, mut grown) = (schema_of::<first::Root>(), schema_of::<grown::Root>());
-    let (pinned, versions) = (first.to_string(), first.follows("", "").unwrap());
+    let first = schema_of::<first::Root>();
+    let mut grown = schema_of::<grown::Root>();
+    let pinned = first.to_string();
+    let versions = first.follows("", "").unwrap();
     let renamed = schema_of::<renamed::Root>();
     assert_eq!(renamed.follows(&pinned, &versions), Ok(versions.clone()));
     // It does not help to replace the pinned schema, or to delete it.
@@ -115,7 +118,8 @@ fn a_version_names_one_schema() {
 
 #[test]
 fn a_new_version_does_not_allow_other_changes() {
-    let (first, mut moved) = (schema_of::<first::Root>(), schema_of::<moved::Root>());
+    let first = schema_of::<first::Root>();
+    let mut moved = schema_of::<moved::Root>();
     moved.version = Some(2);
     let error = moved.follows(&first.to_string(), &first.follows("", "").unwrap());
     assert!(error.unwrap_err().contains("would misread"));

@@ -213,10 +213,8 @@ impl Schema {
                 (None, None) => return Some(pairs),
                 _ => return None,
             };
-            let (old_name, name) = (
-                was.trim_end_matches(SEPARATORS),
-                is.trim_end_matches(SEPARATORS),
-            );
+            let old_name = was.trim_end_matches(SEPARATORS);
+            let name = is.trim_end_matches(SEPARATORS);
             let named = old.types.contains_key(old_name) && self.types.contains_key(name);
             if named && was[old_name.len()..] == is[name.len()..] {
                 pairs.push((old_name, name));

@@ -350,7 +350,8 @@ impl Access {
 
     /// Also deletes the tokens that were obtained with these. They may be of other principals.
     fn delete_tokens(&mut self, is_meant: impl Fn(&TokenId, &Token) -> bool) {
-        let (mut deleted, mut count) = (BTreeSet::new(), usize::MAX);
+        let mut deleted = BTreeSet::new();
+        let mut count = usize::MAX;
         while count != deleted.len() {
             count = deleted.len();
             Arc::make_mut(&mut self.tokens).retain(|id, one| {
@@ -369,7 +370,8 @@ impl Access {
         require(self.key == Some(value.key), || {
             String::from("the cluster key has changed: try again")
         })?;
-        let (value, version) = (value.clone(), self.revision);
+        let value = value.clone();
+        let version = self.revision;
         let history = self.history_after_change(name, keep);
         let secrets = Arc::make_mut(&mut self.secrets);
         secrets.insert(

@@ -185,7 +185,8 @@ fn a_join_token_is_good_for_its_role_time_and_uses() {
 
 #[test]
 fn tokens_end_with_their_parent_and_the_last_administrator_stays() {
-    let (name, mut access) = (String::from("operator"), Access::default());
+    let name = String::from("operator");
+    let mut access = Access::default();
     let principal = Principal {
         rights: Rights::all(),
         password: None,
@@ -212,7 +213,8 @@ fn tokens_end_with_their_parent_and_the_last_administrator_stays() {
     // A deleted administrator must not keep a login under another name.
     let other = String::from("ana");
     let of_other = token(6, Grant::Principal(other.clone()), None);
-    let (name_of_other, principal) = (other.clone(), Principal::default());
+    let name_of_other = other.clone();
+    let principal = Principal::default();
     let added = Change::SetPrincipal {
         name: name_of_other,
         principal,

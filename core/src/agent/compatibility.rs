@@ -35,7 +35,8 @@ impl core::fmt::Display for Change {
             "" => String::from("none"),
             text => String::from(text),
         };
-        let (before, now) = (shown(&self.before), shown(&self.now));
+        let before = shown(&self.before);
+        let now = shown(&self.now);
         write!(f, "{}: {before} before, {now} now", self.what)
     }
 }

@@ -57,8 +57,9 @@ impl AgentNode {
         tasks: &[Arc<TaskInfo>],
         cx: &mut Context<'_>,
     ) {
-        let launch = self.describe_launch(container_id, executor, command, tasks);
-        let launch = launch.expect("only a registered agent is told to run something");
+        let launch = self
+            .describe_launch(container_id, executor, command, tasks)
+            .expect("only a registered agent is told to run something");
         self.emit_when_durable(Effect::Launch(Arc::new(launch)), cx);
     }
 
@@ -103,7 +104,8 @@ impl AgentNode {
         }
         run.state = ExecutorState::Terminating;
         let polite = run.peer.is_some();
-        let (framework_id, executor_id) = (run.framework_id.clone(), run.executor_id.clone());
+        let framework_id = run.framework_id.clone();
+        let executor_id = run.executor_id.clone();
         let record = self.checkpoint.executor(&framework_id, &executor_id);
         let own_grace = record.and_then(|record| record.info.shutdown_grace);
         let write = Write::ExecutorTerminating {
@@ -157,7 +159,8 @@ impl AgentNode {
         let Some(run) = self.runs.get(container_id) else {
             return;
         };
-        let (framework_id, executor_id) = (&run.framework_id, &run.executor_id);
+        let framework_id = &run.framework_id;
+        let executor_id = &run.executor_id;
         let record = self.checkpoint.executor(framework_id, executor_id);
         let single = record.is_some_and(|record| record.command);
         if (single || !run.used) && !self.checkpoint.has_live_task(framework_id, executor_id) {

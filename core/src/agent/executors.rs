@@ -72,7 +72,8 @@ impl AgentNode {
             self.timers.cancel(&Timer::Executor(container_id.clone()));
         }
         run.started = true;
-        let (framework_id, executor_id) = (run.framework_id.clone(), run.executor_id.clone());
+        let framework_id = run.framework_id.clone();
+        let executor_id = run.executor_id.clone();
         if let Some(before) = before.filter(|before| *before != peer) {
             self.executor_peers.remove(&before);
             self.emit_when_durable(Effect::Close { peer: before }, cx);
@@ -104,7 +105,8 @@ impl AgentNode {
         cx: &mut Context<'_>,
     ) {
         let run = self.runs.get(container_id).expect("just attached");
-        let (framework_id, executor_id) = (run.framework_id.clone(), run.executor_id.clone());
+        let framework_id = run.framework_id.clone();
+        let executor_id = run.executor_id.clone();
         if run.state == ExecutorState::Terminating {
             self.tell(container_id, Event::Shutdown, cx);
             self.finish_recovery_early(cx);
@@ -115,14 +117,17 @@ impl AgentNode {
         let is_live: BTreeSet<&TaskId> = live.iter().collect();
         for task_id in &seen {
             if !is_live.contains(task_id) {
-                let (task_id, grace) = (TaskId::clone(task_id), None);
+                let task_id = TaskId::clone(task_id);
+                let grace = None;
                 self.tell(container_id, Event::Kill { task_id, grace }, cx);
             }
         }
         let mut unseen = Vec::new();
         for task_id in live {
-            let task = self.checkpoint.task(&framework_id, &task_id);
-            let task = task.expect("just listed");
+            let task = self
+                .checkpoint
+                .task(&framework_id, &task_id)
+                .expect("just listed");
             let is_unseen = task.updates.latest() == TaskState::Staging && !seen.contains(&task_id);
             match (is_unseen, task.kill) {
                 (true, None) => unseen.push(task_id),

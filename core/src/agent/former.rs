@@ -26,19 +26,22 @@ impl AgentNode {
         let executors = self.checkpoint.executors();
         let former = executors.filter_map(|(framework_id, executor_id, record)| {
             let live = self.checkpoint.live_tasks_of(framework_id, executor_id);
-            let tasks = live.iter().filter_map(|task_id| {
-                let task = self.checkpoint.task(framework_id, task_id)?;
-                let launched = task.launched.as_ref()?;
-                Some(ResumedTask {
-                    info: Arc::clone(&launched.info),
-                    group: launched.group.clone(),
-                    kill: task.kill,
-                    reported: task.updates.latest(),
+            let tasks: Vec<_> = live
+                .iter()
+                .filter_map(|task_id| {
+                    let task = self.checkpoint.task(framework_id, task_id)?;
+                    let launched = task.launched.as_ref()?;
+                    Some(ResumedTask {
+                        info: Arc::clone(&launched.info),
+                        group: launched.group.clone(),
+                        kill: task.kill,
+                        reported: task.updates.latest(),
+                    })
                 })
-            });
-            let tasks: Vec<_> = tasks.collect();
+                .collect();
             let infos: Vec<_> = tasks.iter().map(|task| Arc::clone(&task.info)).collect();
-            let (id, command) = (&record.container_id, record.command);
+            let id = &record.container_id;
+            let command = record.command;
             let launch = self.describe_launch(id, &record.info, command, &infos)?;
             (!tasks.is_empty()).then_some(FormerExecutor { launch, tasks })
         });

@@ -173,8 +173,10 @@ pub const INVARIANTS: &[Invariant<AgentNode>] = &[
             if matches!(agent.stage, Stage::Starting | Stage::Ended) {
                 return Ok(());
             }
-            let used = agent.used().map_err(|error| error.to_string())?;
-            let used = used.filter(|item| !item.kind.revocable);
+            let used = agent
+                .used()
+                .map_err(|error| error.to_string())?
+                .filter(|item| !item.kind.revocable);
             if !agent.total.contains_single(&used) {
                 return Err(format!("{used} of {}", agent.total));
             }
@@ -191,8 +193,9 @@ pub const INVARIANTS: &[Invariant<AgentNode>] = &[
                 return Ok(());
             }
             let base = agent.info.resources.unallocated();
-            let remade = base.with_stored_changes(&agent.checkpoint.kept);
-            let remade = remade.map_err(|error| error.to_string())?;
+            let remade = base
+                .with_stored_changes(&agent.checkpoint.kept)
+                .map_err(|error| error.to_string())?;
             if remade != agent.total || remade.quantities() != base.quantities() {
                 return Err(format!("{} of {base}, remembered as {remade}", agent.total));
             }

@@ -30,8 +30,11 @@ impl AgentNode {
         let frameworks = self.checkpoint.frameworks.values();
         let mut used = Resources::default();
         for framework in frameworks.filter(|framework| !framework.torn_down) {
-            let tasks = framework.tasks.values().filter(|task| task.is_live());
-            let tasks = tasks.filter_map(|task| task.launched.as_ref());
+            let tasks = framework
+                .tasks
+                .values()
+                .filter(|task| task.is_live())
+                .filter_map(|task| task.launched.as_ref());
             let executors = framework.executors.values().filter(|e| !e.terminating);
             let users = tasks.map(|task| &task.info.resources);
             for user in users.chain(executors.map(|executor| &executor.info.resources)) {
@@ -109,10 +112,11 @@ impl AgentNode {
     /// impossible.
     fn converted(&self, operation: &ResourceOperation) -> Result<Resources, String> {
         operation.validate().map_err(|error| error.to_string())?;
-        let steps = operation.conversions();
-        let steps = steps.map_err(|error| error.to_string())?;
-        let total = self.total.apply(&steps);
-        let total = total.map_err(|error| error.to_string())?;
+        let steps = operation.conversions().map_err(|error| error.to_string())?;
+        let total = self
+            .total
+            .apply(&steps)
+            .map_err(|error| error.to_string())?;
         let used = self.used().map_err(|error| error.to_string())?;
         if !total.contains_single(&used) {
             return Err(String::from("what it is about is in use"));

@@ -27,7 +27,8 @@ impl AgentNode {
         cx: &mut Context<'_>,
     ) {
         let run = self.runs.get(container_id).expect("checked to be known");
-        let (framework_id, executor_id) = (run.framework_id.clone(), run.executor_id.clone());
+        let framework_id = run.framework_id.clone();
+        let executor_id = run.executor_id.clone();
         let task_id = status.task_id.clone();
         let task = self.checkpoint.task(&framework_id, &task_id);
         let launched = task.and_then(|task| task.launched.as_ref());
@@ -87,7 +88,8 @@ impl AgentNode {
         cx: &mut Context<'_>,
     ) {
         let status = self.told_of_drain(status);
-        let (task_id, state) = (status.task_id.clone(), status.state);
+        let task_id = status.task_id.clone();
+        let state = status.state;
         let write = Write::UpdateReceived {
             framework_id: framework_id.clone(),
             status,
@@ -120,8 +122,10 @@ impl AgentNode {
     /// A command executor exits by itself after its task. If it does not exit, the timer destroys
     /// its container.
     fn expect_command_executor_to_exit(&mut self, now: Now, f: &FrameworkId, task: &TaskId) {
-        let launched = self.checkpoint.task(f, task);
-        let launched = launched.and_then(|task| task.launched.as_ref());
+        let launched = self
+            .checkpoint
+            .task(f, task)
+            .and_then(|task| task.launched.as_ref());
         let record = launched.and_then(|l| self.checkpoint.executor(f, &l.executor_id));
         let Some(container_id) = record.filter(|r| r.command).map(|r| r.container_id.clone())
         else {
@@ -313,9 +317,10 @@ impl AgentNode {
     /// The agent is registered again: sends the oldest unacknowledged update of every task, even if
     /// it was sent before.
     pub(super) fn resume_updates(&mut self, cx: &mut Context<'_>) {
-        let waiting = self.checkpoint.tasks();
-        let waiting = waiting.filter(|(_, _, task)| task.updates.head().is_some());
-        let waiting: Vec<_> = waiting
+        let waiting: Vec<_> = self
+            .checkpoint
+            .tasks()
+            .filter(|(_, _, task)| task.updates.head().is_some())
             .map(|(framework_id, task_id, _)| (framework_id.clone(), task_id.clone()))
             .collect();
         for (framework_id, task_id) in waiting {

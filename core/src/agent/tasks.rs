@@ -160,8 +160,8 @@ impl AgentNode {
         };
         let running = self
             .checkpoint
-            .executor(framework_id, &executor.executor_id);
-        let running = running.map(|record| record.container_id.clone());
+            .executor(framework_id, &executor.executor_id)
+            .map(|record| record.container_id.clone());
         let container_id = match &running {
             Some(container_id) => container_id.clone(),
             None => self.launch_executor(&executor, command, cx),
@@ -232,7 +232,8 @@ impl AgentNode {
         let of_executor = first.executor.iter().map(|executor| &executor.resources);
         let mut all = tasks.iter().map(|task| &task.resources).chain(of_executor);
         if first.executor.is_some() && all.any(Resources::has_read_only) {
-            let (state, reason) = (TaskState::Failed, Reason::ContainerLaunchFailed);
+            let state = TaskState::Failed;
+            let reason = Reason::ContainerLaunchFailed;
             return Err((state, reason, READ_ONLY));
         }
         let (executor, command) = match (&first.executor, &first.command) {
@@ -281,11 +282,15 @@ impl AgentNode {
         let Some(launched) = task.launched.as_ref().filter(|_| task.is_live()) else {
             return;
         };
-        let (executor_id, before) = (launched.executor_id.clone(), task.kill);
+        let executor_id = launched.executor_id.clone();
+        let before = task.kill;
         let own_grace = launched.info.kill_grace;
-        let record = self.checkpoint.executor(framework_id, &executor_id);
-        let record = record.expect("a live task has its executor");
-        let (container_id, command) = (record.container_id.clone(), record.command);
+        let record = self
+            .checkpoint
+            .executor(framework_id, &executor_id)
+            .expect("a live task has its executor");
+        let container_id = record.container_id.clone();
+        let command = record.command;
         let run = self.runs.get(&container_id);
         let run = run.expect("an executor's record has its run");
         if run.state == ExecutorState::Registering {

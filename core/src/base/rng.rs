@@ -88,7 +88,8 @@ impl Rng {
     /// Uniform in `[low, high)`; `low` where the range is empty.
     pub fn between(&mut self, low: Duration, high: Duration) -> Duration {
         let nanos = |d: Duration| u64::try_from(d.as_nanos()).unwrap_or(u64::MAX);
-        let (low, high) = (nanos(low), nanos(high));
+        let low = nanos(low);
+        let high = nanos(high);
         if high <= low {
             return Duration::from_nanos(low);
         }

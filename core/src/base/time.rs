@@ -74,7 +74,8 @@ impl Now {
     #[must_use]
     pub fn wall_at(self, at: Time) -> Wall {
         let millis = |span: Duration| i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
-        let (later, earlier) = (at.since(self.mono), self.mono.since(at));
+        let later = at.since(self.mono);
+        let earlier = self.mono.since(at);
         let wall = self.wall.0.saturating_add(millis(later));
         Wall(wall.saturating_sub(millis(earlier)))
     }

@@ -58,12 +58,14 @@ impl Addresses {
     /// The masters to stay connected to: all members, and connected masters that are not members.
     /// The latter may be about to join, or may not have received their removal yet.
     pub(super) fn links(&self, members: &Membership) -> Arc<[MasterInfo]> {
-        let strangers = self.announced.iter();
-        let strangers = strangers.filter(|(id, _)| !members.contains(**id));
-        let strangers = strangers.map(|(id, address)| MasterInfo {
-            id: *id,
-            address: address.clone(),
-        });
+        let strangers = self
+            .announced
+            .iter()
+            .filter(|(id, _)| !members.contains(**id))
+            .map(|(id, address)| MasterInfo {
+                id: *id,
+                address: address.clone(),
+            });
         let members = members.masters().iter().map(|member| self.current(member));
         members.chain(strangers).collect()
     }

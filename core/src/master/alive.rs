@@ -100,7 +100,8 @@ impl Alive {
     }
 
     fn tell(&self, peer: Peer, listener: Listener, fx: &mut Outbox<Effect>) {
-        let (interval, masters) = (self.interval, Arc::clone(&self.masters));
+        let interval = self.interval;
+        let masters = Arc::clone(&self.masters);
         fx.push(match listener {
             Listener::Agent => Effect::ToAgent {
                 peer,

@@ -75,7 +75,8 @@ impl Config {
     /// Names the invalid value.
     pub fn validate(&self) -> Result<(), ConfigError> {
         self.log.validate()?;
-        let (batch, value) = (self.registry.batch_bytes_max, self.log.value_bytes_max);
+        let batch = self.registry.batch_bytes_max;
+        let value = self.log.value_bytes_max;
         if batch < BATCH_BYTES_MIN {
             return Err(ConfigError::BatchSmall(batch));
         }

@@ -25,8 +25,10 @@ impl History {
         for operation in &batch.operations {
             match operation {
                 Operation::MarkGone { agent_id, .. } => {
-                    let unreachable = registry.unreachable().get(agent_id);
-                    let unreachable = unreachable.map(|marked| &marked.admission);
+                    let unreachable = registry
+                        .unreachable()
+                        .get(agent_id)
+                        .map(|marked| &marked.admission);
                     if let Some(admission) = registry.admitted().get(agent_id).or(unreachable) {
                         self.gone.insert(agent_id.clone(), admission.info.clone());
                         named.push(agent_id.clone());

@@ -78,7 +78,8 @@ fn operators_are_answered_once(node: &MasterNode) -> Result<(), String> {
     let held = held
         .filter(|held| matches!(held, leading::Input::Operator { .. }))
         .count();
-    let (asked, open) = (node.asked.len(), serving.leading.requests() + held);
+    let asked = node.asked.len();
+    let open = serving.leading.requests() + held;
     if asked == open {
         return Ok(());
     }
@@ -124,7 +125,8 @@ fn registrar_sees_the_registry(node: &MasterNode) -> Result<(), String> {
     let Some(registrar) = node.state.registrar() else {
         return Ok(());
     };
-    let (seen, real) = (registrar.version(), node.registry.version());
+    let seen = registrar.version();
+    let real = node.registry.version();
     if seen == real {
         return Ok(());
     }
@@ -145,7 +147,8 @@ fn holds_a_bounded_number(node: &MasterNode) -> Result<(), String> {
         return Ok(());
     };
     // For each connection with held messages, one `Disconnected` may be held as well.
-    let (held, bound) = (recording.held.len(), 2 * node.config.held_max);
+    let held = recording.held.len();
+    let bound = 2 * node.config.held_max;
     if held <= bound {
         return Ok(());
     }

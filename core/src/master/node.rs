@@ -229,8 +229,13 @@ impl MasterNode {
 
     /// This master's id, and its address in the configuration.
     pub(super) fn me(&self) -> MasterInfo {
-        let configured = self.config.log.bootstrap.masters().iter();
-        let mut configured = configured.filter(|master| master.id == self.log.me());
+        let mut configured = self
+            .config
+            .log
+            .bootstrap
+            .masters()
+            .iter()
+            .filter(|master| master.id == self.log.me());
         let me = configured.next();
         me.cloned()
             .expect("a valid configuration lists this master")

@@ -70,8 +70,9 @@ impl Subscriber {
         registry.schedulers().keys().find(|stored| {
             let own = OF_INSTANCES[..2]
                 .iter()
-                .find_map(|start| stored.strip_prefix(start));
-            let own = own.filter(|_| !self.may_join(stored)).map(letters);
+                .find_map(|start| stored.strip_prefix(start))
+                .filter(|_| !self.may_join(stored))
+                .map(letters);
             own.is_some_and(|own| parts().any(|part| is_like(part, &own)))
         })
     }

@@ -146,8 +146,11 @@ impl Free {
         if shape.gpus == 0 {
             return Devices::default();
         }
-        let fitting = self.devices().iter().enumerate();
-        let fitting = fitting.filter(|(_, free)| **free >= shape.gpu_milli);
+        let fitting = self
+            .devices()
+            .iter()
+            .enumerate()
+            .filter(|(_, free)| **free >= shape.gpu_milli);
         if shape.is_share() {
             let tightest = fitting.min_by_key(|(index, free)| (**free, *index));
             return tightest.map_or(Devices::default(), |(index, _)| Devices(1 << index));

@@ -67,7 +67,8 @@ fn by_devices(free: &Free, shape: &Shape) -> i64 {
         |tasks: i64| slots.iter().map(|slots| (*slots).min(tasks)).sum::<i64>() >= tasks * gpus;
     let most: i64 = slots.iter().sum::<i64>() / gpus;
     let most = most.min(times(free.gpu_milli, shape.gpu_milli_total()));
-    let (mut yes, mut no) = (0, most + 1);
+    let mut yes = 0;
+    let mut no = most + 1;
     while no - yes > 1 {
         let middle = i64::midpoint(yes, no);
         if fits(middle) {

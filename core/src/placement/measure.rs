@@ -81,7 +81,8 @@ impl Measure {
         let mut weight = of_model.never_fitting;
         let mut sum = 0;
         for level in &of_model.levels {
-            let (mut enough, mut small) = (0, 0);
+            let mut enough = 0;
+            let mut small = 0;
             for device in free.devices() {
                 if *device >= level.gpu_milli {
                     enough += 1;

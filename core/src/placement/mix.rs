@@ -35,8 +35,10 @@ impl Mix {
     /// # Panics
     /// When there is no task of this shape.
     pub fn remove(&mut self, shape: &Shape) {
-        let count = self.counts.get_mut(shape);
-        let count = count.expect("only what was added is taken away");
+        let count = self
+            .counts
+            .get_mut(shape)
+            .expect("only what was added is taken away");
         *count -= 1;
         self.total -= 1;
         self.changes += 1;

@@ -58,7 +58,8 @@ impl Policy {
 /// tasks, multiplied by [`STEPS`].
 fn mean_score(policy: Policy, free: &Free, typical: &Measure) -> (i64, i64) {
     let before = typical.of(free);
-    let (mut sum, mut fitting) = (0, 0);
+    let mut sum = 0;
+    let mut fitting = 0;
     for class in typical.classes() {
         let shape = class.shape();
         if !free.runs(&shape) {

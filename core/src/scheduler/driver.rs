@@ -321,10 +321,8 @@ impl SchedulerDriver {
     pub(super) fn subscribe(&mut self, peer: Peer, cx: &mut Context<'_>) {
         self.watch.expect_answer(cx.now.mono);
         let call = self.next_call();
-        let (first, most) = (
-            self.config.registration_backoff_factor,
-            self.config.registration_backoff_max,
-        );
+        let first = self.config.registration_backoff_factor;
+        let most = self.config.registration_backoff_max;
         let patience = doubled(first, self.unanswered, most);
         // The time that the leader has for its answer is random. If a thousand schedulers have
         // overloaded a new leader, they do not all subscribe again at once.

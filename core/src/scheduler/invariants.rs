@@ -36,14 +36,13 @@ fn acknowledged_was_handled(driver: &SchedulerDriver) -> Result<(), String> {
 }
 
 fn bounded(driver: &SchedulerDriver) -> Result<(), String> {
-    let (parked, parked_max) = (driver.outgoing.len(), driver.config.calls_parked_max);
+    let parked = driver.outgoing.len();
+    let parked_max = driver.config.calls_parked_max;
     if parked > parked_max {
         return Err(format!("{parked} calls wait, at most {parked_max} may"));
     }
-    let (completed, completed_max) = (
-        driver.updates.completed(),
-        driver.config.completed_tasks_max,
-    );
+    let completed = driver.updates.completed();
+    let completed_max = driver.config.completed_tasks_max;
     if completed > completed_max {
         return Err(format!("{completed} tasks that are over are remembered"));
     }

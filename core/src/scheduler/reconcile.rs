@@ -71,7 +71,8 @@ impl Reconciler {
             return false;
         }
         let is_first = self.unreachable.is_empty();
-        let (task_id, agent_id) = (status.task_id.clone(), status.agent_id.clone());
+        let task_id = status.task_id.clone();
+        let agent_id = status.agent_id.clone();
         self.unreachable.insert(task_id, agent_id);
         is_first
     }
@@ -114,8 +115,9 @@ impl Reconciler {
                 &self.unreachable
             }
         };
-        let tasks = tasks.iter();
-        let tasks = tasks.map(|(task, agent)| (task.clone(), agent.clone()));
+        let tasks = tasks
+            .iter()
+            .map(|(task, agent)| (task.clone(), agent.clone()));
         Some(Question::Explicit(tasks.collect()))
     }
 
@@ -159,8 +161,9 @@ mod tests {
         let mut now = Time::ZERO;
         let mut waits = Vec::new();
         for _ in 0..7 {
-            let wait = reconciler.wait(second, 30 * second, 15 * second, 600 * second);
-            let wait = wait.expect("an interval is set");
+            let wait = reconciler
+                .wait(second, 30 * second, 15 * second, 600 * second)
+                .expect("an interval is set");
             waits.push(wait.as_secs());
             now = now + wait;
             reconciler.set_deadline(Some(now));

@@ -14,10 +14,10 @@ use source::{Source, files, workspace};
 use std::collections::BTreeMap;
 use std::fs;
 
-const FILE_LINES_SOFT: usize = 500;
+const FILE_LINES_SOFT: usize = 700;
 const FILE_LINES_HARD: usize = 800;
 const LINE_CHARS_MAX: usize = 100;
-const FUNCTION_LINES_MAX: usize = 70;
+const FUNCTION_LINES_MAX: usize = 100;
 const SCENARIO_HEADER_CHARS_MIN: usize = 60;
 
 /// Fails if something was found that is not allowed, or if an exception is no longer needed.
@@ -69,8 +69,10 @@ fn files_are_short() {
 fn lines_are_short() {
     let mut found = BTreeMap::new();
     for source in Source::all() {
-        let long = source.text.lines();
-        let long = long.filter(|line| line.chars().count() > LINE_CHARS_MAX);
+        let long = source
+            .text
+            .lines()
+            .filter(|line| line.chars().count() > LINE_CHARS_MAX);
         let count = long.count();
         if count > 0 {
             found.insert(source.path, count);

@@ -51,8 +51,10 @@ pub fn riddles_in_prose(text: &str) -> Vec<(usize, String)> {
 fn riddles((number, line): (usize, &str)) -> Vec<(usize, String)> {
     // Names in backticks are not prose. Linux has a user 'nobody'.
     let line: String = line.to_lowercase().split('`').step_by(2).collect();
-    let found = RIDDLES.iter().filter(|(word, _)| holds_word(&line, word));
-    let found = found.filter(|(word, _)| !line.contains(&format!("'{word}'")));
+    let found = RIDDLES
+        .iter()
+        .filter(|(word, _)| holds_word(&line, word))
+        .filter(|(word, _)| !line.contains(&format!("'{word}'")));
     found
         .map(|(word, instead)| (number, format!("`{word}`: {instead}")))
         .collect()
@@ -209,8 +211,10 @@ fn comments_strings_and_tests_are_left_alone() {
 #[test]
 fn riddles_are_found_in_comments_only() {
     let text = "let nobody = 1; // whoever\n/// Nobody is.\n//! user 'nobody'\n";
-    let found = riddles_in_comments(text);
-    let found: Vec<usize> = found.into_iter().map(|(line, _)| line).collect();
+    let found: Vec<usize> = riddles_in_comments(text)
+        .into_iter()
+        .map(|(line, _)| line)
+        .collect();
     assert_eq!(found, [1, 2]);
     assert_eq!(
         riddles_in_prose("It hears.\nIt is heard by `nobody`.").len(),
@@ -229,8 +233,10 @@ fn marks_and_paths_are_found() {
         "// {}: x\nlet path = \"{}x\";\nsomething{}ed\n",
         marks[0], marks[1], marks[2]
     );
-    let found = unfinished(&text);
-    let found: Vec<usize> = found.into_iter().map(|(line, _)| line).collect();
+    let found: Vec<usize> = unfinished(&text)
+        .into_iter()
+        .map(|(line, _)| line)
+        .collect();
     assert_eq!(found, [2, 1]);
 }
 
@@ -241,7 +247,9 @@ fn printed_skips_are_found() {
             "{case} skipped: {reason}");
         PRINT("{count} runs were skipped");
         PRINT(); skip("skipped");"#;
-    let found = printed_skips(&text.replace("PRINT", "println!"));
-    let found: Vec<usize> = found.into_iter().map(|(line, _)| line).collect();
+    let found: Vec<usize> = printed_skips(&text.replace("PRINT", "println!"))
+        .into_iter()
+        .map(|(line, _)| line)
+        .collect();
     assert_eq!(found, [1, 2]);
 }

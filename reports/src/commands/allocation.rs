@@ -97,7 +97,8 @@ fn parse(estimate: &Estimate) -> Option<Cycle> {
 }
 
 fn mesos(cycle: &Cycle) -> Option<f64> {
-    let (agents, frameworks) = (cycle.agents, cycle.frameworks);
+    let agents = cycle.agents;
+    let frameworks = cycle.frameworks;
     match cycle.state.as_str() {
         "offered" => mesos_offered_ms(agents, frameworks, cycle.role_each),
         "used" => mesos_ms(MESOS_USED, agents, frameworks),
@@ -189,8 +190,10 @@ fn plot(cycles: &[Cycle]) -> Plot {
         let ours = cycles
             .iter()
             .filter(|c| c.state == "offered" && c.role_each == role_each);
-        let points = ours.filter(|c| c.frameworks == frameworks);
-        let points = points.map(|c| (c.agents as f64, c.ms)).collect();
+        let points = ours
+            .filter(|c| c.frameworks == frameworks)
+            .map(|c| (c.agents as f64, c.ms))
+            .collect();
         series.push(Series {
             name: format!("Tepui, {frameworks} frameworks, {roles}"),
             points,
@@ -198,15 +201,16 @@ fn plot(cycles: &[Cycle]) -> Plot {
         let theirs = MESOS_OFFERED
             .iter()
             .filter(|row| row.frameworks == frameworks);
-        let points = theirs.filter_map(|row| {
-            let ms = if role_each {
-                row.role_each_ms?
-            } else {
-                row.one_role_ms
-            };
-            Some((row.agents as f64, ms))
-        });
-        let points = points.collect();
+        let points = theirs
+            .filter_map(|row| {
+                let ms = if role_each {
+                    row.role_each_ms?
+                } else {
+                    row.one_role_ms
+                };
+                Some((row.agents as f64, ms))
+            })
+            .collect();
         series.push(Series {
             name: format!("Mesos, {frameworks} frameworks, {roles}"),
             points,

@@ -133,7 +133,8 @@ fn table(measured: &Measured) -> Table {
 fn bars(measured: &Measured) -> Vec<(String, f64)> {
     let mut bars = Vec::new();
     for run in &measured.rows {
-        let (etcd, writers) = (etcd_rate(run.writers), writers(run.writers));
+        let etcd = etcd_rate(run.writers);
+        let writers = writers(run.writers);
         bars.extend(etcd.map(|rate| (format!("etcd, {writers}"), rate)));
         bars.push((format!("Tepui, {writers}"), run.appends_per_second));
     }
@@ -156,7 +157,8 @@ fn what_holds_one_writer_back(measured: &Measured) -> Option<String> {
         return None;
     }
     let us = |ms: f64| ms * 1e3;
-    let (disk, all) = (us(measured.quorum_fdatasync.p50_ms), us(one.latency.p50_ms));
+    let disk = us(measured.quorum_fdatasync.p50_ms);
+    let all = us(one.latency.p50_ms);
     let wanted = 1e6 / (etcd * GOAL_TIMES);
     Some(format!(
         "What holds one writer back: an append that waits for nobody leaves nothing to share. \

@@ -87,7 +87,9 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         agents,
         tasks,
     } = options;
-    let (kills, agents, tasks) = (kills.to_string(), agents.to_string(), tasks.to_string());
+    let kills = kills.to_string();
+    let agents = agents.to_string();
+    let tasks = tasks.to_string();
     let (name, what, goal_ms) = how.described();
     let arguments = [
         "failover", "--how", name, "--kills", &kills, "--agents", &agents, "--tasks", &tasks,

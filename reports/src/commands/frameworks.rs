@@ -54,7 +54,8 @@ const ROWS: [(&str, Option<f64>); 6] = [
 /// # Errors
 /// If Spark or the library is missing, or a driver fails.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
-    let (library, directory) = (library(options)?, tempfile::tempdir()?);
+    let library = library(options)?;
+    let directory = tempfile::tempdir()?;
     let mut cluster = Cluster::start(Plan {
         binary: setup.tepui()?.to_owned(),
         directory: directory.path().to_owned(),
@@ -65,7 +66,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         agent_flags: vec![String::from("--hostname=127.0.0.1")],
         secure: None,
     })?;
-    let (runtime, mut runs) = (tokio::runtime::Runtime::new()?, Vec::new());
+    let runtime = tokio::runtime::Runtime::new()?;
+    let mut runs = Vec::new();
     for _ in 0..options.runs {
         let directory = tempfile::tempdir()?;
         let submit = submit(options, &library, &cluster, directory.path())?;

@@ -48,8 +48,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<ExitCode, Error> {
         seed,
         containers: options.containers,
         at_once: options.at_once,
-    });
-    let outcome = outcome.map_err(Error)?;
+    })
+    .map_err(Error)?;
     if outcome.failures.is_empty() {
         report(options, seed, &outcome, setup)?;
         return Ok(ExitCode::SUCCESS);
@@ -57,8 +57,10 @@ pub fn run(options: &Options, setup: &Setup) -> Result<ExitCode, Error> {
     let path = directory.keep().join("findings.txt");
     let findings = outcome.failures.join("\n") + "\n";
     at(path.display(), std::fs::write(&path, findings))?;
-    let kinds = outcome.failure_kinds.iter();
-    let kinds = kinds.map(|(kind, count)| format!("{count:6} {kind}"));
+    let kinds = outcome
+        .failure_kinds
+        .iter()
+        .map(|(kind, count)| format!("{count:6} {kind}"));
     Err(Error(format!(
         "{} findings, all in {}:\n{}",
         outcome.failures.len(),

@@ -198,7 +198,8 @@ fn drive(options: &Options, setup: &Setup, trial: &Trial) -> Result<Measured, Er
 
 fn drive_by_own(options: &Options, setup: &Setup, trial: &Trial) -> Result<Measured, Error> {
     let master = format!("--master=127.0.0.1:{}", options.port);
-    let (tasks, window) = (trial.tasks.to_string(), trial.window.to_string());
+    let tasks = trial.tasks.to_string();
+    let window = trial.window.to_string();
     let measured: MeasuredByOwn = setup.measure(&[
         "launch", &master, "--mode", trial.mode, "--tasks", &tasks, "--window", &window,
     ])?;

@@ -52,11 +52,13 @@ const TYPES: &str = "name,cpus,mem,gpus,model,price\n\
 /// # Errors
 /// If `tepui` cannot be run, or refuses a question.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
-    let (program, directory) = (setup.tepui()?.canonicalize()?, tempfile::tempdir()?);
+    let program = setup.tepui()?.canonicalize()?;
+    let directory = tempfile::tempdir()?;
     let columns = [
         "hosts", "command", "tasks", "CPU, s", "goal, s", "MB", "met", "answer",
     ];
-    let (mut table, mut met) = (Table::new(&columns), 0);
+    let mut table = Table::new(&columns);
+    let mut met = 0;
     for &hosts in &options.hosts {
         write_cluster(directory.path(), hosts)?;
         for (arguments, tasks, goals) in COMMANDS {
@@ -109,7 +111,9 @@ fn measure(
         .args(arguments.split(' '));
     command.args(["--nodes", "hosts.csv", "--tasks", &format!("{tasks}.csv")]);
     command.stdout(File::create(directory.join("answer"))?);
-    let (before, mut child, mut kib) = (children_cpu(), command.spawn()?, 0);
+    let before = children_cpu();
+    let mut child = command.spawn()?;
+    let mut kib = 0;
     let status = loop {
         kib = kib.max(peak_memory_kib(child.id()));
         match child.try_wait()? {
@@ -144,14 +148,18 @@ fn write_cluster(directory: &Path, hosts: usize) -> Result<(), Error> {
             (64, 512, 4),
         ];
         let (cpus, gib, gpus) = kinds[below(kinds.len())];
-        let (milli, mib, model) = (cpus * 1000, gib * 1024, if gpus > 0 { "A100" } else { "" });
-        let (rack, zone) = (host / 25, host % 3);
+        let milli = cpus * 1000;
+        let mib = gib * 1024;
+        let model = if gpus > 0 { "A100" } else { "" };
+        let rack = host / 25;
+        let zone = host % 3;
         list += &format!("h{host},{milli},{mib},{gpus},{model},rack=r{rack};zone=z{zone}\n");
         free.push([milli, mib, gpus]);
     }
     let mut arriving = String::from("name,cpu_milli,memory_mib,num_gpu,application,constraints\n");
     let mut running = format!("agent,{arriving}");
-    let (mut tasks, mut app) = (0, 0);
+    let mut tasks = 0;
+    let mut app = 0;
     while tasks < 10 * hosts {
         app += 1;
         let milli = [250, 500, 1000, 2000, 4000, 8000, 8000][below(7)];

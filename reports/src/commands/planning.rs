@@ -184,7 +184,8 @@ fn all_replays(options: &Options, trace: &Trace) -> Figure {
 
 fn compaction(options: &Options, trace: &Trace) -> Figure {
     let seeds: Vec<u64> = (1..=11).collect();
-    let (policy, load) = (Policy::FirstFit, COMPACTED_LOAD);
+    let policy = Policy::FirstFit;
+    let load = COMPACTED_LOAD;
     let Trace {
         workload,
         order,

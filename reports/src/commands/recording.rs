@@ -69,7 +69,8 @@ fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
 /// # Errors
 /// If a task does not run, or if everything takes too long.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
-    let (agents, tasks) = (options.agents.to_string(), options.tasks.to_string());
+    let agents = options.agents.to_string();
+    let tasks = options.tasks.to_string();
     let measure = |size: &str| -> Result<[f64; 3], Error> {
         let arguments = ["tasks", "--agents", &agents, "--tasks", &tasks];
         let one: Measured = setup.measure_with(&[("TEPUI_RECORDING_SIZE", size)], &arguments)?;

@@ -45,10 +45,12 @@ const CHANGES: [(&str, [&str; 2]); 4] = [
 /// # Errors
 /// If `tepui` cannot be run, or a change does not fit.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
-    let (program, directory) = (setup.tepui()?, tempfile::tempdir()?);
+    let program = setup.tepui()?;
+    let directory = tempfile::tempdir()?;
     let file = directory.path().join("copy.json");
     let mut table = Table::new(&["agents", "change", "until", "s", "goal, s", "met"]);
-    let (mut met, mut goals) = (0, 0);
+    let mut met = 0;
+    let mut goals = 0;
     for (agents, goal) in CLUSTERS {
         std::fs::write(&file, copy(agents).to_string())?;
         let is_small = agents == CLUSTERS[0].0;
@@ -92,8 +94,10 @@ fn measure(program: &Path, copy: &Path, change: [&str; 2], runs: u32) -> Result<
     command.args(["rehearse", "--runs", &runs.to_string()]);
     command.args(change).arg("--from").arg(copy);
     let began = Instant::now();
-    let child = command.stdout(Stdio::piped()).spawn();
-    let mut child = child.map_err(|error| error.to_string())?;
+    let mut child = command
+        .stdout(Stdio::piped())
+        .spawn()
+        .map_err(|error| error.to_string())?;
     let output = BufReader::new(child.stdout.take().expect("it is piped"));
     let lines = output.lines().map_while(Result::ok);
     let (times, lines): (Vec<_>, Vec<_>) = lines.map(|line| (began.elapsed(), line)).unzip();

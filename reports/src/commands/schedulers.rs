@@ -83,8 +83,11 @@ fn small_parts() -> [Part; 3] {
 }
 
 fn large_parts(apps: u32) -> [Part; 2] {
-    let (agents, tasks, jobs) = (apps / 10, apps * 10, apps * 10);
-    let (due, job_agents) = (jobs / 20, jobs / 500);
+    let agents = apps / 10;
+    let tasks = apps * 10;
+    let jobs = apps * 10;
+    let due = jobs / 20;
+    let job_agents = jobs / 500;
     [
         Part {
             name: "large",
@@ -156,11 +159,11 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     for part in small_parts().into_iter().chain(large_parts(apps)) {
         eprintln!("measuring: {}", part.name);
         let seconds = part.seconds.saturating_mul(options.patience);
-        let measured = measure(binary, &part, rounds, seconds);
-        let measured = measured.unwrap_or_else(|Error(why)| Measured {
-            error: Some(why),
-            ..Measured::default()
-        });
+        let measured =
+            measure(binary, &part, rounds, seconds).unwrap_or_else(|Error(why)| Measured {
+                error: Some(why),
+                ..Measured::default()
+            });
         report.text(&part.text);
         report.table(table(&part, &measured));
         if let Some(why) = measured.error {

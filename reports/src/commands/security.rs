@@ -215,9 +215,10 @@ fn join(binary: &Path, purpose: &str) -> Result<f64, Error> {
     let printed = String::from_utf8_lossy(&output.stdout);
     let line = printed
         .lines()
-        .find_map(|line| line.trim().strip_prefix("tepui "));
-    let line = line.ok_or_else(|| Error(String::from("tepui token has printed no command")))?;
-    let (command, start) = (tepui(&line.split(' ').collect::<Vec<_>>()), Instant::now());
+        .find_map(|line| line.trim().strip_prefix("tepui "))
+        .ok_or_else(|| Error(String::from("tepui token has printed no command")))?;
+    let command = tepui(&line.split(' ').collect::<Vec<_>>());
+    let start = Instant::now();
     let _second = host(command, directory.path(), purpose == "master")?;
     Ok(start.elapsed().as_secs_f64() * 1e3)
 }

@@ -175,8 +175,9 @@ fn line(seen: &Seen) -> String {
         ("offer", recovery.offer_ms),
         ("all tasks", recovery.tasks_ms),
     ];
-    let times = times.iter().filter_map(|(name, ms)| Some((name, (*ms)?)));
     let times: Vec<String> = times
+        .iter()
+        .filter_map(|(name, ms)| Some((name, (*ms)?)))
         .map(|(name, ms)| format!("{name} {:.2} s", ms / 1e3))
         .collect();
     if !times.is_empty() {
@@ -313,8 +314,11 @@ fn tasks(recovery: &Recovery) -> Option<f64> {
 
 /// How long one part of the recovery took after each of these faults, in seconds, sorted.
 fn seconds(seen: &[&Seen], part: fn(&Recovery) -> Option<f64>) -> Vec<f64> {
-    let times = seen.iter().filter_map(|seen| part(&seen.recovery));
-    let mut times: Vec<f64> = times.map(|ms| ms / 1e3).collect();
+    let mut times: Vec<f64> = seen
+        .iter()
+        .filter_map(|seen| part(&seen.recovery))
+        .map(|ms| ms / 1e3)
+        .collect();
     times.sort_by(f64::total_cmp);
     times
 }
@@ -332,7 +336,8 @@ fn plot(kinds: &BTreeMap<&str, Vec<&Seen>>) -> Plot {
         let (Some(longest), Some(median)) = (values.last(), values.get(values.len() / 2)) else {
             continue;
         };
-        let (longest, median) = (*longest, *median);
+        let longest = *longest;
+        let median = *median;
         rows.push(Spreading {
             name: (*kind).to_owned(),
             median,

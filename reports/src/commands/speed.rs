@@ -67,7 +67,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         bars,
     );
     for (name, rate, goal, scenario) in missed {
-        let (cost_ns, wanted_ns) = (1e9 / rate, 1e9 / goal);
+        let cost_ns = 1e9 / rate;
+        let wanted_ns = 1e9 / goal;
         report.text(format!(
             "What holds {name} back: an event of it costs {cost_ns:.0} ns, all that it causes \
              included; the goal leaves {wanted_ns:.0} ns."
@@ -94,7 +95,8 @@ fn write_scenario(name: &str, scenario: &str) -> Result<String, Error> {
 fn measure(setup: &Setup, name: &str, scenario: &str, runs: usize) -> Result<(u64, f64), Error> {
     let mut command = Command::new(setup.tepui()?);
     command.args(["sim", "run", "--json", &write_scenario(name, scenario)?]);
-    let (mut events, mut times) = (None, Vec::new());
+    let mut events = None;
+    let mut times = Vec::new();
     for _ in 0..runs {
         let before = children_cpu();
         let output = at("tepui sim run", command.output())?;

@@ -115,7 +115,8 @@ fn reads(options: &Options, small: &Measured, large: &Measured, report: &mut Rep
             format!("{:.0}", bytes as f64 / 1e3 / p50),
         ]);
     };
-    let (tasks, state) = (MESOS_TASKS, MESOS_STATE_BYTES);
+    let tasks = MESOS_TASKS;
+    let state = MESOS_STATE_BYTES;
     let name = format!("Mesos, {tasks} completed tasks");
     row(name, state, MESOS_STATE_P50_MS, None);
     for (tasks, measured) in [(tasks, small), (options.tasks, large)] {

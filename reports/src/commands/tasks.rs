@@ -59,7 +59,8 @@ const GIB: f64 = (1_u64 << 30) as f64;
 /// # Errors
 /// If a task does not run, or if everything takes too long.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
-    let (agents, tasks) = (options.agents.to_string(), options.tasks.to_string());
+    let agents = options.agents.to_string();
+    let tasks = options.tasks.to_string();
     let arguments = ["tasks", "--agents", &agents, "--tasks", &tasks];
     let measured: Measured = setup.measure(&arguments)?;
     let mut report = Report::new("Millions of tasks on one master", SIMULATED);

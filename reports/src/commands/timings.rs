@@ -83,7 +83,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         goal.as_str(),
     ]);
     let is_wanted = |name: &&str| options.only.is_empty() || options.only.iter().any(|n| n == name);
-    let (names, tepui) = (SCENARIOS.into_iter().filter(is_wanted), setup.tepui()?);
+    let names = SCENARIOS.into_iter().filter(is_wanted);
+    let tepui = setup.tepui()?;
     let all = thread::scope(|scope| {
         let start = |name| {
             let seeds = (1..=options.seeds).map(move |seed| measure(name, seed, tepui));
@@ -102,7 +103,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
             let none = || Error(format!("{name} has no sample of {timing}"));
             let sides = ["simulated", "real"].map(|side| samples(&runs, side, timing));
             let [simulated, real] = sides.each_ref().map(|side| median(side).ok_or_else(none));
-            let (simulated, real) = (simulated?, real?);
+            let simulated = simulated?;
+            let real = real?;
             let percent = 100.0 * (simulated - real) / real;
             let is_within = percent.abs() <= GOAL_PERCENT;
             table.row([
@@ -149,8 +151,9 @@ fn measure(name: &str, seed: u64, tepui: &Path) -> Result<Value, Error> {
 
 /// The samples of a timing in all runs of one side, shortest first.
 fn samples(runs: &[Value], side: &str, timing: &str) -> Vec<f64> {
-    let lists = runs.iter();
-    let lists = lists.filter_map(|run| run[side]["timings_ms"][timing].as_array());
+    let lists = runs
+        .iter()
+        .filter_map(|run| run[side]["timings_ms"][timing].as_array());
     let mut samples: Vec<f64> = lists.flatten().filter_map(Value::as_f64).collect();
     samples.sort_by(f64::total_cmp);
     samples

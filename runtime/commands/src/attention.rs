@@ -28,7 +28,8 @@ pub fn complete(
     }
     let mut unchecked = Vec::new();
     let usual = std::mem::replace(&mut session.timeout, patience);
-    let (apps, jobs) = (("apps", TROUBLED_APPS), ("jobs", TROUBLED_JOBS));
+    let apps = ("apps", TROUBLED_APPS);
+    let jobs = ("jobs", TROUBLED_JOBS);
     for list in lists::<AppsWithAlerts>(session, apps, |list| &list.rows.scheduler, &mut unchecked)
     {
         list.rows.report_data(&list.data_warnings, view);

@@ -152,8 +152,12 @@ fn check(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(Level, String)
         };
         let _ = write!(out, " {name}={share:.0}%;;;0;100");
     }
-    let live = view.tasks.iter().filter(|(state, _)| state.is_live());
-    let live: u32 = live.map(|(_, count)| count).sum();
+    let live: u32 = view
+        .tasks
+        .iter()
+        .filter(|(state, _)| state.is_live())
+        .map(|(_, count)| count)
+        .sum();
     let _ = write!(out, " tasks={live};;;0");
     if faults.len() > 1 {
         for fault in &faults {

@@ -118,8 +118,8 @@ fn marked(arg: Arg) -> Arg {
     let kind = arg
         .get_value_names()
         .and_then(|names| names.first())
-        .map(ToString::to_string);
-    let kind = kind.unwrap_or_default();
+        .map(ToString::to_string)
+        .unwrap_or_default();
     let kind = kind.split(':').next().unwrap_or_default().to_string();
     if !["TASK", "AGENT", "FRAMEWORK", "ROLE", "OFFER", "CONTEXT"].contains(&&*kind) {
         return arg;
@@ -247,10 +247,12 @@ fn names(
 /// The names that begin right, without those that a shell would not take literally.
 fn fitting(names: impl Iterator<Item = impl Into<String>>, begin: &str) -> Vec<String> {
     let is_harmless = |c: char| c.is_ascii_alphanumeric() || "-_.:/@%+=,".contains(c);
-    let names = names.map(Into::into).filter(|name: &String| {
-        name.starts_with(begin) && !name.starts_with('-') && name.chars().all(is_harmless)
-    });
-    let mut names: Vec<String> = names.collect();
+    let mut names: Vec<String> = names
+        .map(Into::into)
+        .filter(|name: &String| {
+            name.starts_with(begin) && !name.starts_with('-') && name.chars().all(is_harmless)
+        })
+        .collect();
     names.sort();
     names.dedup();
     names.truncate(NAMES);

@@ -91,8 +91,9 @@ fn within<T>(
 #[must_use]
 pub fn settings() -> Option<PathBuf> {
     let directory = |name: &str| std::env::var_os(name).filter(|path| !path.is_empty());
-    let own = directory("XDG_CONFIG_HOME").map(PathBuf::from);
-    let own = own.or_else(|| Some(PathBuf::from(directory("HOME")?).join(".config")));
+    let own = directory("XDG_CONFIG_HOME")
+        .map(PathBuf::from)
+        .or_else(|| Some(PathBuf::from(directory("HOME")?).join(".config")));
     Some(own?.join("tepui"))
 }
 

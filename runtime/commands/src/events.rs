@@ -154,6 +154,7 @@ fn write_event(session: &mut Session<'_, '_>, event: &Event) -> Result<(), Failu
     let by = by
         .map(|by: &Arc<str>| format!(" (by {})", short(by)))
         .unwrap_or_default();
-    let (kind, text) = (event.kind.word(), session.shown(&event.text));
+    let kind = event.kind.word();
+    let text = session.shown(&event.text);
     session.say(format_args!("{at}  {kind:<9}  {text}{by}"))
 }

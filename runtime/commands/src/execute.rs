@@ -230,7 +230,8 @@ async fn serve(
     };
     let showing = tokio::spawn(showing.run(flags.waiting(masters)?, shown));
     let mut running = Box::pin(node_loop.run(clock, inputs, Arc::new(Notify::new())));
-    let (mut interrupted, mut output_failed) = (false, false);
+    let mut interrupted = false;
+    let mut output_failed = false;
     loop {
         tokio::select! {
             _ = &mut running => break,
@@ -352,7 +353,8 @@ impl Showing {
         // Whether it was reported already that no leader is found. It is not reported again for
         // every attempt, and not at all if a master only answers that it does not lead.
         let mut without_master = false;
-        let (mut following, mut begun) = (Following::new(), BTreeSet::new());
+        let mut following = Following::new();
+        let mut begun = BTreeSet::new();
         while let Some(notice) = notices.recv().await {
             match notice {
                 Notice::Subscribed {
@@ -385,15 +387,17 @@ impl Showing {
                     let colon = if message.is_empty() { "" } else { ": " };
                     let message = first_line(&message);
                     report(format_args!("{task_id} is {state}{colon}{message}"));
-                    let source = framework.clone().zip(agent_id);
-                    let source = source.map(|(framework_id, agent_id)| Source {
-                        masters: self.masters.clone(),
-                        framework_id,
-                        task_id: task_id.clone(),
-                        agent_id,
-                        is_labelled,
-                        unwritable: Arc::clone(&self.unwritable),
-                    });
+                    let source = framework
+                        .clone()
+                        .zip(agent_id)
+                        .map(|(framework_id, agent_id)| Source {
+                            masters: self.masters.clone(),
+                            framework_id,
+                            task_id: task_id.clone(),
+                            agent_id,
+                            is_labelled,
+                            unwritable: Arc::clone(&self.unwritable),
+                        });
                     show_output(&mut following, source);
                     if state.is_terminal()
                         && let Some((over, _)) = following.get(&task_id)

@@ -94,8 +94,10 @@ impl<'a> Place<'a> {
         let (task, file) = colon.map_or((text, ""), |(at, _)| (&text[..at], &text[at + 1..]));
         // As in `tepui logs`, a job stands for its last run.
         let task = one(session, task, framework).or_else(|failure| {
-            let last = (failure.code == code::MISSING).then(|| task_of_job(session, task));
-            let last = last.flatten().ok_or(failure)?;
+            let last = (failure.code == code::MISSING)
+                .then(|| task_of_job(session, task))
+                .flatten()
+                .ok_or(failure)?;
             one(session, &last, framework)
         })?;
         Ok(Place { task, file })
@@ -137,8 +139,9 @@ fn short_line(message: &str) -> String {
 
 pub fn list(session: &mut Session<'_, '_>, flags: &List) -> Result<(), Failure> {
     let place = Place::find(session, &flags.place, flags.framework.as_deref())?;
-    let body = session.get(&place.address("files"));
-    let body = body.map_err(|failure| explained(&failure, &place.task, place.file))?;
+    let body = session
+        .get(&place.address("files"))
+        .map_err(|failure| explained(&failure, &place.task, place.file))?;
     if flags.json {
         return write_json(session, &body);
     }

@@ -129,7 +129,8 @@ pub fn exact<R: DeserializeOwned>(
             total => return Ok(Found::Several(rows, total)),
         }
         if let Some(row) = all(session, finder, &term, &test)?.first() {
-            let (thing, id) = (finder.thing, short((finder.names)(row)[0]));
+            let thing = finder.thing;
+            let id = short((finder.names)(row)[0]);
             let beside = (finder.beside)(row, session.now());
             let text = format!("{thing} {id} ({beside}) {}", finder.over);
             return Err(Failure::missing(text));
@@ -166,7 +167,8 @@ fn warn_of_namesakes<R: DeserializeOwned>(
     };
     let is_other = |row: &R| is_same(row, name) && id(row)[0] != own[0];
     if !all(session, finder, &term(field, '=', name), &is_other)?.is_empty() {
-        let (name, thing) = (short(name), finder.thing);
+        let name = short(name);
+        let thing = finder.thing;
         let beside = (finder.beside)(found, session.now());
         session.hint(format_args!(
             "{name} is the id of one {thing} and the name of another. The one with the id is \
@@ -226,8 +228,9 @@ pub fn several<R>(
 fn lines<R>(finder: &Finder<R>, rows: &[R], now: Moment) -> String {
     let mut text = String::new();
     let rows = rows.iter().take(LISTED);
-    let lines = rows.map(|row| (short((finder.names)(row)[0]), (finder.beside)(row, now)));
-    let lines: Vec<(String, String)> = lines.collect();
+    let lines: Vec<(String, String)> = rows
+        .map(|row| (short((finder.names)(row)[0]), (finder.beside)(row, now)))
+        .collect();
     let widest = lines.iter().map(|(id, _)| width(id)).max().unwrap_or(0);
     for (id, beside) in &lines {
         let gap = widest - width(id) + 2;

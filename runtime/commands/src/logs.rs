@@ -270,9 +270,12 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     if all.is_app && recall::instances(session, &all.tasks[0], &flags.since) {
         all = meant(session, flags)?;
     }
-    let (tasks, is_app, total) = (all.tasks, all.is_app, all.total);
+    let tasks = all.tasks;
+    let is_app = all.is_app;
+    let total = all.total;
     if total > tasks.len() {
-        let (shown, name) = (tasks.len(), plain(&flags.name).into_owned());
+        let shown = tasks.len();
+        let name = plain(&flags.name).into_owned();
         session.hint(format_args!("{shown} of {total} tasks of {name}"));
     }
     let mut sources: Vec<Source> = tasks
@@ -315,7 +318,8 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
 /// What to tell a user who sees no output. A task that failed often has its reason elsewhere.
 fn nothing_written(source: &Source) -> String {
     let task = &source.task;
-    let (id, file) = (short(&task.task_id), short(&source.file));
+    let id = short(&task.task_id);
+    let file = short(&source.file);
     match task.state.family() {
         Family::Bad if file == "stdout" => {
             let errors = command(&["logs", &id, "--stderr"]);

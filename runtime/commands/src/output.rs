@@ -182,7 +182,8 @@ async fn round(
             && let Ok(first) = String::from_utf8_lossy(&answer.body).parse::<u64>()
             && first > offset
         {
-            let (id, missed) = (source.task_id.as_str(), first - offset);
+            let id = source.task_id.as_str();
+            let missed = first - offset;
             let text = format!(
                 "tepui: {id}: missed {missed} bytes of {name} that are no longer kept: to keep \
                  all, set TEPUI_OUTPUT_FILE_SIZE=0 in the task's environment\n"

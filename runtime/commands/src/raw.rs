@@ -67,8 +67,10 @@ pub fn metrics(session: &mut Session<'_, '_>, flags: &Metrics) -> Result<(), Fai
     if let (Some(value), false) = (metrics.get(wanted), flags.json) {
         return session.say(format_args!("{}", number(value)));
     }
-    let found = metrics.iter().filter(|(name, _)| name.contains(wanted));
-    let found: Vec<_> = found.collect();
+    let found: Vec<_> = metrics
+        .iter()
+        .filter(|(name, _)| name.contains(wanted))
+        .collect();
     if found.is_empty() && !wanted.is_empty() {
         let text = format!(
             "no metric has {} in its name: see `tepui metrics`",

@@ -131,8 +131,10 @@ fn write_overview(session: &mut Session<'_, '_>, view: &Overview) -> Result<(), 
 
 /// How many agents belong to the cluster.
 fn agents(view: &Overview) -> usize {
-    let agents = view.agents.iter();
-    let agents = agents.filter(|(state, _)| **state != AgentState::Gone);
+    let agents = view
+        .agents
+        .iter()
+        .filter(|(state, _)| **state != AgentState::Gone);
     agents.map(|(_, count)| *count as usize).sum()
 }
 
@@ -147,7 +149,8 @@ pub fn masters(view: &Overview, now: Moment) -> String {
         Moment(0) => return leader,
         since => clock(since, now),
     };
-    let (answering, voting) = (masters.answering, masters.voting);
+    let answering = masters.answering;
+    let voting = masters.voting;
     let verb = if answering == 1 { "answers" } else { "answer" };
     format!("{leader} since {since} UTC, {answering} of {voting} {verb}")
 }
@@ -156,8 +159,12 @@ pub fn load(view: &Overview) -> String {
     let resources = &view.resources;
     let share = |part: i64, total: i64| percent(part as f64, total as f64);
     let cpus = |part: i64| share(part, resources.total.cpus);
-    let live = view.tasks.iter().filter(|(state, _)| state.is_live());
-    let live = live.map(|(_, count)| *count as usize).sum();
+    let live = view
+        .tasks
+        .iter()
+        .filter(|(state, _)| state.is_live())
+        .map(|(_, count)| *count as usize)
+        .sum();
     let mut text = format!(
         "CPUs {} used, {} stranded; memory {} used; {} on {}",
         cpus(resources.used.cpus),
@@ -209,18 +216,20 @@ fn faults(
         .around
         .screen
         .map_or(usize::MAX, |screen| screen.columns);
-    let lines = faults.iter().map(|(sign, fault)| {
-        let since = since(fault)
-            .map(|since| age(now.since(since)))
-            .unwrap_or_default();
-        (
-            *sign,
-            since,
-            session.shown(&first_line(&fault.text, text_max(fault))),
-            command(&fault.command),
-        )
-    });
-    let lines: Vec<_> = lines.collect();
+    let lines: Vec<_> = faults
+        .iter()
+        .map(|(sign, fault)| {
+            let since = since(fault)
+                .map(|since| age(now.since(since)))
+                .unwrap_or_default();
+            (
+                *sign,
+                since,
+                session.shown(&first_line(&fault.text, text_max(fault))),
+                command(&fault.command),
+            )
+        })
+        .collect();
     let widest = lines
         .iter()
         .map(|(_, _, text, _)| width(text))

@@ -90,11 +90,11 @@ impl Table {
         self.widen(&rows);
         if !self.has_begun {
             self.has_begun = true;
-            let titles = self
+            let titles: Vec<Cell> = self
                 .heads
                 .iter()
-                .map(|head| Cell::new(head.title, Tone::Quiet));
-            let titles: Vec<Cell> = titles.collect();
+                .map(|head| Cell::new(head.title, Tone::Quiet))
+                .collect();
             self.row(out, &titles)?;
         }
         for mut row in rows {
@@ -140,8 +140,11 @@ impl Table {
                 continue;
             }
             // Part of a number would be a wrong number.
-            let texts = self.widths.iter_mut().zip(&self.heads);
-            let texts = texts.filter(|(_, head)| !head.is_number);
+            let texts = self
+                .widths
+                .iter_mut()
+                .zip(&self.heads)
+                .filter(|(_, head)| !head.is_number);
             // The widest column loses least. Of equal ones, the last: names stand first.
             match texts.map(|(wide, _)| wide).max_by_key(|wide| **wide) {
                 Some(widest) if excess > 0 && *widest > NARROW => *widest -= 1,

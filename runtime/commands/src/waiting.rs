@@ -87,10 +87,10 @@ fn without_ports(agents: &[u8], wanted: &Ranges) -> Option<String> {
         })
     };
     let agents = agents["slaves"].as_array()?;
-    let having = agents
+    let having: Vec<_> = agents
         .iter()
-        .filter(|agent| ranges(agent, "resources").is_some_and(|all| all.contains(wanted)));
-    let having: Vec<_> = having.collect();
+        .filter(|agent| ranges(agent, "resources").is_some_and(|all| all.contains(wanted)))
+        .collect();
     let is_free = |agent: &&serde_json::Value| {
         ranges(agent, "used_resources").is_none_or(|used| used.intersection(wanted).is_empty())
     };
@@ -150,7 +150,8 @@ impl Waiting {
                 return Ok(vec![reason]);
             }
         }
-        let (role, shape) = (encoded(&self.role), self.shape());
+        let role = encoded(&self.role);
+        let shape = self.shape();
         let why = ask("", &format!("/tepui/v1/why?role={role}&shape={shape}"));
         if let Some(lines) = why.ok().and_then(|why| held_back(&why)) {
             return Ok(lines);

@@ -110,8 +110,10 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         ("app", &question.app),
         ("shape", &question.shape),
     ];
-    let fields = fields.iter().filter(|(_, value)| !value.is_empty());
-    let fields = fields.map(|(name, value)| format!("{name}={}", encoded(value)));
+    let fields = fields
+        .iter()
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(name, value)| format!("{name}={}", encoded(value)));
     let body = session.get(&format!("why?{}", fields.collect::<Vec<_>>().join("&")))?;
     if flags.json {
         return write_json(session, &body);

@@ -124,10 +124,12 @@ impl Http {
             return self.exchange(self.connect(url).await?, url, request).await;
         };
         let failed = |error: &dyn Display| Failure::temporary(url, &error.to_string());
-        let (limit, address) = (self.timeouts.connect, url.host_and_port());
+        let limit = self.timeouts.connect;
+        let address = url.host_and_port();
         let wire = timeout(limit, secure::connect(&address, expect)).await;
-        let wire = wire.map_err(|_| failed(&format!("no connection within {limit:?}")))?;
-        let wire = wire.map_err(|error| failed(&error))?;
+        let wire = wire
+            .map_err(|_| failed(&format!("no connection within {limit:?}")))?
+            .map_err(|error| failed(&error))?;
         let login = secure::authorization(&wire).await;
         if let Some(login) = login.map_err(|error| failed(&error))? {
             let mut login = HeaderValue::try_from(login).map_err(|error| failed(&error))?;
@@ -183,8 +185,8 @@ impl Http {
             let connected = timeout(limit, proxy.connect(&mut stream, url)).await;
             connected.map_err(late)??;
         }
-        let name = ServerName::try_from(url.host.clone());
-        let name = name.map_err(|error| Failure::permanent(url, &error))?;
+        let name = ServerName::try_from(url.host.clone())
+            .map_err(|error| Failure::permanent(url, &error))?;
         let stream = timeout(limit, self.tls.connect(name, stream));
         let stream = stream.await.map_err(late)?;
         let stream = stream.map_err(|error| match certificate_problem(&error, self.advice) {

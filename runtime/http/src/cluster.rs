@@ -147,7 +147,8 @@ async fn ask(
     let asked = async {
         let response = expect.follow(&url, json).await?;
         let status = response.status();
-        let (mut incoming, mut body) = (response.into_body(), Vec::new());
+        let mut incoming = response.into_body();
+        let mut body = Vec::new();
         while body.len() < enough
             && let Some(frame) = incoming.frame().await
         {
@@ -209,8 +210,10 @@ async fn follow_from(
 
 /// Where a response redirects the client, as the server wrote it.
 fn location(response: &Response<Incoming>) -> Option<&str> {
-    let location = response.headers().get("location");
-    let location = location.filter(|_| response.status().is_redirection());
+    let location = response
+        .headers()
+        .get("location")
+        .filter(|_| response.status().is_redirection());
     location.and_then(|value| value.to_str().ok())
 }
 
@@ -231,8 +234,10 @@ fn resolve(url: &str, location: &str, has_tls: bool) -> Option<String> {
 
 /// The host, with its port if there is one, and the path with the query.
 fn split(url: &str) -> (&str, String) {
-    let rest = url.strip_prefix("http://").or(url.strip_prefix("https://"));
-    let rest = rest.unwrap_or(url);
+    let rest = url
+        .strip_prefix("http://")
+        .or(url.strip_prefix("https://"))
+        .unwrap_or(url);
     let rest = rest.split('#').next().unwrap_or_default();
     let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
     (host, format!("/{path}"))

@@ -25,12 +25,14 @@ pub async fn dial(host: impl ToSocketAddrs) -> io::Result<TcpStream> {
 fn alternate(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let preferred = addresses.first().map(SocketAddr::is_ipv6);
     let mut counts = [0_usize; 2];
-    let numbered = addresses.into_iter().map(|address| {
-        let family = usize::from(Some(address.is_ipv6()) != preferred);
-        counts[family] += 1;
-        ((counts[family], family), address)
-    });
-    let mut numbered: Vec<_> = numbered.collect();
+    let mut numbered: Vec<_> = addresses
+        .into_iter()
+        .map(|address| {
+            let family = usize::from(Some(address.is_ipv6()) != preferred);
+            counts[family] += 1;
+            ((counts[family], family), address)
+        })
+        .collect();
     numbered.sort_by_key(|(turn, _)| *turn);
     let first = numbered.into_iter().take(ADDRESSES_MAX);
     first.map(|(_, address)| address).collect()

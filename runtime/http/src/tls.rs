@@ -63,8 +63,9 @@ pub fn connector(more: Option<&Path>) -> Result<TlsConnector, TlsError> {
         let config = builder()?.with_root_certificates(roots);
         return Ok(Arc::new(config.with_no_client_auth()).into());
     }
-    let standard = WebPkiServerVerifier::builder_with_provider(roots.into(), provider()).build();
-    let standard = standard.map_err(TlsError::cannot("prepare TLS"))?;
+    let standard = WebPkiServerVerifier::builder_with_provider(roots.into(), provider())
+        .build()
+        .map_err(TlsError::cannot("prepare TLS"))?;
     with_verifier(Verifier(Some(Trust { standard, trusted })), more)
 }
 
@@ -109,8 +110,9 @@ fn files_in(directory: Option<&Path>, extension: &str) -> Result<Vec<PathBuf>, T
     let Some(directory) = directory.filter(|path| path.is_dir()) else {
         return Ok(Vec::new());
     };
-    let entries = directory.read_dir();
-    let entries = entries.map_err(TlsError::cannot(format!("list {}", directory.display())))?;
+    let entries = directory
+        .read_dir()
+        .map_err(TlsError::cannot(format!("list {}", directory.display())))?;
     let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     paths.retain(|path| path.extension().is_some_and(|own| own == extension));
     paths.sort();

@@ -140,8 +140,11 @@ impl Driver {
         let run = move || {
             let mut builder = tokio::runtime::Builder::new_current_thread();
             let ran = catch_unwind(AssertUnwindSafe(|| {
-                let runtime = builder.enable_io().enable_time().build();
-                let runtime = runtime.map_err(|error| format!("cannot start: {error}"))?;
+                let runtime = builder
+                    .enable_io()
+                    .enable_time()
+                    .build()
+                    .map_err(|error| format!("cannot start: {error}"))?;
                 let result = runtime.block_on(session(&driver));
                 // A search for a host's name cannot be cancelled.
                 runtime.shutdown_background();
@@ -216,7 +219,8 @@ impl Driver {
     }
 
     pub fn join(&self) -> Status {
-        let (mut state, own) = (self.state.lock(), thread::current().id());
+        let mut state = self.state.lock();
+        let own = thread::current().id();
         let is_calling = |state: &mut State| state.calling.is_some_and(|id| id != own);
         self.changed.wait_while(&mut state, |state| {
             state.status == Status::Running || (is_calling(state) && !state.has_failed)
@@ -232,7 +236,8 @@ impl Driver {
 
     fn flush(&self, state: &mut MutexGuard<'_, State>) {
         while state.has_session {
-            let (waiting, is_sending) = (state.orders.len(), |state: &mut State| state.has_session);
+            let waiting = state.orders.len();
+            let is_sending = |state: &mut State| state.has_session;
             self.changed
                 .wait_while_for(state, is_sending, FLUSH_TIMEOUT);
             if state.has_session && state.orders.len() == waiting {
@@ -364,7 +369,8 @@ mod tests {
     // In this program, the unwinder uses the library's own `_dl_find_object`.
     #[test]
     fn a_panic_of_the_session_becomes_an_error_callback() {
-        let (driver, mut made) = (running(), Vec::new());
+        let driver = running();
+        let mut made = Vec::new();
         driver.run(async |_: &Driver| panic!("on purpose"));
         driver.deliver(|callback| {
             made.push((callback.method, driver.status()));

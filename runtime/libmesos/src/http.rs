@@ -75,7 +75,8 @@ impl Client {
         let calling = async {
             loop {
                 let response = self.open(call.clone()).await?;
-                let (status, text) = (response.status(), text(response).await?);
+                let status = response.status();
+                let text = text(response).await?;
                 match status.as_u16() {
                     200..300 => return Ok(Ok(())),
                     429 | 503 => tokio::time::sleep(Duration::from_millis(50)).await,

@@ -59,7 +59,9 @@ pub async fn serve(
         let why = format!("Request at most {NAMES_MAX} secrets at once.");
         return Err(text(StatusCode::BAD_REQUEST, why));
     }
-    let (access, mut answer, mut given) = (master.security.access(), BTreeMap::new(), Vec::new());
+    let access = master.security.access();
+    let mut answer = BTreeMap::new();
+    let mut given = Vec::new();
     for (name, known) in &wanted {
         let found = match access.secrets.get(name) {
             // Balancers ask every second, so a refusal gets no line in the audit log.
@@ -99,9 +101,13 @@ fn read(value: &[u8]) -> Result<Certificate, &'static str> {
         return Err("it has more than 64 KiB");
     }
     // This drops byte order marks, line ends of any kind, and the zeros of UTF-16.
-    let plain = value.iter().filter(|byte| byte.is_ascii_graphic());
-    let plain: String = plain.map(|byte| char::from(*byte)).collect();
-    let (mut chain, mut keys) = (Vec::new(), Vec::new());
+    let plain: String = value
+        .iter()
+        .filter(|byte| byte.is_ascii_graphic())
+        .map(|byte| char::from(*byte))
+        .collect();
+    let mut chain = Vec::new();
+    let mut keys = Vec::new();
     for block in plain.split("-----BEGIN").skip(1) {
         let damaged = "one of its PEM blocks is damaged";
         let (label, rest) = block.split_once("-----").ok_or(damaged)?;
@@ -122,20 +128,25 @@ fn read(value: &[u8]) -> Result<Certificate, &'static str> {
     let [(label, key)] = &keys[..] else {
         return Err("it must contain one private key and its certificate, both as PEM");
     };
-    let parsed = chain.iter().map(|der| {
-        let parsed = x509_parser::parse_x509_certificate(der);
-        parsed.map(|(_, certificate)| certificate)
-    });
-    let parsed: Result<Vec<_>, _> = parsed.collect();
+    let parsed: Result<Vec<_>, _> = chain
+        .iter()
+        .map(|der| {
+            let parsed = x509_parser::parse_x509_certificate(der);
+            parsed.map(|(_, certificate)| certificate)
+        })
+        .collect();
     let parsed = parsed.map_err(|_| "one of its certificates is invalid")?;
     // Some authorities deliver the chain with the server's certificate last.
     let has_issued = |one: &X509Certificate<'_>| {
         let mut others = parsed.iter().filter(|own| own.subject() != one.subject());
         others.any(|other| other.issuer() == one.subject())
     };
-    let first = parsed.iter().position(|one| !has_issued(one));
-    let first = first.ok_or("it contains a key, but no certificate")?;
-    let (own, mut ordered) = (&parsed[first], Vec::from_iter(&chain));
+    let first = parsed
+        .iter()
+        .position(|one| !has_issued(one))
+        .ok_or("it contains a key, but no certificate")?;
+    let own = &parsed[first];
+    let mut ordered = Vec::from_iter(&chain);
     ordered[..=first].reverse();
     Ok(Certificate {
         pem: to_pem(&ordered) + &to_pem(&[key]).replace(" CERTIFICATE-", &format!(" {label}-")),
@@ -147,11 +158,13 @@ fn read(value: &[u8]) -> Result<Certificate, &'static str> {
 
 fn names(certificate: &X509Certificate<'_>) -> Vec<String> {
     let listed = certificate.subject_alternative_name().ok().flatten();
-    let listed = listed.iter().flat_map(|all| &all.value.general_names);
-    let listed = listed.filter_map(|name| match name {
-        GeneralName::DNSName(name) => Some(*name),
-        _ => None,
-    });
+    let listed = listed
+        .iter()
+        .flat_map(|all| &all.value.general_names)
+        .filter_map(|name| match name {
+            GeneralName::DNSName(name) => Some(*name),
+            _ => None,
+        });
     let mut names: Vec<&str> = listed.collect();
     // As in OpenSSL, the common name counts only without other names.
     if names.is_empty() {
@@ -168,7 +181,8 @@ mod tests {
 
     /// A server's certificate, its issuer's, and its key.
     fn parts() -> [String; 3] {
-        let (key, issuer_key) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
+        let key = KeyPair::generate().unwrap();
+        let issuer_key = KeyPair::generate().unwrap();
         let mut issuer = CertificateParams::default();
         issuer.distinguished_name.push(DnType::CommonName, "CA");
         let top = issuer.self_signed(&issuer_key).unwrap();

@@ -104,7 +104,8 @@ impl MasterPorts {
 
     /// Encodes a snapshot in a thread of its own.
     fn encode(&self, through: log::Position, registry: Frozen) -> ControlFlow<Ended> {
-        let (encoded, progress) = (Arc::clone(&self.encoded), self.snapshot.progress());
+        let encoded = Arc::clone(&self.encoded);
+        let progress = self.snapshot.progress();
         let thread = std::thread::Builder::new().name(String::from("encoder"));
         let started = thread.spawn(move || {
             let state = registry.encode();

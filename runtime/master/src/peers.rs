@@ -65,7 +65,8 @@ impl Entry {
         if self.caller.is_open() {
             return (mode == Mode::Secure).then_some(NO_NAME);
         }
-        let (host, certificate) = (self.caller.host()?, self.certificate.as_ref()?);
+        let host = self.caller.host()?;
+        let certificate = self.certificate.as_ref()?;
         let master = match self.caller.node() {
             Some(Name::Master { id, .. }) => Some(MasterId(*id)),
             _ => None,
@@ -156,7 +157,8 @@ impl PeerGuard {
         let shared = Arc::clone(&self.connections.0);
         let mut checked = None;
         loop {
-            let (mode, access) = (self.gate.mode(), self.access.borrow_and_update().clone());
+            let mode = self.gate.mode();
+            let access = self.access.borrow_and_update().clone();
             // This process learns of a retired authority later than the registry does.
             let now = Some((mode, access.revision, security::identity()));
             if checked != now {
@@ -276,7 +278,8 @@ impl PeerGuard {
         };
         let mut open = self.connections.0.open.lock();
         // `run` may have handled a change since the caller was identified.
-        let (mode, access) = (self.gate.mode(), self.access.borrow().clone());
+        let mode = self.gate.mode();
+        let access = self.access.borrow().clone();
         match entry.flaw(mode, &access) {
             Some(_) => cut.notify_one(),
             None => drop(open.insert(peer, entry)),

@@ -124,7 +124,8 @@ async fn list(State(master): State<MasterHttp>, caller: Caller, uri: Uri) -> Ans
     master.elsewhere(path).map_or(Ok(()), Err)?;
     let is_shown =
         |name: &str| is_instance || caller.may(Action::ViewSecrets, &Object::secret(name));
-    let (asked, mut changes) = (Parameters::of(uri.query()), master.security.subscribe());
+    let asked = Parameters::of(uri.query());
+    let mut changes = master.security.subscribe();
     let end = tokio::time::Instant::now() + WAIT_MAX;
     loop {
         let list = listing(&master.security.access(), is_shown);
@@ -156,10 +157,15 @@ async fn set(State(master): State<MasterHttp>, caller: Caller, head: Parts, body
         let why = format!("A secret has at most {SECRET_BYTES_MAX} bytes.");
         return Err(text(StatusCode::PAYLOAD_TOO_LARGE, why));
     }
-    let (security, context) = (&master.security, secret_context(name));
+    let security = &master.security;
+    let context = secret_context(name);
     // A script that stores all its secrets again must not restart their apps.
-    let stored = security.access().secrets.get(name).cloned();
-    let stored = stored.and_then(|one| security.unseal(&context, &one.value).ok());
+    let stored = security
+        .access()
+        .secrets
+        .get(name)
+        .cloned()
+        .and_then(|one| security.unseal(&context, &one.value).ok());
     if stored.is_none_or(|stored| stored != value.0) {
         let sealed = security.seal(&context, &value.0).await;
         let sealed = sealed.map_err(IntoAnswer::into_answer)?;
@@ -171,7 +177,8 @@ async fn set(State(master): State<MasterHttp>, caller: Caller, head: Parts, body
 
 async fn set_secret(master: &MasterHttp, name: &str, value: Sealed) -> Change {
     let keep = master.security.secret_history().await;
-    let (name, at) = (name.to_owned(), master.clock.now().wall);
+    let name = name.to_owned();
+    let at = master.clock.now().wall;
     match keep {
         // Masters of the previous release can read only this change.
         0 => Change::SetSecret { name, value, at },
@@ -244,7 +251,8 @@ async fn fetch(
     let asked = wanted.clone();
     let found = master.node.inspect(move |node| {
         let executor = (&asked.framework_id, &asked.executor_id);
-        let (leading, task_id) = (node.leading()?, asked.task_id.as_ref());
+        let leading = node.leading()?;
+        let task_id = asked.task_id.as_ref();
         let of = |host| leading.task_of_container((host, &asked.agent_id), executor, task_id);
         let task = of(host)?;
         let launched = |id| leading.launched_on_host(None, &asked.framework_id, id);
@@ -271,7 +279,8 @@ async fn fetch(
     if !named.is_some_and(|named| wanted.names.is_subset(&named)) {
         return Err(refusal(StatusCode::FORBIDDEN));
     }
-    let (access, mut values) = (master.security.access(), Values::new());
+    let access = master.security.access();
+    let mut values = Values::new();
     for name in wanted.names {
         if let Some(secret) = access.secrets.get(&name) {
             let previous = match &task {

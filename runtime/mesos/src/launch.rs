@@ -117,8 +117,9 @@ fn add_user(launch: &mut Launch, command: Option<&CommandInfo>, of_framework: &s
     let named = command.and_then(|command| command.user.as_deref());
     launch.users.push(named.unwrap_or(of_framework).to_owned());
     // Which of the two it is depends on the agent's flags.
-    let instead = command.and_then(CommandInfo::user_instead_of_root);
-    let instead = instead.filter(|_| of_framework == "root");
+    let instead = command
+        .and_then(CommandInfo::user_instead_of_root)
+        .filter(|_| of_framework == "root");
     launch.users.extend(instead.map(str::to_owned));
 }
 

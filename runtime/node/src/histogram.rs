@@ -87,7 +87,8 @@ impl Histogram {
     pub fn write(&self, text: &mut String) {
         let Histogram { name, help, .. } = self;
         *text += &head(name, "histogram", Some(help));
-        let (bucket, mut count) = (format!("{name}_bucket"), 0);
+        let bucket = format!("{name}_bucket");
+        let mut count = 0;
         for (place, counted) in self.counts.iter().enumerate() {
             count += counted.load(Ordering::Relaxed);
             let bound = match BOUNDS_MICROS.get(place) {
@@ -136,11 +137,17 @@ impl Window {
     /// This share of the durations was shorter, as far as their sizes tell. `None` if there are
     /// none.
     pub fn quantile(&self, share: f64) -> Option<Duration> {
-        let counts = self.histogram.counts.each_ref();
-        let counts: Counts = counts.map(|count| count.load(Ordering::Relaxed));
+        let counts: Counts = self
+            .histogram
+            .counts
+            .each_ref()
+            .map(|count| count.load(Ordering::Relaxed));
         let mut state = self.state.lock();
-        let new = counts.iter().zip(&state.long_before);
-        let new: Vec<u64> = new.map(|(now, before)| now - before).collect();
+        let new: Vec<u64> = counts
+            .iter()
+            .zip(&state.long_before)
+            .map(|(now, before)| now - before)
+            .collect();
         if state.began.is_none_or(|began| began.elapsed() >= WINDOW) {
             (state.long_before, state.before) = (state.before, counts);
             state.began = Some(Instant::now());

@@ -142,7 +142,8 @@ fn serve(world: &World, mut stream: TcpStream) -> Option<()> {
         Answer::Done(response) => from_disk(path, response),
         Answer::Needs(need) => Response::new(501, "text/plain", format!("{need:?}").into_bytes()),
     };
-    let (status, size) = (response.status, response.body.len());
+    let status = response.status;
+    let size = response.body.len();
     println!(
         "{status} {address}: {size} bytes in {:?}",
         started.elapsed()

@@ -39,7 +39,8 @@ impl Moment {
     /// As in `17 Dec 14:06`, without what the reader can guess: today's date, this year.
     #[must_use]
     pub fn near(self, now: Moment) -> String {
-        let (at, today) = (self.civil(), now.civil());
+        let at = self.civil();
+        let today = now.civil();
         let format = match at.year() == today.year() {
             true if at.date() == today.date() => "%H:%M",
             true => "%-d %b %H:%M",
@@ -54,7 +55,9 @@ impl Moment {
         let (date, clock) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));
         let clock = clock.trim_end_matches('Z');
         let mut date = date.splitn(3, '-').map(|part| part.parse::<u64>().ok());
-        let (year, month, day) = (date.next()??, date.next()??, date.next()??);
+        let year = date.next()??;
+        let month = date.next()??;
+        let day = date.next()??;
         if !(1970..=9999).contains(&year) || !(1..=12).contains(&month) || !(1..=31).contains(&day)
         {
             return None;

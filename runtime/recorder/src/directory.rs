@@ -52,7 +52,8 @@ impl Listed {
 /// If the directory cannot be read.
 pub fn list(directory: &Path) -> io::Result<Vec<Listed>> {
     let listed = |entry: fs::DirEntry| {
-        let (name, about) = (entry.file_name(), entry.metadata().ok()?);
+        let name = entry.file_name();
+        let about = entry.metadata().ok()?;
         Some(Listed {
             number: name.to_str()?.strip_suffix(EXTENSION)?.parse().ok()?,
             bytes: about.len(),
@@ -199,7 +200,8 @@ impl Directory {
         let number = after.max(at as u64);
         match make(&self.path).and_then(|()| create(&Listed::path(&self.path, number))) {
             Ok(file) => {
-                let (bytes, age) = (0, 0);
+                let bytes = 0;
+                let age = 0;
                 self.segments.push_back(Listed { number, bytes, age });
                 self.open = Some(Open {
                     file,

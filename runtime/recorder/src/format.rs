@@ -117,7 +117,8 @@ pub fn read_frame(source: &mut dyn Read) -> io::Result<(Next, u64)> {
 
 /// After a power failure, a file may end with zeros in place of its last blocks.
 fn cut_or_damaged(invalid: &[u8], rest: &mut dyn Read) -> io::Result<Next> {
-    let (mut block, zeros) = ([0; 4096], [0; 4096]);
+    let mut block = [0; 4096];
+    let zeros = [0; 4096];
     let mut is_zero = invalid.last() == Some(&0);
     while is_zero {
         match rest.read(&mut block)? {

@@ -117,7 +117,8 @@ pub fn without_quotes(text: &str) -> Cow<'_, str> {
     if text.is_empty() || !QUOTES.iter().any(|(start, _)| text.contains(start)) {
         return Cow::Borrowed(text);
     }
-    let (mut masked, mut end) = (String::with_capacity(text.len()), None::<&str>);
+    let mut masked = String::with_capacity(text.len());
+    let mut end = None::<&str>;
     for sign in text.chars() {
         masked.push(match end {
             Some(end) if !end.contains(sign) => ['*', '·', '…', '𐄁'][sign.len_utf8() - 1],
@@ -145,11 +146,15 @@ pub fn without_query(path: &str, key: Key) -> Vec<u8> {
 /// read.
 pub fn addresses_only(status: &[u8]) -> Vec<u8> {
     let status = protobuf::decode::<v1::TaskStatus>(status).unwrap_or_default();
-    let networks = status.container_status.unwrap_or_default().network_infos;
-    let networks = networks.into_iter().map(|network| v1::NetworkInfo {
-        ip_addresses: network.ip_addresses,
-        ..v1::NetworkInfo::default()
-    });
+    let networks = status
+        .container_status
+        .unwrap_or_default()
+        .network_infos
+        .into_iter()
+        .map(|network| v1::NetworkInfo {
+            ip_addresses: network.ip_addresses,
+            ..v1::NetworkInfo::default()
+        });
     let container = v1::ContainerStatus {
         network_infos: networks.collect(),
         ..v1::ContainerStatus::default()

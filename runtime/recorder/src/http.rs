@@ -22,7 +22,8 @@ const PIECE_BYTES: u64 = 2 << 20;
 /// # Errors
 /// If the file cannot be read.
 pub fn piece(directory: &std::path::Path, number: u64, offset: u64) -> io::Result<Vec<u8>> {
-    let (mut file, mut bytes) = (File::open(Listed::path(directory, number))?, Vec::new());
+    let mut file = File::open(Listed::path(directory, number))?;
+    let mut bytes = Vec::new();
     file.seek(SeekFrom::Start(offset))?;
     file.take(PIECE_BYTES).read_to_end(&mut bytes)?;
     Ok(bytes)

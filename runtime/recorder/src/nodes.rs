@@ -85,8 +85,10 @@ impl Recorded for MasterNode {
     }
 
     fn gauges(&self) -> Vec<(&'static str, usize)> {
-        let summary = self.leading().map(leading::Leading::summary);
-        let summary = summary.unwrap_or_default();
+        let summary = self
+            .leading()
+            .map(leading::Leading::summary)
+            .unwrap_or_default();
         let tasks = |state| summary.tasks[state as usize];
         vec![
             ("agents", summary.agents),

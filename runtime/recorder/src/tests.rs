@@ -34,8 +34,9 @@ fn recording(directory: &Path) -> Recording {
 /// The frames of all segments in a directory.
 fn frames(directory: &Path) -> Vec<(u8, Vec<u8>)> {
     let paths = list(directory).unwrap().into_iter();
-    let bytes = paths.flat_map(|one| std::fs::read(Listed::path(directory, one.number)).unwrap());
-    let bytes: Vec<u8> = bytes.collect();
+    let bytes: Vec<u8> = paths
+        .flat_map(|one| std::fs::read(Listed::path(directory, one.number)).unwrap())
+        .collect();
     let mut rest = bytes.as_slice();
     let next = || match read_frame(&mut rest).unwrap().0 {
         Next::Frame(kind, payload) => Some((kind, payload)),
@@ -136,7 +137,8 @@ fn every_field_with_text_was_reviewed() {
         include_str!("../../../core/services/schema.txt"),
         include_str!("../../../core/jobs/schema.txt"),
     ];
-    let (mut owner, mut count) = ("", 0);
+    let mut owner = "";
+    let mut count = 0;
     for line in schemas.into_iter().flat_map(str::lines) {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["struct" | "enum", name] => owner = name,

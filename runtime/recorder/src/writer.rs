@@ -94,7 +94,8 @@ impl Writer {
         let warn = |error| tracing::warn!("the flight recorder is off: {error}");
         let lock = directory::lock(&recording.directory).map_err(warn).ok()?;
         let key = directory::key(&recording.directory).map_err(warn).ok()?;
-        let (shared, size) = (Arc::<Shared>::default(), recording.size);
+        let shared = Arc::<Shared>::default();
+        let size = recording.size;
         shared.queue.lock().needs_state = true;
         let mut packer = Packer::new(Some(key));
         packer.directory = Some(Box::new(Directory::new(recording.directory, size)));
@@ -197,13 +198,15 @@ fn run(shared: &Shared, mut packer: Packer, mut header: Header) {
     fn directory(packer: &mut Packer) -> &mut Directory {
         packer.directory.as_mut().expect("it was set at the start")
     }
-    let (mut retry_at, mut retry_after) = (Instant::now(), RETRY_AFTER_MIN);
+    let mut retry_at = Instant::now();
+    let mut retry_after = RETRY_AFTER_MIN;
     loop {
         let mut queue = shared.queue.lock();
         if queue.bytes <= WRITE_AT_BYTES && !queue.is_stopping {
             shared.changed.wait_for(&mut queue, WRITE_EVERY);
         }
-        let (items, is_stopping) = (std::mem::take(&mut queue.items), queue.is_stopping);
+        let items = std::mem::take(&mut queue.items);
+        let is_stopping = queue.is_stopping;
         queue.bytes = 0;
         drop(queue);
         for item in items {

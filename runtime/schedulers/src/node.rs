@@ -128,7 +128,8 @@ impl<L: HostedRecordable> InstanceLoop<L> {
 
     fn obey(&mut self, command: Command<L>) -> ControlFlow<Ended> {
         self.last_id += 1;
-        let (id, now) = (self.last_id, self.clock.now());
+        let id = self.last_id;
+        let now = self.clock.now();
         let input = match (command, self.node.machine().logic()) {
             (Command::Ask { request, answer }, _) => {
                 self.node.ports_mut().ports.answers.insert(id, answer);
@@ -247,8 +248,10 @@ impl<L: Hosted> Ports<ReplicatedNode<L>> for InstancePorts<L> {
         let describe = |status: &mut Status| {
             status.framework_id = node.framework_id().map(ToString::to_string);
             // Only the leader's driver has subscribed, and so has the master's own address.
-            let subscribed = driver.master().filter(|_| driver.is_subscribed());
-            let subscribed = subscribed.map(|master| master.address.clone());
+            let subscribed = driver
+                .master()
+                .filter(|_| driver.is_subscribed())
+                .map(|master| master.address.clone());
             status.master = subscribed.or_else(|| self.masters.called());
         };
         if self.is_subscribed != driver.is_subscribed() {

@@ -40,7 +40,8 @@ async fn feed<L: Hosted>(
     master: &str,
     request: fn(SecretVersions) -> L::Request,
 ) {
-    let (mut sent, mut logged) = (None::<String>, String::new());
+    let mut sent = None::<String>;
+    let mut logged = String::new();
     loop {
         let pause = match list(master, sent.as_deref()).await {
             // A master of an earlier release answers at once, and has no stamp.
@@ -68,7 +69,8 @@ async fn feed<L: Hosted>(
 }
 
 fn versions(secrets: Vec<Listed>) -> SecretVersions {
-    let (mut current, mut history) = (BTreeMap::new(), BTreeMap::new());
+    let mut current = BTreeMap::new();
+    let mut history = BTreeMap::new();
     for secret in secrets {
         if !secret.history.is_empty() {
             history.insert(secret.name.clone(), secret.history);

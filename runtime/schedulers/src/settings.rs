@@ -41,7 +41,8 @@ pub fn store<L: Hosted>(
 pub fn store_moves(instance: &Instance<Services>) {
     let instance = instance.clone();
     tokio::spawn(async move {
-        let (mut stored, mut stored_in) = (BTreeSet::new(), None);
+        let mut stored = BTreeSet::new();
+        let mut stored_in = None;
         while instance.statuses().has_changed().is_ok() {
             if let Leader::This { term } = instance.status().leader {
                 // An export ignores the moves of a previous term.

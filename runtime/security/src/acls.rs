@@ -121,13 +121,16 @@ fn objects_key(action: Action) -> (&'static str, bool) {
 /// The names that `entry[key]` matches, and whether it allows them.
 fn entity(entry: &Value, key: &str) -> Result<(Option<Vec<String>>, bool), String> {
     let wrong = || format!(r#"needs "{key}": {{"values": ["NAME"]}}, {{"type": "ANY"}} or "NONE""#);
-    let entity = Some(&entry[key]).filter(|one| one.is_object());
-    let entity = entity.ok_or_else(wrong)?;
+    let entity = Some(&entry[key])
+        .filter(|one| one.is_object())
+        .ok_or_else(wrong)?;
     match &entity["type"] {
         kind if kind == "ANY" || kind == "NONE" => Ok((None, kind == "ANY")),
         kind if kind == "SOME" || kind.is_null() => {
-            let names = repeated(&entity["values"]).iter();
-            let names: Option<_> = names.map(|one| one.as_str().map(String::from)).collect();
+            let names: Option<_> = repeated(&entity["values"])
+                .iter()
+                .map(|one| one.as_str().map(String::from))
+                .collect();
             Ok((Some(names.ok_or_else(wrong)?), true))
         }
         _ => Err(wrong()),
@@ -161,7 +164,8 @@ impl AclFile {
             value if value == false || value == "false" => false,
             _ => return Err(String::from("\"permissive\" must be true or false")),
         };
-        let (mut lists, mut notes) = (BTreeMap::new(), Vec::new());
+        let mut lists = BTreeMap::new();
+        let mut notes = Vec::new();
         if permissive {
             notes.push(String::from(
                 "`permissive` is on: each principal may do every action of Mesos that no entry \

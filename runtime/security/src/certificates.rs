@@ -238,8 +238,8 @@ impl Authority {
     }
 
     fn sign(&self, mut params: CertificateParams, public_key: &[u8]) -> Result<Vec<u8>, String> {
-        let public_key = SubjectPublicKeyInfo::from_der(public_key);
-        let public_key = public_key.map_err(|_| "the public key is invalid")?;
+        let public_key =
+            SubjectPublicKeyInfo::from_der(public_key).map_err(|_| "the public key is invalid")?;
         let issuer = Issuer::from_ca_cert_der(&self.certificate[..].into(), &self.key);
         params.use_authority_key_identifier_extension = true;
         let signed = issuer.and_then(|issuer| params.signed_by(&public_key, &issuer));

@@ -43,7 +43,8 @@ struct Writer<'a> {
 
 impl Writer<'_> {
     fn write(&self, name: &str, text: &str) -> Result<(), String> {
-        let (fresh, path) = (self.directory.0.join("new"), self.directory.0.join(name));
+        let fresh = self.directory.0.join("new");
+        let path = self.directory.0.join(name);
         let written = || {
             // Root also writes in a directory of another user, and must not follow that user's
             // link.

@@ -42,8 +42,10 @@ impl ClusterKey {
     /// Seals `value`. It opens only with the same `context`, which names what the value is.
     #[must_use]
     pub fn seal(&self, context: &str, value: &[u8]) -> Sealed {
-        let (nonce, mut bytes) = (random::<NONCE_LEN>(), value.to_vec());
-        let (once, context) = (Nonce::assume_unique_for_key(nonce), Aad::from(context));
+        let nonce = random::<NONCE_LEN>();
+        let mut bytes = value.to_vec();
+        let once = Nonce::assume_unique_for_key(nonce);
+        let context = Aad::from(context);
         let cipher = self.cipher();
         let sealed = cipher.seal_in_place_append_tag(once, context, &mut bytes);
         sealed.expect("no value has hundreds of gigabytes");
@@ -57,7 +59,8 @@ impl ClusterKey {
     #[must_use]
     pub fn unseal(&self, context: &str, sealed: &Sealed) -> Option<Vec<u8>> {
         let (nonce, bytes) = sealed.bytes.0.split_first_chunk()?;
-        let (once, mut bytes) = (Nonce::assume_unique_for_key(*nonce), bytes.to_vec());
+        let once = Nonce::assume_unique_for_key(*nonce);
+        let mut bytes = bytes.to_vec();
         let cipher = self.cipher();
         let value = cipher.open_in_place(once, Aad::from(context), &mut bytes);
         value.ok().map(|value| value.to_vec())

@@ -110,7 +110,8 @@ pub fn make(pin: Pin, terms: Terms) -> (Issued, Change) {
         id: TokenId(u64::from_be_bytes(random())),
         secret: random(),
     };
-    let (id, created) = (made.id, now());
+    let id = made.id;
+    let created = now();
     let token = access::Token {
         digest: digest(&made.secret)[..].into(),
         grant: terms.grant,
@@ -177,7 +178,8 @@ impl FromStr for Token {
 /// The salted hash of a password. It is slow on purpose.
 #[must_use]
 pub fn hash_password(password: &str) -> Bytes {
-    let (salt, mut hash) = (random::<SALT_BYTES>(), [0; 32]);
+    let salt = random::<SALT_BYTES>();
+    let mut hash = [0; 32];
     let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
     pbkdf2::derive(algorithm, ROUNDS, &salt, password.as_bytes(), &mut hash);
     [&ROUNDS.get().to_be_bytes()[..], &salt, &hash].concat()[..].into()

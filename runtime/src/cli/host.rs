@@ -150,7 +150,8 @@ pub fn start(flags: &StartFlags) -> Result<ExitCode, Failure> {
         .contains_key(&role)
         .then_some(())
         .ok_or_else(|| {
-            let (name, file) = (role.name(), directory.join(config::FILE));
+            let name = role.name();
+            let file = directory.join(config::FILE);
             Failure::usage(format!(
                 "this host runs no {name}: {} has no [{name}]",
                 file.display()

@@ -132,9 +132,11 @@ async fn live(
     if !nix::unistd::geteuid().is_root() {
         report("you are not root: tasks have no images, networks or limits of memory");
     }
-    let (host, port) = (flags.host(), ports.masters[0]);
+    let host = flags.host();
+    let port = ports.masters[0];
     for api in &ports.apis {
-        let (command, port) = (api.kind.command, api.port);
+        let command = api.kind.command;
+        let port = api.port;
         let taken = match flags.service_port.or(flags.cron_port) {
             None if port != api.kind.port => format!(" (port {} is taken)", api.kind.port),
             _ => String::new(),

@@ -141,8 +141,11 @@ const OF_MESOS: [&str; 6] = ["master", "masters", "agent", "local", "execute", "
 /// Reads the arguments from the command line, or from environment variables if they are missing
 /// there.
 fn arguments_given() -> Arguments {
-    let words = std::env::args_os().skip(1).take(2);
-    let words: Vec<String> = words.map(|word| word.to_string_lossy().into()).collect();
+    let words: Vec<String> = std::env::args_os()
+        .skip(1)
+        .take(2)
+        .map(|word| word.to_string_lossy().into())
+        .collect();
     if let Some(advice) = help::advice(&words) {
         report(advice);
         std::process::exit(2);

@@ -105,7 +105,8 @@ impl Supervised {
         assert!(self.child.is_none(), "{} runs", self.part.name);
         self.started_at = Instant::now();
         let child = self.part.spawn(&self.log).map_err(|error| {
-            let (name, log) = (&self.part.name, self.log.display());
+            let name = &self.part.name;
+            let log = self.log.display();
             Failure::run(format!("cannot start {name} with the log {log}: {error}"))
         })?;
         self.child = Some(child);
@@ -128,7 +129,8 @@ impl Supervised {
 
     /// Reports its end, and starts it again. Returns false instead if it ends repeatedly.
     pub(super) fn revive(&mut self) -> Result<bool, Failure> {
-        let (name, why) = (&self.part.name, why_ended(&self.log));
+        let name = &self.part.name;
+        let why = why_ended(&self.log);
         report(format_args!("{name} ended by itself: {why}"));
         self.deaths = if self.is_young() { self.deaths + 1 } else { 1 };
         if self.deaths > DEATHS_MAX {

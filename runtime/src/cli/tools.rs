@@ -37,7 +37,8 @@ pub(super) fn run(command: Command) -> ExitCode {
 
 /// Runs `tepui sim`. What needs ports or processes is in packages above the simulator.
 fn sim(arguments: Vec<OsString>) -> ExitCode {
-    let (schedulers, watch) = (tepui_definitions::schedulers(), &process::watch_interrupts);
+    let schedulers = tepui_definitions::schedulers();
+    let watch = &process::watch_interrupts;
     if let Some(code) = tepui_real_cluster::run(&arguments, &schedulers) {
         return code;
     }

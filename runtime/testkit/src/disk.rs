@@ -16,8 +16,10 @@ const BALLAST: &str = "ballast";
 pub fn copy(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
-        let (entry, to) = (entry?, to.to_owned());
-        let (path, to) = (entry.path(), to.join(entry.file_name()));
+        let entry = entry?;
+        let to = to.to_owned();
+        let path = entry.path();
+        let to = to.join(entry.file_name());
         let kind = entry.file_type()?;
         if kind.is_dir() {
             copy(&path, &to)?;
@@ -182,7 +184,8 @@ mod tests {
     #[test]
     fn a_restored_directory_is_what_it_was() {
         let scratch = std::env::temp_dir().join(format!("tepui-disk-{}", std::process::id()));
-        let (directory, saved) = (scratch.join("folder"), scratch.join("saved"));
+        let directory = scratch.join("folder");
+        let saved = scratch.join("saved");
         fs::create_dir_all(directory.join("log")).unwrap();
         fs::write(directory.join("log/journal-3"), b"abc\0\0").unwrap();
         copy(&directory, &saved).unwrap();

@@ -46,7 +46,8 @@ pub fn processes_with(text: &str) -> io::Result<Vec<(u32, String)>> {
         };
         // A process may end meanwhile.
         let read = |name: &str| fs::read(entry.path().join(name)).unwrap_or_default();
-        let (line, environment) = (read("cmdline"), read("environ"));
+        let line = read("cmdline");
+        let environment = read("environ");
         let has = |bytes: &[u8]| {
             bytes
                 .windows(text.len())

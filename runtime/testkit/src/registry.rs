@@ -116,10 +116,8 @@ impl Registry {
         )
         .unwrap();
         let image = format!("{}/{name}", self.address);
-        let (from, to) = (
-            format!("oci:{}", source.image()),
-            format!("docker://{image}"),
-        );
+        let from = format!("oci:{}", source.image());
+        let to = format!("docker://{image}");
         let policy = ["--policy", policy.to_str().unwrap()];
         let copy = ["copy", "--quiet", "--dest-tls-verify=false"];
         run(
@@ -141,8 +139,10 @@ fn add_user(directory: &Path) -> String {
 }
 
 fn add_certificate(directory: &Path) {
-    let (key, certificate) = (directory.join("key.pem"), directory.join("certificate.pem"));
-    let (key, certificate) = (key.to_str().unwrap(), certificate.to_str().unwrap());
+    let key = directory.join("key.pem");
+    let certificate = directory.join("certificate.pem");
+    let key = key.to_str().unwrap();
+    let certificate = certificate.to_str().unwrap();
     run(
         "openssl",
         &[

@@ -210,13 +210,16 @@ fn docker_tasks_run_without_an_engine() {
 
 /// Forwards connections from `socket` to the engine. Removals wait while the result is locked.
 fn forward(socket: &Path, engine: String) -> Arc<RwLock<()>> {
-    let (listener, gate) = (UnixListener::bind(socket).unwrap(), Arc::default());
+    let listener = UnixListener::bind(socket).unwrap();
+    let gate = Arc::default();
     let shared: Arc<RwLock<()>> = Arc::clone(&gate);
     let serve = move |mut agent: UnixStream| {
         let mut engine = UnixStream::connect(&engine)?;
-        let (mut from, mut to) = (engine.try_clone()?, agent.try_clone()?);
+        let mut from = engine.try_clone()?;
+        let mut to = agent.try_clone()?;
         thread::spawn(move || io::copy(&mut from, &mut to).and(to.shutdown(Shutdown::Both)));
-        let (gate, mut bytes) = (Arc::clone(&shared), [0; 4096]);
+        let gate = Arc::clone(&shared);
+        let mut bytes = [0; 4096];
         thread::spawn(move || {
             while let Ok(count @ 1..) = agent.read(&mut bytes) {
                 let _open = bytes.starts_with(b"DELETE ").then(|| gate.read());

@@ -229,10 +229,8 @@ impl Terminal {
             shown: Arc::default(),
         };
         terminal.resize(rows, columns);
-        let (mut from, shown) = (
-            terminal.master.try_clone().unwrap(),
-            Arc::clone(&terminal.shown),
-        );
+        let mut from = terminal.master.try_clone().unwrap();
+        let shown = Arc::clone(&terminal.shown);
         thread::spawn(move || {
             let mut bytes = [0; 4096];
             while let Ok(count) = from.read(&mut bytes) {

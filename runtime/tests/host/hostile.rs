@@ -201,7 +201,8 @@ fn a_link_in_a_writable_directory_leads_around_no_rule() {
 
 fn exchange(one: &Path, other: &Path) {
     let flags = rustix::fs::RenameFlags::EXCHANGE;
-    let (one, other) = ((rustix::fs::CWD, one), (rustix::fs::CWD, other));
+    let one = (rustix::fs::CWD, one);
+    let other = (rustix::fs::CWD, other);
     rustix::fs::renameat_with(one.0, one.1, other.0, other.1, flags).unwrap();
 }
 

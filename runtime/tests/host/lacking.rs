@@ -41,7 +41,8 @@ fn without_mapped_ids_the_operator_decides_whether_images_run() {
     if !is_root() || !available(&["docker-registry", "umoci", "skopeo", "busybox"]) {
         return;
     }
-    let (registry, directory) = (Registry::start(), Directory::new());
+    let registry = Registry::start();
+    let directory = Directory::new();
     let image = image(&registry);
     let start = |flags: &[&str]| {
         let adapt = |agent| prepared(NO_ID_MAPS, directory.path(), &agent);
@@ -151,7 +152,8 @@ fn an_agent_runs_in_a_container() {
         return;
     }
     let cluster = Cluster::with_masters(1, &[]);
-    let (engine, registry) = (Engine::start(false).unwrap(), Registry::start());
+    let engine = Engine::start(false).unwrap();
+    let registry = Registry::start();
     let socket = format!("--docker_socket={}", engine.socket());
     let found = tepui().args(["doctor", &socket]).output().unwrap();
     let found = String::from_utf8(found.stdout).unwrap();
@@ -165,7 +167,9 @@ fn an_agent_runs_in_a_container() {
         symlink(format!("usr/{name}"), files.join(name)).unwrap();
     }
     let docker = format!("docker --host=unix://{}", engine.socket());
-    let (files, binary, master) = (files.display(), binary(), cluster.master());
+    let files = files.display();
+    let binary = binary();
+    let master = cluster.master();
     let script = format!(
         "tar -C {files} -c . | {docker} import - host
         {docker} run --detach --network=host {PRIVILEGED} -v /usr:/usr:ro -v /var/lib/tepui \

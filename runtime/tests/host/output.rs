@@ -90,7 +90,8 @@ impl Writer {
 
     /// Waits until the agent serves exactly what is kept.
     fn until_served(&self, host: &Host) {
-        let (first, all) = (self.first(), &self.written);
+        let first = self.first();
+        let all = &self.written;
         let kept = match first {
             0 => all.clone(),
             _ => format!(
@@ -189,7 +190,8 @@ fn the_page_follows_and_shows_what_it_has_missed() {
     let mut host = Host::start(&[]);
     let mut framework = host.framework(true);
     let mut writer = Writer::launch(&host, &mut framework, writer("seq"));
-    let (shown, mut node) = (host.path("shown"), Command::new("node"));
+    let shown = host.path("shown");
+    let mut node = Command::new("node");
     let task = format!("http://{}/tepui/v1/tasks/{}/t", host.master(), framework.id);
     node.current_dir(env!("CARGO_MANIFEST_DIR"));
     node.args(["tests/host/tail.mjs", "page/assets/tail.js", &task]);
@@ -204,10 +206,8 @@ fn the_page_follows_and_shows_what_it_has_missed() {
     writer.write(30_001..=100_000);
     writer.until_rotated();
     replace(&mut host, &[RESOURCES]);
-    let (missed, kept) = (
-        writer.first() - before.len(),
-        &writer.written[writer.first()..],
-    );
+    let missed = writer.first() - before.len();
+    let kept = &writer.written[writer.first()..];
     let all = format!("{before}\n[{missed} bytes of output are no longer kept]\n{kept}");
     assert!(until_ends_with(&shown, "\n100000\n") == all);
 }

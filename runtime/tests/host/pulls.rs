@@ -125,7 +125,8 @@ fn apps_with_images_get_their_login_and_their_secrets_from_the_masters() {
     if !is_possible() || !available(&["dockerd"]) {
         return;
     }
-    let (private, public) = (Registry::with_password(), Registry::start());
+    let private = Registry::with_password();
+    let public = Registry::start();
     let closed = private.push(&with_shell(), "private:1", &["--dest-creds=tester:secret"]);
     let open = public.push(&with_shell(), "public:1", &[]);
     let engine = Engine::start(false).unwrap();

@@ -98,7 +98,9 @@ fn the_next_agent_completes_what_an_executor_has_decided() {
     let mut host = Host::start(&[]);
     let mut framework = host.framework(true);
     let [ready, told, go] = ["ready", "told", "go"].map(|name| host.path(name));
-    let (ready_path, told_path, go_path) = (ready.display(), told.display(), go.display());
+    let ready_path = ready.display();
+    let told_path = told.display();
+    let go_path = go.display();
     let line = format!(
         "trap 'touch {told_path}' TERM; touch {ready_path}; \
          until [ -e {go_path} ]; do sleep 0.01; done; exit 0"
@@ -206,7 +208,8 @@ fn a_host_that_grows_keeps_its_tasks_and_one_that_shrinks_says_how_to_end_them()
 #[test]
 fn a_container_with_an_unreadable_record_is_kept_and_reported() {
     let mut host = Host::start(&[]);
-    let (mut kept, go) = (host.framework(true), host.path("go"));
+    let mut kept = host.framework(true);
+    let go = host.path("go");
     let line = format!("until [ -e {} ]; do sleep 0.01; done; exit 3", go.display());
     let executor = json!({
         "type": "DEFAULT",

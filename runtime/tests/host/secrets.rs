@@ -78,7 +78,8 @@ fn with_secrets(name: &str, line: &str, first: &Value, second: &Value) -> Value 
 
 /// Looks in all pages and files of the master and the agent.
 fn nothing_is_told(host: &Host) {
-    let (master, agent) = (host.master(), host.agent());
+    let master = host.master();
+    let agent = host.agent();
     let mut told = Vec::new();
     for (node, pages) in [
         (master, &["/state", "/tasks", "/frameworks"][..]),

@@ -82,7 +82,8 @@ async fn a_task_outlives_its_agent_and_runs_once() {
     let (mut master, address) = FakeMaster::start().await;
     start(&mut cluster, &address, &[]);
     let mut connection = master.registered().await;
-    let (runs, go) = (cluster.path("runs"), cluster.path("go"));
+    let runs = cluster.path("runs");
+    let go = cluster.path("go");
     let line = format!(
         "echo run >> {}; while [ ! -e {} ]; do sleep 0.05; done",
         runs.display(),

@@ -51,8 +51,9 @@ fn launch(cluster: &Cluster) -> Framework {
         }
         let mut info = task(&text(one, "id"), &text(one, "shell"), &resources);
         if let Some(labels) = one["labels"].as_object() {
-            let labels = labels.iter();
-            let labels = labels.map(|(key, value)| json!({ "key": key, "value": value }));
+            let labels = labels
+                .iter()
+                .map(|(key, value)| json!({ "key": key, "value": value }));
             info["labels"] = json!({ "labels": labels.collect::<Vec<_>>() });
         }
         if let Some(uri) = one["uri"].as_str() {
@@ -70,7 +71,8 @@ fn launch(cluster: &Cluster) -> Framework {
 /// Starts both schedulers, with an app and two jobs. These start no task, because the scripts count
 /// tasks.
 fn schedule(cluster: &Cluster) -> [Node; 2] {
-    let (directory, leader) = (cluster.directory(), cluster.leader());
+    let directory = cluster.directory();
+    let leader = cluster.leader();
     let running = [("service", "apps"), ("cron", "jobs")].map(|(scheduler, list)| {
         let running = cluster.instance(scheduler, &free_address(), None, &[]);
         until("the scheduler answers", || {

@@ -301,7 +301,8 @@ fn a_cluster_is_not_started_with_another_number_of_masters() {
 
 #[test]
 fn a_full_disk_is_named() {
-    let (disk, state) = (Directory::new(), Directory::new());
+    let disk = Directory::new();
+    let state = Directory::new();
     // The disk is mounted for the started processes only, and is gone with them.
     let mount = "mount -t tmpfs -o size=1m tmpfs \"$0\" && exec \"$@\"";
     let on_small_disk = |program: &OsStr| {

@@ -127,7 +127,8 @@ async fn kills_lose_nothing_and_offers_flow_again() {
     let mut cluster = Cluster::with_masters(3, &[]);
     let flags = ["--resources=cpus:4;mem:2048;disk:1024", "--kill_on_exit"];
     (0..2).for_each(|_| cluster.add_agent(&flags));
-    let (run_directory, go) = (cluster.path("runs"), cluster.path("go"));
+    let run_directory = cluster.path("runs");
+    let go = cluster.path("go");
     fs::create_dir(&run_directory).unwrap();
 
     // Every run of a task adds a line, so that a second run is noticed.

@@ -50,7 +50,8 @@ fn set_back() -> Cluster {
     write(&cluster, 1);
     cluster.until_replicated();
     cluster.masters[2].kill();
-    let (first, saved) = (cluster.work_dir("master", 0), cluster.path("saved"));
+    let first = cluster.work_dir("master", 0);
+    let saved = cluster.path("saved");
     copy(&first, &saved);
     for weight in 2..=21 {
         write(&cluster, weight);

@@ -166,7 +166,9 @@ fn the_node_loop_does_what_the_simulator_did() {
     let entries = world.recorder.take();
 
     let mut nodes: BTreeMap<u32, Node> = BTreeMap::new();
-    let (mut inputs, mut effects, mut starts) = (0, 0, 0);
+    let mut inputs = 0;
+    let mut effects = 0;
+    let mut starts = 0;
     let mut entries = entries.into_iter().enumerate().peekable();
     while let Some((place, entry)) = entries.next() {
         let (node, done) = match entry {

@@ -106,12 +106,14 @@ fn idle_clients(address: &str) -> Vec<TcpStream> {
 fn tasks(offer: &Value) -> Vec<Value> {
     let offered = offer["resources"].as_array().unwrap().iter();
     let reserved = offered.filter(|item| item["role"] != "*");
-    let small = reserved.cloned().map(|mut item| {
-        let value = if item["name"] == "cpus" { 0.01 } else { 1.0 };
-        item["scalar"]["value"] = value.into();
-        item
-    });
-    let small: Vec<Value> = small.collect();
+    let small: Vec<Value> = reserved
+        .cloned()
+        .map(|mut item| {
+            let value = if item["name"] == "cpus" { 0.01 } else { 1.0 };
+            item["scalar"]["value"] = value.into();
+            item
+        })
+        .collect();
     let task = |number: usize| {
         json!({
             "name": "idle",

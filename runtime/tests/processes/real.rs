@@ -100,8 +100,10 @@ fn a_real_run_does_not_pass_before_its_faults_have_had_an_effect() {
     let output = real(directory.path(), UNTESTED).output().unwrap();
     let runs: Value = serde_json::from_slice(&output.stdout).unwrap();
     let judged = runs["real"]["judged"].as_array().unwrap().iter();
-    let failed = judged.filter(|one| one["held"] == false);
-    let failed: Vec<_> = failed.map(|one| &one["expectation"]).collect();
+    let failed: Vec<_> = judged
+        .filter(|one| one["held"] == false)
+        .map(|one| &one["expectation"])
+        .collect();
     let expected = ["at_most: agents_unreachable 0", "serving: /late 1"];
     assert_eq!(failed, expected, "{}", runs["real"]);
 }

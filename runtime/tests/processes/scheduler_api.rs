@@ -275,7 +275,8 @@ fn malformed_calls_are_rejected_with_their_reason() {
         assert!(answer.text().contains(reason), "{body}: {}", answer.text());
     };
     let subscribe = json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info("x") } });
-    let (json, text) = (("Content-Type", JSON), subscribe.to_string());
+    let json = ("Content-Type", JSON);
+    let text = subscribe.to_string();
     rejected(&[], &text, 400, "'Content-Type' to be present");
     rejected(&[("Content-Type", "text/csv")], &text, 415, JSON);
     rejected(&[json, ("Accept", "text/csv")], &text, 406, "'Accept'");

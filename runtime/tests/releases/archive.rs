@@ -31,7 +31,8 @@ pub fn pack(directory: &Path, file: &Path) {
     let mut waiting = vec![directory.to_owned()];
     while let Some(parent) = waiting.pop() {
         for entry in fs::read_dir(parent).unwrap().map(Result::unwrap) {
-            let (path, kind) = (entry.path(), entry.file_type().unwrap());
+            let path = entry.path();
+            let kind = entry.file_type().unwrap();
             if path.extension().is_some_and(|ending| ending == "log") {
                 continue;
             } else if kind.is_dir() {

@@ -75,7 +75,8 @@ pub fn names(text: &str) -> Facts {
 /// Adds the flags in the `--help` of `command`, with their variables, defaults and possible values.
 /// Returns its subcommands.
 pub fn help(command: &str, text: &str, facts: &mut Facts) -> Vec<String> {
-    let (mut section, mut subcommands) = ("", Vec::new());
+    let mut section = "";
+    let mut subcommands = Vec::new();
     // The program's own help lists its commands under several headings.
     let is_group = |heading| command == "tepui" && !["Options:", "Exit codes:"].contains(&heading);
     // Each flag with its description, which may have several lines.
@@ -130,7 +131,8 @@ fn notes(description: &str) -> impl Iterator<Item = String> {
 fn additions_pass_and_removals_and_changes_do_not() {
     use serde_json::json;
     let lost = |collect: fn(&str, &Value, &mut Facts), present: Value| {
-        let (mut old, mut new) = (Facts::new(), Facts::new());
+        let mut old = Facts::new();
+        let mut new = Facts::new();
         collect("", &json!([{"id": "a", "cpus": 1, "user": null}]), &mut old);
         collect("", &present, &mut new);
         missing(&old, &new).join("; ")

@@ -30,7 +30,8 @@ fn freeze() {
     let draft = tempfile::tempdir_in(releases()).unwrap();
     let secure = write_secure(&binary, draft.path());
     let mut contents = write_state(&binary, &commit, draft.path());
-    let (mut cluster, mut commands) = (Vec::new(), Vec::new());
+    let mut cluster = Vec::new();
+    let mut commands = Vec::new();
     // A fact is frozen only if it holds every time, and for both kinds of users.
     for user in [None, Some(ORDINARY_USER), None] {
         let mut nodes = frozen::unpack(draft.path(), &binary);

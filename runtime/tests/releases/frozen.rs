@@ -140,8 +140,10 @@ fn an_agent_finds_containers_by_their_records() {
     for release in all() {
         let mut nodes = unpack(&release, present());
         let agents = files(&nodes.directory().join("run"));
-        let records = agents.iter().flat_map(|run| files(&run.join("containers")));
-        let records = records.filter(|path| path.extension().is_none());
+        let records = agents
+            .iter()
+            .flat_map(|run| files(&run.join("containers")))
+            .filter(|path| path.extension().is_none());
         let records = Vec::from_iter(records.map(|path| (fs::read(&path).unwrap(), path)));
         assert!(!records.is_empty());
 

@@ -86,14 +86,16 @@ pub fn print(probes: &[Probe]) -> String {
 /// Runs the probes in order, and returns them with the facts of their answers. Fails if an answer
 /// has another status, or lacks a fact of its probe.
 pub fn run(nodes: &mut Nodes, probes: &[Probe]) -> Vec<Probe> {
-    let (mut answered, mut problems) = (Vec::new(), Vec::new());
+    let mut answered = Vec::new();
+    let mut problems = Vec::new();
     for probe in probes {
         let patience = match problems.is_empty() {
             _ if probe.line.starts_with("change") => Duration::ZERO,
             true => PATIENCE,
             false => PATIENCE_AFTER_FAILURE,
         };
-        let (start, line) = (Instant::now(), probe.line.clone());
+        let start = Instant::now();
+        let line = probe.line.clone();
         loop {
             match attempt(nodes, probe) {
                 Ok(facts) => break answered.push(Probe { line, facts }),
@@ -231,8 +233,10 @@ fn execute(nodes: &Nodes, line: &str) -> Answer {
 fn add_help(nodes: &Nodes, command: &str, text: &str, found: &mut Facts) {
     let subcommands = facts::help(command, text, found);
     // The help names a variable of Mesos, Marathon or Chronos only if it is set, and ours is not.
-    let ours = text.split(PREFIXES[0]).skip(1);
-    let ours = ours.filter_map(|rest| rest.split(['=', ']', ' ', '\n']).next());
+    let ours = text
+        .split(PREFIXES[0])
+        .skip(1)
+        .filter_map(|rest| rest.split(['=', ']', ' ', '\n']).next());
     let theirs: String = ours
         .flat_map(|name| PREFIXES[1..].iter().map(move |to| format!("{to}{name}=1 ")))
         .collect();

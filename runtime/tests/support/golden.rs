@@ -60,8 +60,8 @@ impl Golden {
 
     fn names(&self, prefix: &str, suffix: &str) -> Vec<String> {
         let entries = fs::read_dir(&self.directory).unwrap();
-        let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        let mut names: Vec<String> = names
+        let mut names: Vec<String> = entries
+            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
             .filter(|name| name.starts_with(prefix))
             .filter_map(|name| name.strip_suffix(suffix).map(str::to_owned))
             .collect();

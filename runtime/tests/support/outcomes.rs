@@ -84,7 +84,8 @@ impl Table {
                     (outcome.0 == step.status).then_some(outcome)
                 }),
             };
-            let (name, call) = (step.name, &step.call);
+            let name = step.name;
+            let call = &step.call;
             assert_eq!(status, step.status, "{name} ({codec:?}): {call}: {body}");
             for part in &step.contains {
                 let found = body.contains(part);

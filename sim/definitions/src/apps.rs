@@ -38,8 +38,10 @@ impl Reader {
     /// Returns the changes, and the ids of their apps. Single apps are one change, which comes
     /// last, because a group removes the apps that it does not list.
     fn read(&mut self, sources: &[Source]) -> Result<(Vec<Change>, Vec<PathId>), String> {
-        let (mut changes, mut ids) = (Vec::new(), Vec::new());
-        let (mut apps, mut singles) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut ids = Vec::new();
+        let mut apps = Vec::new();
+        let mut singles = Vec::new();
         for source in sources {
             let read = marathon::read::definition(&source.json);
             let (mut change, mut hints) = read.map_err(|why| source.error(&why.to_string()))?;
@@ -237,7 +239,8 @@ fn place(
         let hosts = hosts.iter().map(agent).collect::<Result<_, _>>()?;
         script.placed.insert(reader.id("placed", app)?, hosts);
     }
-    let (mut apps, mut too_many) = (Vec::new(), None);
+    let mut apps = Vec::new();
+    let mut too_many = None;
     for change in &mut script.first {
         change.each_app(&mut |app| {
             let mut placed = script.placed.get(&app.id).map_or(0, Vec::len) as u32;
@@ -246,7 +249,8 @@ fn place(
                 placed = app.instances.max(1);
             }
             if placed > app.instances {
-                let (id, count) = (&app.id, counted(&app.instances, "instance"));
+                let id = &app.id;
+                let count = counted(&app.instances, "instance");
                 too_many = Some(format!("placed: {id} has {count}, not {placed}"));
             } else if placed < app.instances {
                 // The placed instances may be fewer than its bounds allow.

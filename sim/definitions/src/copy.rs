@@ -29,8 +29,10 @@ impl Copy {
             return Err("it has several schedulers of apps: save it with --framework".into());
         }
         let apps = export.frameworks.first().and_then(Framework::apps);
-        let services = apps.map(|apps| apps.restore(export.taken_at)).transpose();
-        let services = services.map_err(|why| why.to_string())?;
+        let services = apps
+            .map(|apps| apps.restore(export.taken_at))
+            .transpose()
+            .map_err(|why| why.to_string())?;
         // No program could be simulated for them. The scheduler would kill them at once.
         export.retain_tasks(&|_, task| {
             let id = Task::instance_of(&task.id);
@@ -67,8 +69,9 @@ impl Copy {
 
     /// The containers on each agent.
     fn containers(&self, framework: &Framework) -> BTreeMap<AgentId, Vec<InitialContainer>> {
-        let executors = framework.executors.iter();
-        let executors: BTreeMap<_, _> = executors
+        let executors: BTreeMap<_, _> = framework
+            .executors
+            .iter()
             .map(|one| ((&one.agent_id, &one.id), one))
             .collect();
         let mut containers: BTreeMap<AgentId, Vec<InitialContainer>> = BTreeMap::new();
@@ -121,7 +124,8 @@ impl Copy {
 /// The instances of `services` that run in `export`.
 #[must_use]
 pub fn existing_instances(export: &Export, services: &Services) -> ExistingInstances {
-    let (mut instances, defects) = (ExistingInstances::new(), defects(export, services));
+    let mut instances = ExistingInstances::new();
+    let defects = defects(export, services);
     let frameworks = export.frameworks.iter().filter(|one| one.apps().is_some());
     for running in frameworks.flat_map(|framework| &framework.tasks) {
         let id = Task::instance_of(&running.id);

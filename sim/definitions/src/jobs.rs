@@ -46,9 +46,11 @@ fn read(
     for source in sources {
         let (job, new) = with_hints(&source.json).map_err(|why| source.error(&why))?;
         source.keep_hints(new, hints)?;
-        let (name, mut lists) = (&job.name, lists.iter());
-        let how = lists.find_map(|list| sources::behaviour(list, name.as_str()));
-        let how = how.unwrap_or_default();
+        let name = &job.name;
+        let mut lists = lists.iter();
+        let how = lists
+            .find_map(|list| sources::behaviour(list, name.as_str()))
+            .unwrap_or_default();
         let is_script = !job.command.trim().is_empty() && Script::parse(&job.command).is_ok();
         if how.runs_for.is_none() && !(job.shell && is_script) {
             return Err(format!(
@@ -98,14 +100,19 @@ fn script(scenario: &Scenario, entry: &Jobs, directory: &Path) -> Result<JobScri
             steps.insert(index, read(&mut validator, &sources, &lists, &mut hints)?);
         }
     }
-    let all = first.iter().chain(steps.values().flatten());
-    let all: Vec<&Job> = all.map(|(job, _)| &**job).collect();
+    let all: Vec<&Job> = first
+        .iter()
+        .chain(steps.values().flatten())
+        .map(|(job, _)| &**job)
+        .collect();
     let names: Vec<String> = all.iter().map(|job| job.name.to_string()).collect();
     sources::check_behave(&entry.behave, &names)?;
     let mut on_time = BTreeMap::new();
     for (name, within) in &scenario.expect.on_time {
-        let job = all.iter().find(|job| job.name.as_str() == name);
-        let job = job.ok_or_else(|| sources::unknown("on_time", name, &names))?;
+        let job = all
+            .iter()
+            .find(|job| job.name.as_str() == name)
+            .ok_or_else(|| sources::unknown("on_time", name, &names))?;
         if job.trigger.schedule().is_none() {
             return Err(format!("on_time: '{name}' has no schedule"));
         }
@@ -113,8 +120,10 @@ fn script(scenario: &Scenario, entry: &Jobs, directory: &Path) -> Result<JobScri
     }
     let mut no_overlap = BTreeSet::new();
     for name in &scenario.expect.no_overlap {
-        let job = all.iter().find(|job| job.name.as_str() == name);
-        let job = job.ok_or_else(|| sources::unknown("no_overlap", name, &names))?;
+        let job = all
+            .iter()
+            .find(|job| job.name.as_str() == name)
+            .ok_or_else(|| sources::unknown("no_overlap", name, &names))?;
         no_overlap.insert(job.name.clone());
     }
     let secrets = all.iter().flat_map(|job| job.secrets.names());

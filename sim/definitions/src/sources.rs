@@ -40,8 +40,8 @@ impl Source {
         if let Some(obstacle) = new.obstacle() {
             return Err(self.error(obstacle));
         }
-        let misspelt = tepui_documents::unknown_keys(Kind::of(&self.json), &self.json);
-        let misspelt = misspelt.map(|text| self.error(&text));
+        let misspelt = tepui_documents::unknown_keys(Kind::of(&self.json), &self.json)
+            .map(|text| self.error(&text));
         for hint in new.into_list().into_iter().chain(misspelt) {
             if all.len() < HINTS_MAX && !all.contains(&hint) {
                 all.push(hint);
@@ -149,8 +149,11 @@ pub(crate) fn check_behave(
     behave: &BTreeMap<String, Behaviour>,
     names: &[String],
 ) -> Result<(), String> {
-    let known = names.iter().flat_map(|name| keys(name)).chain(["*"]);
-    let known: BTreeSet<&str> = known.collect();
+    let known: BTreeSet<&str> = names
+        .iter()
+        .flat_map(|name| keys(name))
+        .chain(["*"])
+        .collect();
     for (key, behaviour) in behave {
         if !known.contains(key.as_str()) {
             return Err(unknown("behave", key, names));

@@ -44,7 +44,8 @@ impl Story {
         let end = self.events.partition_point(|event| event.at <= failure.at);
         let named = self.nodes_in(&failure.found);
         let lane = failure.node.map(|node| self.nodes[node].lane);
-        let (mut nodes, mut ids) = (Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut ids = Vec::new();
         for node in lane.into_iter().chain(named) {
             push_new(&mut nodes, node);
         }
@@ -100,13 +101,16 @@ impl Story {
 
     /// The events that led to the event `last`, which is about the id `focus`.
     fn chain(&self, last: usize, mut focus: Option<String>) -> Vec<(usize, String)> {
-        let (mut chain, mut next) = (Vec::new(), Some(last));
+        let mut chain = Vec::new();
+        let mut next = Some(last);
         // The state of the task in the message by which the walk came to this event.
         let mut sent: Option<&str> = None;
         while let Some(index) = next.filter(|_| chain.len() < LINKS_MAX) {
-            let stored = focus.as_ref().zip(sent);
-            let stored = stored.and_then(|(id, state)| self.stored_in(index, id, state));
-            let stored = stored.map(|cause| (cause, String::new()));
+            let stored = focus
+                .as_ref()
+                .zip(sent)
+                .and_then(|(id, state)| self.stored_in(index, id, state))
+                .map(|cause| (cause, String::new()));
             let is_repeated = stored.is_some();
             let (cause, how) = stored.or_else(|| self.cause_of(index, &mut focus)).unzip();
             let text = &self.events[index].text;
@@ -271,11 +275,15 @@ impl Story {
             .filter_map(|link| self.events[link.0].node);
         let mut lanes: BTreeSet<usize> = involved.map(|node| self.nodes[node].lane).collect();
         lanes.extend(&about.nodes);
-        let causes = self.bands.iter().filter(|band| {
-            let hit = smaller_side(band);
-            band.state > State::Follows && hit.iter().any(|node| lanes.contains(node))
-        });
-        let causes: BTreeSet<usize> = causes.filter_map(|band| band.cause).collect();
+        let causes: BTreeSet<usize> = self
+            .bands
+            .iter()
+            .filter(|band| {
+                let hit = smaller_side(band);
+                band.state > State::Follows && hit.iter().any(|node| lanes.contains(node))
+            })
+            .filter_map(|band| band.cause)
+            .collect();
         let is_agent = |node: usize| self.nodes[node].role == Role::Agent;
         // In a shrunk scenario each action is necessary, whichever nodes it hits.
         let mut actions = self.events[..end].iter().filter(|e| e.node.is_none());
@@ -303,7 +311,8 @@ impl Story {
                 && (is_own || named().any(|node| about.nodes.contains(&node)))
         };
         let last = (0..end).rev().filter(concerns).take(100 * HISTORY_MAX);
-        let (mut history, mut seen) = (Vec::from_iter(last), BTreeSet::new());
+        let mut history = Vec::from_iter(last);
+        let mut seen = BTreeSet::new();
         history.reverse();
         // Periodic reconciliations and health checks would displace everything else.
         history.retain(|index| {

@@ -157,7 +157,8 @@ fn groups(all: &[Timed]) -> Vec<Vec<&Timed>> {
     // For each key: the index of its last group, and the time of that group's last happening.
     let mut latest = BTreeMap::new();
     for one in all {
-        let (at, key) = (one.0, one.1.key());
+        let at = one.0;
+        let key = one.1.key();
         let index = match key.and_then(|key| latest.get(&key)) {
             Some((index, last)) if at - last <= SAME_ROW_WITHIN => *index,
             _ => {
@@ -182,7 +183,9 @@ fn hosts(group: &[&Timed]) -> String {
 
 fn describe(group: &[&Timed], utc: &dyn Fn(u64) -> String) -> String {
     let (end, last) = group[group.len() - 1];
-    let (count, hosts, end) = (group.len(), hosts(group), utc(*end));
+    let count = group.len();
+    let hosts = hosts(group);
+    let end = utc(*end);
     match last {
         Happening::DeploymentBegan { name } => format!("{name} begins."),
         Happening::DeploymentDone { name } => format!("{name} is done."),

@@ -118,8 +118,10 @@ impl Story {
                 ("Concerned", self.concerned(explanation)),
                 ("Why", self.with_names(&failure.why.join(" "))),
             ];
-            let facts = facts.iter().filter(|(_, text)| !text.is_empty());
-            let facts = facts.map(|(name, text)| format!("<dt>{name}<dd>{}", safe(text)));
+            let facts = facts
+                .iter()
+                .filter(|(_, text)| !text.is_empty())
+                .map(|(name, text)| format!("<dt>{name}<dd>{}", safe(text)));
             page.markup(&format!("<dl>{}</dl>", String::from_iter(facts)));
         }
         self.notes.iter().for_each(|note| page.text(note));
@@ -127,10 +129,13 @@ impl Story {
 
     /// The part of the run with the chain, if that is too small in the chart of the whole run.
     fn close_up(&self, links: &[Link<'_>]) -> Option<Filter> {
-        let (first, last) = (links.first()?.event.at, links.last()?.event.at);
+        let first = links.first()?.event.at;
+        let last = links.last()?.event.at;
         let margin = (last - first) / 10 + 1_000_000;
-        let lanes = links.iter().filter_map(|link| link.event.node);
-        let lanes = lanes.map(|node| self.nodes[self.nodes[node].lane].name.clone());
+        let lanes = links
+            .iter()
+            .filter_map(|link| link.event.node)
+            .map(|node| self.nodes[self.nodes[node].lane].name.clone());
         (links.len() > 2 && last - first < self.end / 5).then(|| Filter {
             nodes: lanes.collect(),
             apps: Vec::new(),
@@ -145,7 +150,9 @@ impl Story {
             Some(_) if event.weight < Weight::Notable => (" class=plain", self.who(event)),
             Some(_) => ("", self.who(event)),
         };
-        let (at, who, text) = (moment(event.at), safe(who), safe(text));
+        let at = moment(event.at);
+        let who = safe(who);
+        let text = safe(text);
         format!("<li{class}><time>{at}</time> <b>{who}</b> <span>{text}</span>\n")
     }
 
@@ -184,7 +191,9 @@ fn add_overview(page: &mut Page, overview: &Overview) {
     overview.missing.iter().for_each(|text| page.text(text));
     let rows = overview.rows.iter().map(|row| {
         let class = if row.is_trouble { " class=action" } else { "" };
-        let (utc, at, text) = (safe(&row.utc), moment(row.at), safe(&row.text));
+        let utc = safe(&row.utc);
+        let at = moment(row.at);
+        let text = safe(&row.text);
         format!("<li{class}><b>{utc}</b> <time>{at}</time> <span>{text}</span>\n")
     });
     page.markup(&list("ol class=\"events overview\"", rows));

@@ -199,17 +199,20 @@ impl Recorder {
     /// Records how long something took that has ended now. Of close points, the highest is kept.
     pub fn latency(&mut self, name: &str, took: u64) {
         let all = &mut self.story.series;
-        let place = all.iter().position(|series| series.name == name);
-        let place = place.unwrap_or_else(|| {
-            all.push(Series {
-                name: name.to_owned(),
-                is_latency: true,
-                ..Series::default()
+        let place = all
+            .iter()
+            .position(|series| series.name == name)
+            .unwrap_or_else(|| {
+                all.push(Series {
+                    name: name.to_owned(),
+                    is_latency: true,
+                    ..Series::default()
+                });
+                self.widths.push(1_000_000);
+                all.len() - 1
             });
-            self.widths.push(1_000_000);
-            all.len() - 1
-        });
-        let (points, width) = (&mut all[place].points, &mut self.widths[place]);
+        let points = &mut all[place].points;
+        let width = &mut self.widths[place];
         let now = self.story.end;
         match points.last_mut() {
             Some(last) if last.0 / *width == now / *width => last.1 = last.1.max(took),

@@ -112,8 +112,11 @@ impl Story {
     /// The last actions or the last other events of the history that are not in the chain.
     pub(crate) fn besides_chain(&self, explanation: &Explanation, of_actions: bool) -> Vec<&Event> {
         let in_chain = |index: &&usize| explanation.chain.iter().any(|link| link.0 == **index);
-        let others = explanation.history.iter().filter(|index| !in_chain(index));
-        let others = others.map(|index| &self.events[*index]);
+        let others = explanation
+            .history
+            .iter()
+            .filter(|index| !in_chain(index))
+            .map(|index| &self.events[*index]);
         let mut others = Vec::from_iter(others.filter(|event| event.node.is_none() == of_actions));
         others.split_off(others.len().saturating_sub(HISTORY_SHOWN))
     }

@@ -62,7 +62,8 @@ fn agents_returned(start: u64, agents: &[(u64, u64)]) -> u64 {
         return start;
     }
     let deadline = start.saturating_add(AGENTS_RETURN_WITHIN);
-    let (mut returned, mut most) = (deadline, 0);
+    let mut returned = deadline;
+    let mut most = 0;
     for (at, count) in later.iter().take_while(|(at, _)| *at <= deadline) {
         if *count > most {
             (returned, most) = (*at, *count);

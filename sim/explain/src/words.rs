@@ -37,8 +37,9 @@ impl Filter {
 
 /// The words of a text without punctuation. `FRAMEWORK/TASK` is two words, and `/team/shop` one.
 pub(crate) fn words(text: &str) -> impl Iterator<Item = &str> {
-    let words = text.split([' ', ',', ';', '(', ')', '\'', '"']);
-    let words = words.map(|word| word.trim_end_matches([':', '.']));
+    let words = text
+        .split([' ', ',', ';', '(', ')', '\'', '"'])
+        .map(|word| word.trim_end_matches([':', '.']));
     let parts = words.flat_map(|word| word.splitn(if word.starts_with('/') { 1 } else { 2 }, '/'));
     parts.filter(|word| !word.is_empty())
 }
@@ -57,7 +58,8 @@ pub(crate) fn belongs(word: &str, group: &str) -> bool {
 impl Story {
     /// The ids in a text that are no nodes: tasks, apps, updates, and positions such as `#17`.
     pub(crate) fn ids_in(&self, text: &str) -> Vec<String> {
-        let (mut ids, mut before) = (Vec::new(), "");
+        let mut ids = Vec::new();
+        let mut before = "";
         for word in words(text) {
             let is_id = word.contains(|c: char| c.is_ascii_digit())
                 && word.contains(|c: char| c.is_ascii_alphabetic())

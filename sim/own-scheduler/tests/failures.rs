@@ -57,8 +57,10 @@ fn the_bug_of_primary_shrinks_to_one_long_fault() {
 fn the_guide_shows_the_invariants_of_backups() {
     let guide = include_str!("../../SCHEDULERS.md");
     let mut blocks = guide.split("```rust\n");
-    let table = blocks.find(|block| block.starts_with("const INVARIANTS"));
-    let table = table.and_then(|block| block.split("```").next()).unwrap();
+    let table = blocks
+        .find(|block| block.starts_with("const INVARIANTS"))
+        .and_then(|block| block.split("```").next())
+        .unwrap();
     let indented: String = table.lines().map(|line| format!("    {line}\n")).collect();
     assert!(
         include_str!("../src/backups.rs").contains(&indented),

@@ -88,7 +88,8 @@ impl Page {
 
     /// Adds a suggestion for the next step: its purpose, and the command to type.
     pub fn step(&mut self, what: &str, command: &str) {
-        let (what, command) = (escape(what), escape(command));
+        let what = escape(what);
+        let command = escape(command);
         let _ = writeln!(
             self.body,
             "<p class=\"next\">{what}:<br><code>{command}</code></p>"

@@ -161,8 +161,10 @@ impl Table {
     pub fn plain(&self) -> String {
         let plain = |text: &str| crate::plain(text).into_owned();
         let headers = self.headers.iter().map(|header| plain(header)).collect();
-        let rows = self.rows.iter();
-        let rows = rows.map(|row| row.iter().map(|cell| plain(&cell.shown())).collect());
+        let rows = self
+            .rows
+            .iter()
+            .map(|row| row.iter().map(|cell| plain(&cell.shown())).collect());
         let rows: Vec<Vec<String>> = std::iter::once(headers).chain(rows).collect();
         let width = |column: usize| {
             rows.iter()
@@ -192,8 +194,10 @@ impl Table {
     pub fn csv(&self) -> String {
         let line = |cells: Vec<String>| cells.join(",") + "\r\n";
         let header = line(self.headers.iter().map(|cell| csv_cell(cell)).collect());
-        let rows = self.rows.iter();
-        let rows = rows.map(|row| line(row.iter().map(|cell| csv_cell(&cell.plain())).collect()));
+        let rows = self
+            .rows
+            .iter()
+            .map(|row| line(row.iter().map(|cell| csv_cell(&cell.plain())).collect()));
         header + &rows.collect::<String>()
     }
 

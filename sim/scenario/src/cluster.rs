@@ -113,8 +113,9 @@ impl Cluster {
             Agents::Groups(groups) => &groups[..],
             Agents::Count(_) => &[],
         };
-        let each = groups.iter();
-        let each = each.flat_map(|group| (0..group.count).map(|_| group.hostname.as_ref()));
+        let each = groups
+            .iter()
+            .flat_map(|group| (0..group.count).map(|_| group.hostname.as_ref()));
         let named =
             |(n, name): (u32, Option<&String>)| Some((n, name?.replace("{n}", &n.to_string())));
         (1..).zip(each).filter_map(named)

@@ -132,7 +132,9 @@ impl TryFrom<StepEntry> for Step {
     type Error = String;
 
     fn try_from(mut entry: StepEntry) -> Result<Step, String> {
-        let (after, jitter, optional) = (entry.after.0, entry.jitter.0, entry.optional);
+        let after = entry.after.0;
+        let jitter = entry.jitter.0;
+        let optional = entry.optional;
         let lasts = entry.lasts.map(|span| span.0);
         let repeat = match (entry.every, entry.times) {
             (Some(Span(every)), times) => Some(Repeat { every, times }),
@@ -169,7 +171,8 @@ impl TryFrom<StepEntry> for Step {
 
 impl StepEntry {
     fn trigger(&mut self) -> Result<Trigger, String> {
-        let (of, nth) = (self.of.take(), self.nth);
+        let of = self.of.take();
+        let nth = self.nth;
         match (self.at, self.when.take()) {
             (None, None) => Err("a step needs `at: 20s` or `when: leader-elected`".into()),
             (Some(_), Some(_)) => {

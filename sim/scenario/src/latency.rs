@@ -53,7 +53,8 @@ impl Latency {
         match *self {
             Latency::Constant(span) => nanos(span),
             Latency::Uniform(low, high) => {
-                let (low, high) = (nanos(low), nanos(high));
+                let low = nanos(low);
+                let high = nanos(high);
                 if high <= low {
                     low
                 } else {

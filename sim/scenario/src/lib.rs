@@ -139,8 +139,10 @@ impl Scenario {
             return after;
         }
         let steps = self.faults.iter().chain(&self.operations);
-        let last = steps.map(|step| step.ends(&self.cluster)).max();
-        let last = last.unwrap_or_default();
+        let last = steps
+            .map(|step| step.ends(&self.cluster))
+            .max()
+            .unwrap_or_default();
         let random = self.random.as_ref().and_then(|random| random.until);
         // The healing must not be what makes such a bound hold.
         let bound = self.expect.after_each_fault.values().max();

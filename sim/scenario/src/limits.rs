@@ -44,7 +44,8 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), String> {
     };
     at_most("cluster: agents", agents, AGENTS_MAX)?;
     // An allocation that fails later would abort the process. This memory is never touched.
-    let (mut probe, needed) = (Vec::<u8>::new(), agents as usize * AGENT_BYTES_MIN);
+    let mut probe = Vec::<u8>::new();
+    let needed = agents as usize * AGENT_BYTES_MIN;
     if std::hint::black_box(&mut probe)
         .try_reserve_exact(needed)
         .is_err()
@@ -55,7 +56,8 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), String> {
         ));
     }
 
-    let (mut frameworks, mut tasks) = (0, 0_u64);
+    let mut frameworks = 0;
+    let mut tasks = 0_u64;
     for entry in &scenario.workload {
         let (count, each) = match entry {
             Workload::Service(service) => (service.frameworks, service.instances.into()),

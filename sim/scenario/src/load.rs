@@ -48,7 +48,8 @@ pub fn load(path: &Path) -> Result<Scenario, Bad> {
     })?;
     if is_empty(&text) {
         let message = "the scenario is empty: begin with `cluster: { masters: 3, agents: 5 }`";
-        let (line, message) = (None, message.to_owned());
+        let line = None;
+        let message = message.to_owned();
         return Err(Bad {
             file,
             line,
@@ -76,8 +77,10 @@ fn read(path: &Path) -> io::Result<String> {
 /// Whether a text sets nothing but a seed. Every key has a default, so it would pass without
 /// testing anything.
 fn is_empty(text: &str) -> bool {
-    let lines = text.trim_start_matches('\u{feff}').split(['\n', '\r']);
-    let lines = lines.filter(|line| !line.starts_with("seed:"));
+    let lines = text
+        .trim_start_matches('\u{feff}')
+        .split(['\n', '\r'])
+        .filter(|line| !line.starts_with("seed:"));
     let mut words = lines.flat_map(|line| line.split('#').take(1).flat_map(str::split_whitespace));
     words.all(|word| {
         let is_key = ["cluster:", "workload:", "faults:", "operations:", "expect:"].contains(&word);
@@ -146,7 +149,8 @@ fn check(scenario: &Scenario) -> Result<(), String> {
     limits::check(scenario)?;
     check_names(scenario)?;
     check_demands(scenario)?;
-    let (variants, most) = (scenario.variants.len(), VARIANTS_MAX);
+    let variants = scenario.variants.len();
+    let most = VARIANTS_MAX;
     if variants > most {
         return Err(format!(
             "variants: there are {variants}, at most {most} may be"

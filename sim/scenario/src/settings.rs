@@ -60,8 +60,7 @@ fn merge(value: &mut Value, settings: &Settings) -> Result<(), BadSetting> {
             )));
         };
         let Some(field) = fields.get_mut(name) else {
-            let hint = nearest(name, fields.keys().map(String::as_str));
-            let hint = hint.map_or_else(
+            let hint = nearest(name, fields.keys().map(String::as_str)).map_or_else(
                 || {
                     let known: Vec<&str> = fields.keys().map(String::as_str).collect();
                     format!("there are {}", known.join(", "))

@@ -120,10 +120,8 @@ impl Target {
     /// their number has no limit.
     #[must_use]
     pub fn count_max(&self, cluster: &Cluster) -> u32 {
-        let (masters, agents) = (
-            cluster.masters + cluster.spare_masters,
-            cluster.agents.count(),
-        );
+        let masters = cluster.masters + cluster.spare_masters;
+        let agents = cluster.agents.count();
         match self {
             Target::Leader | Target::LeaderOf(_) | Target::RandomFollower | Target::Named(_) => 1,
             Target::Followers | Target::All(Role::Master) => masters,

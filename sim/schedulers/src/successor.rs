@@ -110,7 +110,8 @@ pub(crate) fn compare_jobs(live: &Jobs, next: &Jobs) -> Result<(), String> {
 fn same<L, T: PartialEq + Debug>(both: [&L; 2], read: impl Fn(&L) -> Vec<T>) -> Result<(), String> {
     let [live, next] = both.map(read);
     for index in 0..live.len().max(next.len()) {
-        let (live, next) = (live.get(index), next.get(index));
+        let live = live.get(index);
+        let next = next.get(index);
         if live != next {
             return Err(format!(
                 "the leader has {live:?}, and its successor {next:?}"

@@ -74,7 +74,8 @@ mod tests {
 
     #[test]
     fn a_revocation_that_the_leader_lacks_is_found_once_it_is_answered() {
-        let (mut checker, access) = (AccessChecker::default(), Access::default());
+        let mut checker = AccessChecker::default();
+        let access = Access::default();
         let revoke = Change::Revoke {
             id: HostId(1),
             at: Wall(0),

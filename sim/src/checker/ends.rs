@@ -51,7 +51,8 @@ impl EndsChecker {
             self.checked = None;
         }
         Broken::unless(is_stored, NAME, || {
-            let (task, state) = (&status.task_id, status.state);
+            let task = &status.task_id;
+            let state = status.state;
             let standing = word_for(standing);
             format!("{task} is called {state} since {agent_id} left, which is {standing}")
         })

@@ -122,7 +122,8 @@ impl LogChecker {
             return Ok(());
         }
         let replica = &mut self.replicas[index];
-        let (promised, learned) = (node.promised(), node.learned_through());
+        let promised = node.promised();
+        let learned = node.learned_through();
         let incarnation = Some(node.incarnation());
         if replica.seen_incarnation != incarnation {
             // The votes and promises of the previous incarnation do not count any more.
@@ -216,7 +217,8 @@ impl LogChecker {
             }
             Write::Learned { through, .. } => durable.learned = durable.learned.max(*through),
             Write::Checkpoint(checkpoint) => {
-                let (promised, before) = (checkpoint.promised, durable.promised);
+                let promised = checkpoint.promised;
+                let before = durable.promised;
                 Broken::unless(promised >= before, "log.promise-never-goes-back", || {
                     format!("a checkpoint says {promised} where {before} was promised")
                 })?;
@@ -259,7 +261,8 @@ impl LogChecker {
         let durable = &self.replicas[index].durable;
         match message {
             Message::Promise(promise) => {
-                let (said, kept) = (promise.ballot, durable.promised);
+                let said = promise.ballot;
+                let kept = durable.promised;
                 Broken::unless(kept >= said, "log.vouched-is-durable", || {
                     format!("says it promised {said}, its disk says {kept}")
                 })?;
@@ -397,12 +400,16 @@ impl Durable {
     /// at the promised ballot may still wait for the disk.
     fn remembers(&self, promise: &Promise) -> Result<(), Broken> {
         for entry in &promise.entries {
-            let kept = self.accepted.find(entry.position);
-            let kept = kept.map(|(ballot, _)| *ballot);
+            let kept = self
+                .accepted
+                .find(entry.position)
+                .map(|(ballot, _)| *ballot);
             let forgotten = entry.position > promise.learned_through
                 && kept.is_some_and(|kept| entry.ballot < kept && kept < promise.ballot);
             Broken::unless(!forgotten, "log.accepted-never-goes-back", || {
-                let (position, said, kept) = (entry.position, entry.ballot, or_none(kept));
+                let position = entry.position;
+                let said = entry.ballot;
+                let kept = or_none(kept);
                 format!("says it accepted {position} at {said}, its disk says {kept}")
             })?;
         }

@@ -31,7 +31,9 @@ impl MembershipChecker {
             _ => true,
         };
         Broken::unless(is_registered, "tasks.told-is-registered", || {
-            let (task, state, standing) = (&status.task_id, status.state, word_for(standing));
+            let task = &status.task_id;
+            let state = status.state;
+            let standing = word_for(standing);
             format!("{task} is called {state}, but {agent} is {standing} in the registry")
         })
     }

@@ -51,7 +51,9 @@ impl OfferState {
     /// resources.
     fn judge(&mut self, now: Time, has_quotas: bool, offer: &Arc<Offer>) -> Result<(), Broken> {
         self.open.insert(offer.id.clone(), Arc::clone(offer));
-        let (framework, role, agent) = (&offer.framework_id, &offer.role, &offer.agent_id);
+        let framework = &offer.framework_id;
+        let role = &offer.role;
+        let agent = &offer.agent_id;
         let suppressed = self.suppressed.get(framework);
         let is_wanted = !suppressed.is_some_and(|roles| roles.contains(role));
         Broken::unless(is_wanted, "offers.not-while-suppressed", || {
@@ -216,7 +218,8 @@ impl OfferChecker {
         });
         let result = Broken::unless(void.is_none(), "offers.void-are-rescinded", || {
             let (id, offer) = void.expect("it is not none");
-            let (framework, agent) = (&offer.framework_id, &offer.agent_id);
+            let framework = &offer.framework_id;
+            let agent = &offer.agent_id;
             format!("{id} of {agent} is void, and {framework} was not told")
         });
         books.open = standing;

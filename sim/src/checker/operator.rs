@@ -184,7 +184,8 @@ impl OperatorChecker {
         let name = "operators.set-aside-is-not-offered";
         let aside = self.aside.get(&offer.agent_id);
         Broken::unless(aside.is_none(), name, || {
-            let (agent, aside) = (&offer.agent_id, aside.expect("it is not none"));
+            let agent = &offer.agent_id;
+            let aside = aside.expect("it is not none");
             format!("{agent} is offered, though an operator was told that it is {aside:?}")
         })?;
         let machine = MachineId {

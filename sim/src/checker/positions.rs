@@ -64,7 +64,8 @@ mod tests {
         assert_eq!(window.find(Position(2)), None);
         let far = Position(KEPT_MAX as u64 + 2);
         assert!(window.set(far, 'z'));
-        let (front, kept) = (window.find(Position(1)), window.find(Position(3)));
+        let front = window.find(Position(1));
+        let kept = window.find(Position(3));
         assert_eq!((front, kept), (None, Some(&'c')));
         assert!(!window.set(Position(1), 'b'));
     }

@@ -287,7 +287,8 @@ impl TaskChecker {
         task.processes += 1;
         task.host = Some(host);
         self.running += 1;
-        let (processes, told) = (task.processes, task.told);
+        let processes = task.processes;
+        let told = task.told;
         Broken::unless(processes == 1, "tasks.never-two-live-runs", || {
             format!("{processes} processes of {framework}/{id} run at once")
         })?;
@@ -432,7 +433,8 @@ mod tests {
 
     #[test]
     fn a_task_that_a_master_has_ended_may_be_unknown_only_after_a_restart() {
-        let (framework, id) = (FrameworkId::new("etl").unwrap(), TaskId::new("1").unwrap());
+        let framework = FrameworkId::new("etl").unwrap();
+        let id = TaskId::new("1").unwrap();
         let follows_gone = |restarts, state| {
             let mut tasks = TaskChecker::default();
             tasks.on_told(&framework, &id, TaskState::Gone).unwrap();
@@ -449,7 +451,8 @@ mod tests {
 
     #[test]
     fn only_a_task_that_never_started_may_be_gone_after_another_end() {
-        let (framework, id) = (FrameworkId::new("etl").unwrap(), TaskId::new("1").unwrap());
+        let framework = FrameworkId::new("etl").unwrap();
+        let id = TaskId::new("1").unwrap();
         let is_gone_allowed = |restarts, host| {
             let mut tasks = TaskChecker::default();
             tasks.on_told(&framework, &id, TaskState::Dropped).unwrap();

@@ -122,7 +122,8 @@ fn xml(cases: &[Case]) -> String {
         let _ = match &case.status {
             Status::Passed => Ok(()),
             Status::Failed { message, details } => {
-                let (message, details) = (escape(message), escape(details));
+                let message = escape(message);
+                let details = escape(details);
                 writeln!(
                     xml,
                     r#"      <failure message="{message}">{details}</failure>"#

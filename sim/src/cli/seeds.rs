@@ -120,7 +120,8 @@ fn run_plan(
 /// Lists the failed scenarios of a directory, whose output may be far above.
 fn print_totals(cases: &[Case]) {
     say!("");
-    let (mut passed, mut failed) = (0, 0);
+    let mut passed = 0;
+    let mut failed = 0;
     for case in cases {
         match &case.status {
             Status::Passed => passed += 1,
@@ -221,7 +222,9 @@ fn run_many(
     thread::scope(|scope| {
         for _ in 0..jobs {
             let sender = sender.clone();
-            let (next, stop, busy) = (&next, &stop, &busy);
+            let next = &next;
+            let stop = &stop;
+            let busy = &busy;
             scope.spawn(move || {
                 while !stop.load(Ordering::Relaxed) && !interrupted.load(Ordering::Relaxed) {
                     let seed = next.fetch_add(1, Ordering::Relaxed);

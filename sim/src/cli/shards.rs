@@ -43,7 +43,8 @@ impl FromStr for Shard {
 
     fn from_str(text: &str) -> Result<Shard, String> {
         let shard = text.split_once('/').and_then(|(number, count)| {
-            let (number, count) = (number.trim().parse().ok()?, count.trim().parse().ok()?);
+            let number = number.trim().parse().ok()?;
+            let count = count.trim().parse().ok()?;
             Some(Shard { number, count })
         });
         shard.filter(Shard::is_valid).ok_or_else(|| {
@@ -212,7 +213,8 @@ fn add(part: Part, all: &mut Parts) -> Result<(), String> {
 /// Prints the sum of one scenario's parts. It passes only if all seeds ran.
 fn add_up(parts: &BTreeMap<u32, Part>, verbose: bool) -> Verdict {
     let first = parts.values().next().expect("each scenario has a part");
-    let (mut sum, mut busy) = (Summary::default(), Duration::ZERO);
+    let mut sum = Summary::default();
+    let mut busy = Duration::ZERO;
     for part in parts.values() {
         sum.merge(&part.summary);
         busy = busy.saturating_add(Duration::from_millis(part.busy_ms));
@@ -227,8 +229,10 @@ fn add_up(parts: &BTreeMap<u32, Part>, verbose: bool) -> Verdict {
         seeds.is_ok_and(|seeds| size(&seeds) == part.summary.runs)
     };
     let numbers = 1..=first.shard.count;
-    let missing = numbers.filter(|number| !parts.get(number).is_some_and(is_whole));
-    let mut missing: Vec<String> = missing.map(|number| number.to_string()).collect();
+    let mut missing: Vec<String> = numbers
+        .filter(|number| !parts.get(number).is_some_and(is_whole))
+        .map(|number| number.to_string())
+        .collect();
     if missing.is_empty() {
         return sum.worst();
     }

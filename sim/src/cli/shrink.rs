@@ -30,7 +30,8 @@ pub(super) fn shrink(
     let seed = arguments.seed.or(plan.scenario.seed).unwrap_or(SEED);
     let interrupted = Arc::new(AtomicBool::new(false));
     watch_interrupts(Arc::clone(&interrupted));
-    let (most, mut said_at) = (arguments.runs, Instant::now());
+    let most = arguments.runs;
+    let mut said_at = Instant::now();
     let bar = progress::bar(file, most, "runs");
     let shrunk = crate::explain::shrink((file, &text), seed, schedulers, most, &mut |now| {
         bar.set_position(now.runs);

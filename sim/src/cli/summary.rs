@@ -136,7 +136,8 @@ impl Summary {
             say!("  converged after {median:.2} s (median), {most:.2} s (slowest)");
         }
         let rows = if all { usize::MAX } else { ROWS_SHOWN };
-        let (faults, events) = (ranked(&self.kinds), ranked(&self.counts));
+        let faults = ranked(&self.kinds);
+        let events = ranked(&self.counts);
         say!("");
         say!("  {:<30} {}", "faults", "events");
         for row in 0..faults.len().max(events.len()).min(rows) {

@@ -44,7 +44,8 @@ fn read<W: Record>(bytes: &[u8]) -> Read<W> {
     let mut padded = bytes.to_vec();
     padded.resize((bytes.len() / SECTOR_BYTES + 2) * SECTOR_BYTES, 0);
     let scan = journal::scan(&padded, FILE);
-    let (mut writes, mut gaps) = (Vec::new(), Vec::new());
+    let mut writes = Vec::new();
+    let mut gaps = Vec::new();
     for (index, run) in std::iter::once(&scan.records)
         .chain(&scan.behind.runs)
         .enumerate()

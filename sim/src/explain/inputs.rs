@@ -75,7 +75,8 @@ impl World {
         if self.observer.tallies.task_starts > 0 {
             self.observer.gauge(self.now, "running tasks", running);
         }
-        let (node, slot) = (self.node(index), index.slot());
+        let node = self.node(index);
+        let slot = index.slot();
         self.observer.timeline.tracer.with(|trace| {
             let Some(machine) = &node.machine else {
                 return trace.story.end();
@@ -96,10 +97,8 @@ impl World {
                 && self.counts.events >= *from
             {
                 let mut broken = machine.check().into_iter();
-                let (broken, since) = (
-                    broken.find(|v| v.invariant == invariant),
-                    trace.broken_in.take(),
-                );
+                let broken = broken.find(|v| v.invariant == invariant);
+                let since = trace.broken_in.take();
                 trace.broken_in =
                     broken.and_then(|v| since.or(current.map(|event| (event, self.now, v.found))));
             }

@@ -150,7 +150,8 @@ fn of_log(message: &Message) -> String {
         Message::Promise(promise) => {
             let entries = promise.entries.iter();
             let votes = list(&mut entries.map(|e| format!("#{} at {}", e.position, e.ballot)));
-            let (ballot, through) = (promise.ballot, promise.learned_through);
+            let ballot = promise.ballot;
+            let through = promise.learned_through;
             format!("ballot {ballot}, has learned {through} entries, votes: ({votes})")
         }
         Message::Accept {

@@ -37,8 +37,10 @@ pub fn outcome_and_world(plan: &Plan, seed: u64) -> Result<(Outcome, World), Str
 /// Repeats the run that had this outcome, and follows which event led to which.
 #[must_use]
 pub fn story(plan: &Plan, outcome: &Outcome) -> Story {
-    let first = outcome.violations.first();
-    let first = first.filter(|_| outcome.verdict != Verdict::Crash);
+    let first = outcome
+        .violations
+        .first()
+        .filter(|_| outcome.verdict != Verdict::Crash);
     let checked = CHECKS_MAX / (u64::from(plan.scenario.cluster.agents.count()) + 10);
     let from = outcome.events.saturating_sub(checked);
     let of_node = first.filter(|v| CLUSTER_INVARIANTS.iter().all(|(id, _)| *id != v.invariant));
@@ -96,7 +98,8 @@ pub(crate) fn tell(outcome: &Outcome, tracer: &Tracer) -> Story {
 
 fn failure(outcome: &Outcome, trace: &Trace) -> Option<Failure> {
     let first = outcome.violations.first()?;
-    let (name, mut found) = (&first.invariant, first.found.clone());
+    let name = &first.invariant;
+    let mut found = first.found.clone();
     let of_cluster = CLUSTER_INVARIANTS.iter().find(|(id, _)| id == name);
     let promise = of_cluster.map(|(_, promise)| *promise);
     let mut expected = match promise.or_else(|| promise_of_node(name)) {
@@ -118,11 +121,12 @@ fn failure(outcome: &Outcome, trace: &Trace) -> Option<Failure> {
         .map(|demand| format!("serving {demand}"));
     let marked = trace
         .story
-        .marked(first.at.0, gauge.as_ref().unwrap_or(&found));
-    let marked = marked.filter(|_| has_event);
+        .marked(first.at.0, gauge.as_ref().unwrap_or(&found))
+        .filter(|_| has_event);
     // The name of a job cannot be told from other words, as that of an app can.
     let of_job = name.strip_prefix("on_time: ");
-    let (mut at, mut event) = (first.at, marked);
+    let mut at = first.at;
+    let mut event = marked;
     // Later events may have added to the damage. The first numbers fit the end of the chain.
     if let Some((serial, since, then)) = &trace.broken_in {
         (at, event) = (*since, trace.story.index(Some(*serial)).or(marked));

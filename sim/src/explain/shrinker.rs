@@ -47,14 +47,17 @@ impl Runner for Candidates<'_> {
     fn run(&mut self, seed: u64) -> Option<Cause> {
         let outcome = super::outcome(self.plan.as_ref()?, seed);
         let first = outcome.violations.first()?;
-        let (name, found) = (&first.invariant, &first.found);
+        let name = &first.invariant;
+        let found = &first.found;
         let is_bug = outcome.verdict == Verdict::Crash || known_invariants().contains(&&**name);
         let obstacles = outcome.why.iter().map(|why| why.code);
         let obstacles = Vec::from_iter(obstacles).join(" ");
         // A count may be exceeded by events of different kinds.
         let judged = outcome.judged.iter().find(|j| j.expectation == *name);
-        let event = judged.and_then(|judged| judged.events.last()?.text.split_once(": "));
-        let event = event.unwrap_or_default().1;
+        let event = judged
+            .and_then(|judged| judged.events.last()?.text.split_once(": "))
+            .unwrap_or_default()
+            .1;
         let words = without_numbers(&format!("{name}: {found} {event}"));
         // Simulated users have few messages for many causes. To fail "after 0 scheduled times" is
         // not the same as to fail after some.

@@ -53,7 +53,9 @@ impl Simulated for Execute {
 
 impl Simulated for Service {
     fn missing(&self) -> Option<String> {
-        let (running, wanted, unwanted) = (self.running(), self.wanted(), self.unwanted());
+        let running = self.running();
+        let wanted = self.wanted();
+        let unwanted = self.unwanted();
         (!self.is_settled())
             .then(|| format!("{running} of {wanted} instances run, {unwanted} tasks are to end"))
     }

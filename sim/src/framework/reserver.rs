@@ -166,11 +166,12 @@ impl Reserver {
         out.push(Action::Persist(wire::encode(&record)));
         self.apply(record);
         let numbered = (first..).zip(chosen);
-        let operations = numbered.map(|(number, operation)| OfferOperation::Resources {
-            id: Some(operation_id(number)),
-            operation,
-        });
-        let operations = operations.collect();
+        let operations = numbered
+            .map(|(number, operation)| OfferOperation::Resources {
+                id: Some(operation_id(number)),
+                operation,
+            })
+            .collect();
         self.ask_at = Some(now.mono + self.config.reconcile_after);
         out.push(Action::Call(Call::Accept {
             offer_ids: [offer.id.clone()].into(),
@@ -220,8 +221,10 @@ impl Reserver {
         let mut reserved = Vec::new();
         for (name, milli) in wanted {
             let kind = ResourceKind::plain(name);
-            let there = plain.iter().find(|item| item.kind == kind);
-            let there = there.and_then(|item| item.value.scalar());
+            let there = plain
+                .iter()
+                .find(|item| item.kind == kind)
+                .and_then(|item| item.value.scalar());
             if there.is_none_or(|there| there.milli() < milli) {
                 return Vec::new();
             }
@@ -332,15 +335,15 @@ impl Reserver {
             return;
         }
         let pending = self.pending.iter();
-        let operations = pending.map(|(id, agent)| (id.clone(), Some(agent.clone())));
-        let operations = operations.collect();
+        let operations = pending
+            .map(|(id, agent)| (id.clone(), Some(agent.clone())))
+            .collect();
         out.push(Action::Call(Call::ReconcileOperations { operations }));
     }
 }
 
 fn scalar(kind: ResourceKind, milli: i64) -> Resource {
-    let amount = Scalar::from_milli(milli);
-    let amount = amount.expect("settings are checked to be amounts");
+    let amount = Scalar::from_milli(milli).expect("settings are checked to be amounts");
     Resource::new(kind, Value::Scalar(amount))
 }
 
@@ -361,7 +364,8 @@ fn destroy(volume: &Resource) -> Vec<ResourceOperation> {
 }
 
 fn grow(volume: &Resource, space: &Resource) -> Vec<ResourceOperation> {
-    let (volume, addition) = (sum([volume.clone()]), sum([space.clone()]));
+    let volume = sum([volume.clone()]);
+    let addition = sum([space.clone()]);
     [ResourceOperation::Grow { volume, addition }].into()
 }
 

@@ -92,7 +92,8 @@ impl Schedulers {
         L: Simulated,
         N: Fn(&C) -> L + Send + Sync + 'static,
     {
-        let (own_name, new) = (name.to_owned(), Arc::new(new));
+        let own_name = name.to_owned();
+        let new = Arc::new(new);
         let configure = move |settings: &Settings| {
             let config = scenario::apply(&C::default(), settings)?;
             let new = Arc::clone(&new);

@@ -108,7 +108,8 @@ impl Network {
     /// zero, the node has its normal latency again.
     pub fn clog(&mut self, node: NodeIndex, extra: Duration) {
         let slow = &mut self.slow[node.slot()];
-        let (before, after) = (slow.extra > Duration::ZERO, extra > Duration::ZERO);
+        let before = slow.extra > Duration::ZERO;
+        let after = extra > Duration::ZERO;
         slow.extra = extra;
         let tracer = &self.partitions.tracer;
         tracer.with(|trace| trace.story.set(State::Slow, node.slot(), after));

@@ -95,7 +95,8 @@ mod tests {
     fn a_bridge_talks_to_both_sides_that_do_not_hear_each_other() {
         let mut net = Partitions::default();
         (0..5).for_each(|_| net.add_node());
-        let (left, right) = (nodes(&[0, 1]), nodes(&[3, 4]));
+        let left = nodes(&[0, 1]);
+        let right = nodes(&[3, 4]);
         let cuts = [net.cut(&left, &right), net.cut(&right, &left)];
         assert!(net.blocks(NodeIndex(0), NodeIndex(4)) && net.blocks(NodeIndex(3), NodeIndex(1)));
         assert!(!net.blocks(NodeIndex(0), NodeIndex(2)) && !net.blocks(NodeIndex(2), NodeIndex(4)));

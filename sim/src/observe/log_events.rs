@@ -123,11 +123,11 @@ impl Observer {
             (None, Some(ballot)) => {
                 self.acting.push((node, ballot));
                 if self.one_acting_leader && self.acting.len() > 1 {
-                    let all = self
+                    let all: Vec<String> = self
                         .acting
                         .iter()
-                        .map(|(node, ballot)| format!("{} with {ballot}", self.name(*node)));
-                    let all: Vec<String> = all.collect();
+                        .map(|(node, ballot)| format!("{} with {ballot}", self.name(*node)))
+                        .collect();
                     let found = format!("{} act as leaders at once", all.join(" and "));
                     self.violate(at, node, "masters.one-acting-leader", found);
                 }

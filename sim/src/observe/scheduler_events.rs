@@ -73,7 +73,8 @@ impl Observer {
         framework: &FrameworkId,
         status: &TaskStatus,
     ) {
-        let (task, state) = (&status.task_id, status.state);
+        let task = &status.task_id;
+        let state = status.state;
         let result = self.tasks.on_told(framework, task, state);
         self.judge(at, node, result);
         let result = self.exits.on_told(framework, task, state);
@@ -93,7 +94,8 @@ impl Observer {
         // Users who test their own scheduler need to see why it acts.
         let rare = rare || state.is_over() && self.own_promises.contains_key(&node);
         if self.timeline.enabled() && !self.timeline.chatty() {
-            let (who, shown) = (&self.names[node.slot()].0, rare.then_some(state));
+            let who = &self.names[node.slot()].0;
+            let shown = rare.then_some(state);
             let is_answer = status.reason == Some(Reason::Reconciliation);
             if self.timeline.is_repeated(who, task, shown) && is_answer {
                 return self.timeline.fold(at, who, task);
@@ -168,7 +170,8 @@ impl Observer {
         let few = self.tasks.running_told() < FEW_TASKS;
         if self.timeline.enabled() {
             for task in tasks {
-                let (id, agent) = (&task.task_id, &task.agent_id);
+                let id = &task.task_id;
+                let agent = &task.agent_id;
                 self.report(
                     at,
                     node,

@@ -110,12 +110,14 @@ impl Timeline {
             return;
         }
         let (place, count) = self.folded.entry(who.to_owned()).or_insert_with(|| {
-            let (who, text) = (who.to_owned(), String::new());
+            let who = who.to_owned();
+            let text = String::new();
             self.lines.push(Line { at, who, text });
             (self.lines.len() - 1, 0)
         });
         *count += 1;
-        let (answers, until) = (counted(count, "answer"), at.as_secs_f64());
+        let answers = counted(count, "answer");
+        let until = at.as_secs_f64();
         self.lines[*place].text =
             format!("reconciliation repeats known states: {answers} until {until:.3}s");
     }

@@ -247,7 +247,8 @@ impl<'a, L: Replicated> Context<'a, L> {
     }
 
     fn submit(&mut self, term: Option<u64>, request: L::Request) -> u64 {
-        let (id, request) = (self.next_request, Box::new(request));
+        let id = self.next_request;
+        let request = Box::new(request);
         self.next_request += 1;
         self.actions.push(Action::Request { id, term, request });
         id

@@ -157,8 +157,12 @@ impl Group {
 
     /// Removes and returns the open requests of a dead instance.
     pub(crate) fn close_requests_of(&mut self, node: NodeIndex) -> Vec<u64> {
-        let lost = self.open.iter().filter(|(_, (at, _))| *at == node);
-        let lost: Vec<u64> = lost.map(|(id, _)| *id).collect();
+        let lost: Vec<u64> = self
+            .open
+            .iter()
+            .filter(|(_, (at, _))| *at == node)
+            .map(|(id, _)| *id)
+            .collect();
         self.open.retain(|_, (at, _)| *at != node);
         lost
     }

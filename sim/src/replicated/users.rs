@@ -133,7 +133,8 @@ pub(crate) trait AnyUsers: fmt::Debug {
 
 impl<U: Users> AnyUsers for U {
     fn start(&self, spec: &InstanceSpec, rng: &Rng, now: Now) -> Box<dyn Instance> {
-        let (config, masters) = (spec.config.clone(), spec.masters.clone());
+        let config = spec.config.clone();
+        let masters = spec.masters.clone();
         let mut info = spec.info.clone();
         self.describe(&mut info);
         let node = ReplicatedNode::<U::Logic>::new(config, self.config(), info, rng, masters, now);

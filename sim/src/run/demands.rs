@@ -60,7 +60,8 @@ impl Run<'_> {
             return;
         };
         let [now, fault] = [self.world.now, fault].map(|at| at.since(SimTime::ZERO));
-        let (after, fault) = (show_duration(now - fault), show_duration(fault));
+        let after = show_duration(now - fault);
+        let fault = show_duration(fault);
         let found = format!("{after} after the fault at {fault}: {missing}");
         self.bounds.broken.entry(place).or_insert((now, found));
     }
@@ -95,22 +96,28 @@ impl Run<'_> {
     pub(super) fn demands(&self) -> Vec<Judged> {
         let groups = self.world.groups.iter().enumerate();
         let of_users = groups.flat_map(|(i, group)| group.users().findings(&self.world, i));
-        let bounds = self.plan.scenario.expect.after_each_fault.iter();
-        let bounds = bounds.enumerate().map(|(place, (name, within))| {
-            let end = self.world.now.since(SimTime::ZERO);
-            let (broken_at, found) = match self.bounds.broken.get(&place) {
-                Some((at, found)) => (Some(*at), found.clone()),
-                None => match self.bounds.held.get(&place) {
-                    Some(times) => (None, self.bounds.describe_held(*times)),
-                    None => (Some(end), "no fault happened so long before the end".into()),
-                },
-            };
-            Finding {
-                demand: format!("after_each_fault: {name} {}", show_duration(within.0)),
-                found,
-                broken_at,
-            }
-        });
+        let bounds = self
+            .plan
+            .scenario
+            .expect
+            .after_each_fault
+            .iter()
+            .enumerate()
+            .map(|(place, (name, within))| {
+                let end = self.world.now.since(SimTime::ZERO);
+                let (broken_at, found) = match self.bounds.broken.get(&place) {
+                    Some((at, found)) => (Some(*at), found.clone()),
+                    None => match self.bounds.held.get(&place) {
+                        Some(times) => (None, self.bounds.describe_held(*times)),
+                        None => (Some(end), "no fault happened so long before the end".into()),
+                    },
+                };
+                Finding {
+                    demand: format!("after_each_fault: {name} {}", show_duration(within.0)),
+                    found,
+                    broken_at,
+                }
+            });
         let judged = |finding: Finding| Judged {
             expectation: finding.demand,
             held: finding.broken_at.is_none(),

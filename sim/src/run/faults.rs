@@ -138,7 +138,8 @@ impl Run<'_> {
     }
 
     fn clone_disk(&mut self, step: &CloneStep, lasts: Option<Duration>) -> bool {
-        let (mut originals, mut copies) = (self.resolve(&step.of), self.resolve(&step.to));
+        let mut originals = self.resolve(&step.of);
+        let mut copies = self.resolve(&step.to);
         let is_agent = |node: &NodeIndex| self.world.node(*node).role == Role::Agent;
         originals.retain(is_agent);
         let Some(&original) = originals.first() else {
@@ -148,7 +149,8 @@ impl Run<'_> {
         if copies.is_empty() {
             return false;
         }
-        let (of, to) = (self.names(&[original]), self.names(&copies));
+        let of = self.names(&[original]);
+        let to = self.names(&copies);
         self.announce(&format!("the disk of {of} is copied to: {to}"));
         for copy in &copies {
             self.world.crash(*copy, Death::PowerCut);

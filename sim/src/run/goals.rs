@@ -137,8 +137,11 @@ impl Run<'_> {
                 SimNode::Master(master) => master.log(),
                 _ => continue,
             };
-            let known = replica.membership().masters().iter();
-            let mut known = known.filter_map(|master| self.world.master(master.id));
+            let mut known = replica
+                .membership()
+                .masters()
+                .iter()
+                .filter_map(|master| self.world.master(master.id));
             if !known.any(|master| members.contains(&master)) {
                 // This master was removed, but all masters from which it could learn this have left
                 // as well.
@@ -316,7 +319,8 @@ impl Run<'_> {
     fn no_leak(&self) -> Result<(), String> {
         for node in self.world.indices() {
             let node = self.world.node(node);
-            let (role, open) = (node.role, node.outbound.len());
+            let role = node.role;
+            let open = node.outbound.len();
             if matches!(role, Role::Agent | Role::Framework | Role::Executor) && open > 1 {
                 return Err(format!("{} holds {open} connections open", node.name));
             }

@@ -128,8 +128,9 @@ impl InitialState {
             machines,
             marks,
         } = self.operator.clone();
-        let down = machines.into_iter();
-        let down = down.filter(|(_, machine)| machine.mode == MachineMode::Down);
+        let down = machines
+            .into_iter()
+            .filter(|(_, machine)| machine.mode == MachineMode::Down);
         let mut operations = vec![
             Operation::UpdateQuota {
                 quotas: quotas.into_iter().collect(),

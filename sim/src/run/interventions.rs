@@ -42,7 +42,8 @@ impl Run<'_> {
             }
             Intervention::CloneHost { of, to } => {
                 self.announce(&format!("the disk of {of} is copied to: {to}"));
-                let (original, copy) = (self.host_named(&of), self.host_named(&to));
+                let original = self.host_named(&of);
+                let copy = self.host_named(&to);
                 self.world.crash(copy, Death::PowerCut);
                 self.world.clone_agent(original, copy, true);
                 self.world.nodes[copy.slot()].left = false;

@@ -80,8 +80,8 @@ impl Run<'_> {
                 Some(ring(&nodes))
             }
             Shape::Groups(targets) => {
-                let groups = targets.iter().map(|target| self.resolve(target));
-                let groups: Vec<Vec<NodeIndex>> = groups.collect();
+                let groups: Vec<Vec<NodeIndex>> =
+                    targets.iter().map(|target| self.resolve(target)).collect();
                 let pairs = groups.iter().enumerate().flat_map(|(i, a)| {
                     let later = groups[i + 1..].iter();
                     later.flat_map(move |b| directed(a, b, Direction::Both))

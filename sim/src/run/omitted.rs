@@ -12,7 +12,8 @@ impl Run<'_> {
     pub(super) fn omitted(&self) -> Vec<Judged> {
         let needed = self.steps.iter().filter(|state| !state.step.optional);
         let omitted = needed.filter_map(|state| {
-            let (list, entry) = (state.list, state.entry);
+            let list = state.list;
+            let entry = state.entry;
             let action = state.step.action.name();
             Some(Judged {
                 expectation: format!("{list}, entry {entry} ({action}) happens"),
@@ -34,7 +35,8 @@ impl Run<'_> {
                 "{left} processes were not restarted before the healing"
             ));
         }
-        let (step, done) = (state.step, state.done);
+        let step = state.step;
+        let done = state.done;
         let wanted = step.repeat.and_then(|repeat| repeat.times).unwrap_or(1);
         if done >= wanted {
             return None;

@@ -143,7 +143,8 @@ impl Run<'_> {
     pub(super) fn on_operator_step(&mut self, step: &OperatorStep, since: Option<SimTime>) -> bool {
         match step {
             OperatorStep::Quota(quota) => {
-                let (guarantee, limit) = (amounts(&quota.guarantee), amounts(&quota.limit));
+                let guarantee = amounts(&quota.guarantee);
+                let limit = amounts(&quota.limit);
                 self.set_quota(&quota.role, guarantee, limit);
                 true
             }
@@ -211,8 +212,12 @@ impl Run<'_> {
     ) -> Option<Vec<(NodeIndex, AgentId)>> {
         let nodes = self.resolve(target);
         let ids = self.registered(&nodes);
-        let missing = nodes.iter().zip(&ids).filter(|(_, id)| id.is_none());
-        let missing: Vec<NodeIndex> = missing.map(|(node, _)| *node).collect();
+        let missing: Vec<NodeIndex> = nodes
+            .iter()
+            .zip(&ids)
+            .filter(|(_, id)| id.is_none())
+            .map(|(node, _)| *node)
+            .collect();
         let may_register = since.is_none_or(|since| self.world.now < since + REGISTRATION_TAKES)
             && missing.iter().any(|node| self.world.node(*node).is_up());
         if missing.len() == nodes.len() || may_register {
@@ -258,8 +263,10 @@ impl Run<'_> {
         let Some(registry) = self.leader().and_then(|leader| self.world.registry(leader)) else {
             return vec![None; nodes.len()];
         };
-        let unreachable = registry.unreachable().iter();
-        let unreachable = unreachable.map(|(id, u)| (id, &u.admission));
+        let unreachable = registry
+            .unreachable()
+            .iter()
+            .map(|(id, u)| (id, &u.admission));
         let known: Vec<_> = registry.admitted().iter().chain(unreachable).collect();
         let find = |node: &NodeIndex| {
             let own = self.agent_info(*node)?;
@@ -339,8 +346,11 @@ impl Run<'_> {
             self.operators.last += 1;
             let id = RequestId(self.operators.last);
             self.announce(&format!("an operator asks: {}", wording::request(&request)));
-            let order = self.operators.orders.get_mut(&number);
-            let order = order.expect("it was just there");
+            let order = self
+                .operators
+                .orders
+                .get_mut(&number)
+                .expect("it was just there");
             (order.asked, order.of) = (Some(id), leadership);
             let delivery = Delivery::Operator { id, request };
             self.world.plan_local(now, leader, delivery);

@@ -35,8 +35,12 @@ impl Run<'_> {
 
     /// Frameworks that are registered with the leader, but belong to no scheduler.
     pub(super) fn orphans(&self) -> Vec<FrameworkId> {
-        let known = self.world.observer.frameworks.iter();
-        let known = known.filter(|(node, _)| !self.world.node(**node).left);
+        let known = self
+            .world
+            .observer
+            .frameworks
+            .iter()
+            .filter(|(node, _)| !self.world.node(**node).left);
         let scheduled: BTreeSet<&FrameworkId> = known.map(|(_, id)| id).collect();
         let machine = self
             .leader()

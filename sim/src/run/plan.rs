@@ -88,8 +88,12 @@ impl Plan {
         let mut combinations = Vec::new();
         for places in 1..1_usize << variants.len() {
             let takes_part = |(place, _): &(usize, &Variant)| places & (1 << place) != 0;
-            let active = variants.iter().enumerate().filter(takes_part);
-            let active: Vec<&Variant> = active.map(|(_, variant)| variant).collect();
+            let active: Vec<&Variant> = variants
+                .iter()
+                .enumerate()
+                .filter(takes_part)
+                .map(|(_, variant)| variant)
+                .collect();
             combinations.push(Plan::with(file, scenario.clone(), &active, schedulers)?);
         }
         let mut plan = Plan::with(file, scenario, &[], schedulers)?;
@@ -131,7 +135,8 @@ impl Plan {
         let initial = builder.initial(&mut agents)?;
         let masters = builder.masters(initial.as_deref())?;
         builder.check_attributes(&agents)?;
-        let (mut frameworks, mut replicated) = (Vec::new(), Vec::new());
+        let mut frameworks = Vec::new();
+        let mut replicated = Vec::new();
         for entry in &scenario.workload {
             match entry {
                 Workload::Replicated(entry) => replicated.push(builder.replicated(entry)?),

@@ -158,7 +158,8 @@ impl Run<'_> {
     }
 
     fn random_clog(&mut self, target: &Target, lasts: Duration) {
-        let (low, high) = (Duration::from_millis(20), Duration::from_secs(2));
+        let low = Duration::from_millis(20);
+        let high = Duration::from_secs(2);
         let delay = self.world.streams.faults.between(low, high);
         let nodes = self.resolve(target);
         let step = format!("clog: {{ nodes: @, delay: {}ms }}", delay.as_millis());
@@ -195,8 +196,10 @@ impl Run<'_> {
             let masters = self.all(Role::Master);
             self.halves(masters)
         } else {
-            let outside = self.everyone();
-            let outside = outside.into_iter().filter(|node| !nodes.contains(node));
+            let outside = self
+                .everyone()
+                .into_iter()
+                .filter(|node| !nodes.contains(node));
             (nodes.to_vec(), outside.collect())
         };
         let one_way = kind == "one_way";
@@ -219,7 +222,8 @@ impl Run<'_> {
     fn random_jump(&mut self, node: NodeIndex) {
         let by = self.world.streams.faults.below(600_000) as i64 - 300_000;
         let names = self.names(&[node]);
-        let (size, back) = (by.abs(), by < 0);
+        let size = by.abs();
+        let back = by < 0;
         let step = format!("clock_jump: {{ of: @, by: {size}ms, back: {back} }}");
         self.spell(&step, &[node], None);
         self.announce(&format!("wall clock of {names} jumps by {by} ms"));

@@ -40,8 +40,11 @@ impl Run<'_> {
     fn fall(&mut self, leader: NodeIndex, more: u64, lasts: Duration) {
         let names = self.names(&[leader]);
         self.announce(&format!("cut off while it leads: {names}"));
-        let outside = self.everyone().into_iter().filter(|node| *node != leader);
-        let outside: Vec<NodeIndex> = outside.collect();
+        let outside: Vec<NodeIndex> = self
+            .everyone()
+            .into_iter()
+            .filter(|node| *node != leader)
+            .collect();
         let groups = [(vec![leader], outside.clone()), (outside, vec![leader])];
         self.spell_cuts(&groups, None);
         let relay = Relay {
@@ -64,8 +67,10 @@ impl Run<'_> {
         if self.healing {
             return;
         }
-        let next = self.leader().filter(|leader| *leader != relay.fallen);
-        let next = next.filter(|_| relay.more > 0);
+        let next = self
+            .leader()
+            .filter(|leader| *leader != relay.fallen)
+            .filter(|_| relay.more > 0);
         let left = relay.until.since(self.world.now);
         if next.is_none() && !left.is_zero() {
             return self.go_on(relay);

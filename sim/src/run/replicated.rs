@@ -59,15 +59,17 @@ impl Run<'_> {
     /// instances have that leader's address.
     pub(super) fn instances_agree(&self) -> Result<(), String> {
         for group in &self.world.groups {
-            let leader = group.leader(&self.world);
-            let leader = leader.filter(|(_, instance)| instance.driver().is_subscribed());
+            let leader = group
+                .leader(&self.world)
+                .filter(|(_, instance)| instance.driver().is_subscribed());
             let address = leader.map(|(node, _)| self.world.node(node).name.as_str());
             for (node, instance) in group.instances(&self.world) {
                 if address.is_none() {
                     return Err(format!("{} has no subscribed leader", group.name()));
                 }
                 if instance.leader() != address {
-                    let (name, found) = (self.names(&[node]), instance.leader());
+                    let name = self.names(&[node]);
+                    let found = instance.leader();
                     return Err(format!("{name} follows {found:?}, not {address:?}"));
                 }
             }

@@ -130,19 +130,25 @@ impl Run<'_> {
     }
 
     fn random_role(&mut self) -> Option<String> {
-        let roles = self.plan.scenario.workload.iter().map(|entry| match entry {
-            Workload::Service(s) => &s.framework.role,
-            Workload::Batch(b) => &b.framework.role,
-            Workload::Execute(e) => &e.framework.role,
-            Workload::Reserver(r) => &r.framework.role,
-            Workload::Scheduler(s) => &s.framework.role,
-            Workload::Replicated(r) => &r.framework.role,
-            Workload::Apps(apps) => &apps.role,
-            Workload::Jobs(jobs) => &jobs.role,
-            Workload::Append(_) => unreachable!("a log has no frameworks"),
-            Workload::Outside(_) => unreachable!("a plan has no such entry"),
-        });
-        let roles: BTreeSet<&String> = roles.filter(|role| *role != "*").collect();
+        let roles: BTreeSet<&String> = self
+            .plan
+            .scenario
+            .workload
+            .iter()
+            .map(|entry| match entry {
+                Workload::Service(s) => &s.framework.role,
+                Workload::Batch(b) => &b.framework.role,
+                Workload::Execute(e) => &e.framework.role,
+                Workload::Reserver(r) => &r.framework.role,
+                Workload::Scheduler(s) => &s.framework.role,
+                Workload::Replicated(r) => &r.framework.role,
+                Workload::Apps(apps) => &apps.role,
+                Workload::Jobs(jobs) => &jobs.role,
+                Workload::Append(_) => unreachable!("a log has no frameworks"),
+                Workload::Outside(_) => unreachable!("a plan has no such entry"),
+            })
+            .filter(|role| *role != "*")
+            .collect();
         let place = self.world.streams.faults.below(roles.len().max(1) as u64);
         roles.into_iter().nth(place as usize).cloned()
     }

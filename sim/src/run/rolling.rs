@@ -84,7 +84,8 @@ impl Run<'_> {
                 false => (Release::Present, "is upgraded"),
             };
             let name = self.names(&[*node]);
-            let (to, down) = (format!("{release:?}").to_lowercase(), lasts.as_millis());
+            let to = format!("{release:?}").to_lowercase();
+            let down = lasts.as_millis();
             let step = format!("rolling_restart: {{ of: @, release: {to}, down: {down}ms }}");
             self.spell(&step, &[*node], None);
             self.announce(&format!("{name} {what}"));

@@ -39,7 +39,8 @@ impl Run<'_> {
             .zip(&after)
             .find(|(before, after)| before != after);
         if let Some(((name, before), (_, after))) = changed {
-            let (more, within) = (after - before, show_duration(lasts.0));
+            let more = after - before;
+            let within = show_duration(lasts.0);
             let found = format!("{name}: {more} more within {within} after everything was settled");
             let node = self.leader().unwrap_or(NodeIndex(0));
             let now = self.world.now;
@@ -61,13 +62,15 @@ impl Run<'_> {
         let other = others[place as usize];
         let names = self.names(&[leader, other]);
         self.announce(&format!("the link between these two is cut: {names}"));
-        let (leader, other) = (vec![leader], vec![other]);
+        let leader = vec![leader];
+        let other = vec![other];
         self.cut_all(&[(leader.clone(), other.clone()), (other, leader)]);
     }
 
     fn restless(&self) -> [Counted; 7] {
         let observer = &self.world.observer;
-        let (tallies, probes) = (&observer.tallies, &observer.probes);
+        let tallies = &observer.tallies;
+        let probes = &observer.probes;
         let seen = |name: &str| probes.get(name).copied().unwrap_or(0);
         [
             ("elections", tallies.elections),

@@ -116,7 +116,8 @@ impl Run<'_> {
 
     /// The agents with containers that are not running, or are cut off from the leader.
     pub(super) fn silent_agents(&self) -> Vec<NodeIndex> {
-        let (world, leader) = (&self.world, self.leader());
+        let world = &self.world;
+        let leader = self.leader();
         let masters = leader.map_or_else(|| self.members(), |leader| vec![leader]);
         let is_cut = |a, b| world.net.partitions.blocks(a, b) || world.net.partitions.blocks(b, a);
         let is_silent = |index: &NodeIndex| {

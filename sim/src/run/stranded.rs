@@ -59,7 +59,8 @@ impl Run<'_> {
     }
 
     pub(super) fn check_stranded(&mut self) {
-        let (now, before) = (self.world.now, self.stranded.due.take());
+        let now = self.world.now;
+        let before = self.stranded.due.take();
         self.stranded.is_planned = false;
         if self.world.net.partitions.count() == 0 {
             return;
@@ -101,15 +102,17 @@ impl Run<'_> {
         }
         let admitted = master.registry().admitted();
         let agents = self.all(Role::Agent).into_iter();
-        let stranded = agents.filter(|node| !linked(*node, leader) && linked(*node, other));
-        let stranded = stranded.filter(|node| {
-            let node = self.world.node(*node);
-            let Some(SimNode::Agent(agent)) = node.machine.as_ref().filter(|_| node.is_up()) else {
-                return false;
-            };
-            let is_admitted = agent.agent_id().is_some_and(|id| admitted.contains_key(id));
-            is_admitted && searches_as_usual(agent.config())
-        });
+        let stranded = agents
+            .filter(|node| !linked(*node, leader) && linked(*node, other))
+            .filter(|node| {
+                let node = self.world.node(*node);
+                let Some(SimNode::Agent(agent)) = node.machine.as_ref().filter(|_| node.is_up())
+                else {
+                    return false;
+                };
+                let is_admitted = agent.agent_id().is_some_and(|id| admitted.contains_key(id));
+                is_admitted && searches_as_usual(agent.config())
+            });
         stranded.count() * 2 > admitted.len()
     }
 

@@ -62,8 +62,12 @@ impl Run<'_> {
         let Some(leader) = self.leader() else {
             return Vec::new();
         };
-        let masters = self.world.masters().iter().copied();
-        let masters = masters.filter(|node| !self.world.node(*node).left);
+        let masters = self
+            .world
+            .masters()
+            .iter()
+            .copied()
+            .filter(|node| !self.world.node(*node).left);
         masters.filter(|node| *node != leader).collect()
     }
 

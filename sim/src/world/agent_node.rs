@@ -41,7 +41,8 @@ impl World {
         let (Disk::Agent(storage), Spec::Agent(spec)) = (&original.disk, &original.spec) else {
             panic!("only agents are cloned");
         };
-        let (storage, mut info) = (storage.cloned(), spec.info.clone());
+        let storage = storage.cloned();
+        let mut info = spec.info.clone();
         // The boot ids of the two hosts must differ, also after further boots.
         let boot = original.host.boot + 1_000 * (to.0 + 1);
         let copy = &mut self.nodes[to.slot()];

@@ -160,7 +160,8 @@ impl World {
         if let Some((_, program)) = self.program_of(index, &task_id) {
             exit = (program.exit).map(|(at, status)| (SimTime::ZERO + at, status));
             if program.watch != Watch::default() {
-                let (task_id, watch) = (task_id.clone(), Box::new(program.watch.clone()));
+                let task_id = task_id.clone();
+                let watch = Box::new(program.watch.clone());
                 self.plan_local(self.now, index, Delivery::Watch { task_id, watch });
             }
         }

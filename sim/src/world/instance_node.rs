@@ -92,7 +92,8 @@ impl World {
                 if self.groups[group].close_request(id) {
                     self.inform_users(group, Happening::Answer(id, result));
                 } else {
-                    let (name, found) = ("replicated.answered-once", format!("request {id}"));
+                    let name = "replicated.answered-once";
+                    let found = format!("request {id}");
                     self.observer.violate(self.now, index, name, found);
                 }
             }
@@ -144,8 +145,11 @@ impl World {
     }
 
     fn on_instance_leads(&mut self, group: usize, node: NodeIndex, term: u64) {
-        let id = self.instance(node).and_then(|i| i.driver().framework_id());
-        let id = id.expect("a leader has a framework").clone();
+        let id = self
+            .instance(node)
+            .and_then(|i| i.driver().framework_id())
+            .expect("a leader has a framework")
+            .clone();
         for other in self.groups[group].nodes() {
             self.observer.frameworks.remove(other);
         }

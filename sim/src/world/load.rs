@@ -109,7 +109,8 @@ impl World {
         task: &ResumedTask,
         healthy: Option<bool>,
     ) {
-        let (framework_id, task_id) = (&executor.framework_id, &task.info.task_id);
+        let framework_id = &executor.framework_id;
+        let task_id = &task.info.task_id;
         let update_id = UpdateId::draw(&mut self.streams.workload);
         let status = TaskStatus {
             task_id: task_id.clone(),

@@ -94,7 +94,8 @@ impl World {
         let Some(instance) = self.observer.find(&address) else {
             return;
         };
-        let (node, cuts) = (self.node(instance), &self.net.partitions);
+        let node = self.node(instance);
+        let cuts = &self.net.partitions;
         let is_cut = cuts.blocks(master, instance) || cuts.blocks(instance, master);
         let takes = match node.process {
             _ if is_cut || !node.host_up => LISTENS_WITHIN,

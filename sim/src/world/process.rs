@@ -137,7 +137,8 @@ impl World {
                     live_containers,
                     boot_id: node.host.boot_id(),
                 };
-                let (config, info) = (spec.config.clone(), spec.info.clone());
+                let config = spec.config.clone();
+                let info = spec.info.clone();
                 self.recorder.start(index, stream, now, || Start::Agent {
                     config: config.clone(),
                     info: info.clone(),
@@ -153,8 +154,9 @@ impl World {
                     .start(index, stream, now, || Start::Framework {
                         writes: writes.clone(),
                     });
-                let framework = spec.build(&rng, now, writes);
-                let framework = framework.expect("a scheduler reads what it wrote");
+                let framework = spec
+                    .build(&rng, now, writes)
+                    .expect("a scheduler reads what it wrote");
                 node.machine = Some(SimNode::Framework(framework));
             }
             Spec::Instance(spec) => {
@@ -181,7 +183,8 @@ impl World {
         node.host_up = death == Death::Killed;
         node.backlog.clear();
         node.tick_at = SimTime::MAX;
-        let (now, observer) = (self.now, &mut self.observer);
+        let now = self.now;
+        let observer = &mut self.observer;
         node.disk.crash(&mut self.streams.disk, |write| {
             observer.on_log_durable(now, index, write);
         });

@@ -145,7 +145,8 @@ impl World {
 
     fn push_stream(&mut self, key: ConnectionKey, side: Side, payload: Payload, extra: Duration) {
         let connection = self.net.connections.find(key).expect("resolved");
-        let (from, to) = (connection.end(side).node, connection.end(side.other()).node);
+        let from = connection.end(side).node;
+        let to = connection.end(side.other()).node;
         let local = connection.local;
         let takes = self.one_way(from, to, local) + extra;
         let connection = self.net.connections.find(key).expect("resolved");
@@ -166,7 +167,8 @@ impl World {
             self.payloads.take(payload);
             return;
         };
-        let (from, to) = (connection.end(side).node, connection.end(side.other()).node);
+        let from = connection.end(side).node;
+        let to = connection.end(side.other()).node;
         let local = connection.local;
         let queued = !connection.lane(side).held.is_empty();
         if !queued && (local || !self.walled(from, to)) {
@@ -240,7 +242,8 @@ impl World {
         let Some(connection) = self.net.connections.find(key) else {
             return;
         };
-        let (from, to) = (connection.end(side).node, connection.end(side.other()).node);
+        let from = connection.end(side).node;
+        let to = connection.end(side.other()).node;
         if self.walled(from, to) {
             self.net.connections.mark_stalled(key);
             return;

@@ -87,7 +87,8 @@ impl World {
             Action::Wake(wait, token) => self.plan_for_users(group, wait, Due::Wake(token)),
             Action::EndProcess(task_id, status) => {
                 if let Some(process) = scheduler.processes().get(&task_id) {
-                    let (executor, serial) = (process.executor, process.serial);
+                    let executor = process.executor;
+                    let serial = process.serial;
                     // The executor must learn of the start before the end.
                     let started = SimTime::ZERO + process.started + self.hosts.spawn;
                     let end = Delivery::ProcessExited {
@@ -116,11 +117,13 @@ impl World {
 
     fn submit(&mut self, group: usize, id: u64, term: Option<u64>, request: Erased) {
         let instances = self.groups[group].instances(self);
-        let leaders = instances.filter(|(_, instance)| {
-            let own = instance.term();
-            own.is_some() && (term.is_none() || own == term)
-        });
-        let mut leaders: Vec<NodeIndex> = leaders.map(|(node, _)| node).collect();
+        let mut leaders: Vec<NodeIndex> = instances
+            .filter(|(_, instance)| {
+                let own = instance.term();
+                own.is_some() && (term.is_none() || own == term)
+            })
+            .map(|(node, _)| node)
+            .collect();
         self.streams.workload.shuffle(&mut leaders);
         let to = leaders.first().copied();
         self.groups[group].add_request(id, to, request);

@@ -198,7 +198,8 @@ impl Scenario {
             Node::Leader => ", optional: true",
             _ => "",
         };
-        let (at, lasts) = (fault.at.as_millis(), fault.lasts.as_millis());
+        let at = fault.at.as_millis();
+        let lasts = fault.lasts.as_millis();
         format!("{{ at: {at}ms, {action}, for: {lasts}ms{optional} }}")
     }
 }

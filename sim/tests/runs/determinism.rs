@@ -48,6 +48,7 @@ fn a_run_repeats_itself_whoever_watches() {
 
 #[test]
 fn another_seed_is_another_run() {
-    let (one, two) = (run(1, Options::default()), run(2, Options::default()));
+    let one = run(1, Options::default());
+    let two = run(2, Options::default());
     assert_ne!(one.trace_hash, two.trace_hash);
 }

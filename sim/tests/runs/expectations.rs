@@ -122,8 +122,10 @@ liveness: { after: 30s }";
     };
     let (_, world) = Run::new(&plan, 1, options).finish();
     let lines = world.observer.timeline.lines().iter();
-    let cuts = lines.filter(|line| line.text.starts_with("partition"));
-    let cuts: Vec<&str> = cuts.map(|line| line.text.as_str()).collect();
+    let cuts: Vec<&str> = lines
+        .filter(|line| line.text.starts_with("partition"))
+        .map(|line| line.text.as_str())
+        .collect();
     assert!(cuts.len() > 3, "{cuts:?}");
     let spare = |cut: &&str| (4..=9).any(|n| cut.contains(&format!("master-{n}")));
     assert!(!cuts.iter().any(spare), "{cuts:?}");

@@ -65,7 +65,8 @@ fn every_scenario_passes_and_repeats_itself() {
         let plan = Plan::load(&file).unwrap_or_else(|bad| panic!("{bad}"));
         let own = plan.scenario.seed.unwrap_or(1);
         for seed in std::iter::once(own).chain(100..100 + SEEDS) {
-            let (first, again) = (run(&plan, seed), run(&plan, seed));
+            let first = run(&plan, seed);
+            let again = run(&plan, seed);
             assert_eq!(
                 first.trace_hash, again.trace_hash,
                 "{} seed {seed} is not deterministic",

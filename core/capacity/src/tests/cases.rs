@@ -55,7 +55,8 @@ fn a_quota_limits_the_role_and_a_guarantee_limits_the_others() {
 fn a_loss_frees_quota_but_a_move_that_starts_first_does_not() {
     let mut cluster = Cluster::new(&[4, 4]);
     cluster.deploy(&put(&[app("/web", 1, 1.0)]));
-    let (mut export, agent) = (cluster.export(), cluster.agent_of("/web"));
+    let mut export = cluster.export();
+    let agent = cluster.agent_of("/web");
     assert_eq!(
         predict_outage(&export, agent, Outage::StartFirst),
         Verdict::Fits
@@ -143,7 +144,8 @@ fn there_is_no_verdict_if_hidden_load_may_take_the_room() {
             "hostname:LIKE:host.",
         )]));
     }
-    let (mut export, agent) = (cluster.export(), cluster.agent_of("/b"));
+    let mut export = cluster.export();
+    let agent = cluster.agent_of("/b");
     assert_eq!(predict_outage(&export, agent, Outage::Loss), Verdict::Fits);
     let load = "cpus:4".parse::<Resources>().expect("valid");
     let lost = export.agents.get_mut(&agent_id(agent)).expect("exists");

@@ -75,8 +75,11 @@ fn case(seed: u64) -> Option<(Verdict, bool)> {
 
 #[test]
 fn predictions_come_true() {
-    let (mut tried, mut failed) = (0, 0);
-    let (mut wrong, mut false_alarms, mut open) = (Vec::new(), Vec::new(), Vec::new());
+    let mut tried = 0;
+    let mut failed = 0;
+    let mut wrong = Vec::new();
+    let mut false_alarms = Vec::new();
+    let mut open = Vec::new();
     for seed in 0..CASES {
         let Some((verdict, went_well)) = case(seed) else {
             continue;

@@ -166,7 +166,8 @@ fn parse<'a>(
 }
 
 pub(crate) fn not_allowed(key: &str, value: &str, reason: &str) -> String {
-    let (key, value) = (key.escape_debug(), value.escape_debug());
+    let key = key.escape_debug();
+    let value = value.escape_debug();
     // Recordings hide what is quoted after "parameter".
     format!("the Docker parameter '{key}={value}' is not allowed: {reason}")
 }

@@ -93,13 +93,17 @@ pub fn read_yaml(text: &str) -> Result<Vec<Value>, String> {
 
 impl<'a> Tree<'a> {
     fn parse(text: &'a str) -> Result<Tree<'a>, String> {
-        let (mut nodes, mut documents) = (Vec::new(), Vec::new());
-        let (mut open, mut anchors) = (Vec::<usize>::new(), BTreeMap::new());
+        let mut nodes = Vec::new();
+        let mut documents = Vec::new();
+        let mut open = Vec::<usize>::new();
+        let mut anchors = BTreeMap::new();
         // What follows the last value.
         let mut rest = "";
         for event in Parser::new_from_str(text) {
             let (event, span) = event.map_err(|why| error(*why.marker(), &cause(text, &why)))?;
-            let (index, anchor, alias) = (nodes.len(), event.anchor_id(), event.alias_id());
+            let index = nodes.len();
+            let anchor = event.anchor_id();
+            let alias = event.alias_id();
             let is_text = event.tag().map(|tag| tag.is_yaml_core_schema_tag("str"));
             if is_text == Some(false) {
                 let why = "tags are not supported: put a text that begins with ! in quotes";
@@ -206,7 +210,8 @@ impl Reader<'_, '_> {
         of: Type,
         depth: usize,
     ) -> Result<Map<String, Value>, String> {
-        let (mut own, mut merged) = (Map::new(), Vec::new());
+        let mut own = Map::new();
+        let mut merged = Vec::new();
         for &[key, index] in children.as_chunks().0 {
             let (node, at) = &self.tree.nodes[key];
             if matches!(node, Node::Plain(text) if text == "<<") {

@@ -292,13 +292,14 @@ impl Job {
     /// # Errors
     /// [`Error::Invalid`], with the first problem found.
     pub fn validate(&self) -> Result<(), Error> {
-        let problem = self.limits_problem();
-        let problem = problem.or_else(|| self.command_problem());
-        let problem = problem.or_else(|| self.launch_problem());
-        let problem = problem.or_else(|| {
-            let mut problems = self.secrets.problems(self.container.as_ref()).into_iter();
-            problems.next().map(|(_, why)| ("secret", why))
-        });
+        let problem = self
+            .limits_problem()
+            .or_else(|| self.command_problem())
+            .or_else(|| self.launch_problem())
+            .or_else(|| {
+                let mut problems = self.secrets.problems(self.container.as_ref()).into_iter();
+                problems.next().map(|(_, why)| ("secret", why))
+            });
         match problem.or_else(|| self.container_problem()) {
             None => Ok(()),
             Some((field, why)) => Err(Error::Invalid {

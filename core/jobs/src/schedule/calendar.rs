@@ -270,7 +270,8 @@ impl Calendar {
     fn search(&self, repeat: &Repeat, mut low: u64, until: i64) -> u64 {
         let is_before = |index| self.nth(repeat, index).is_some_and(|at| at < until);
         // A period has at least 1 ms, so the doubling ends after 48 rounds at most.
-        let (mut high, mut stride) = (low, 1);
+        let mut high = low;
+        let mut stride = 1;
         while is_before(high) {
             (low, high, stride) = (high + 1, high + stride, stride * 2);
         }

@@ -129,8 +129,9 @@ impl Line {
             either_day: !days.starts_with('*') && !weekdays.starts_with('*'),
         };
         line.weekdays |= line.weekdays >> 7;
-        let lengths = (1..).zip([31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31]);
-        let mut lengths = lengths.filter(|(month, _)| has(line.months, *month));
+        let mut lengths = (1..)
+            .zip([31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31])
+            .filter(|(month, _)| has(line.months, *month));
         let has_day = lengths.any(|(_, length)| line.days.trailing_zeros() <= length);
         if !has_day && !line.either_day {
             return Err(ScheduleError::CronNever(text.to_string()));
@@ -164,7 +165,8 @@ impl Line {
     /// How many due instants lie in `from..until`, and the last of them. Takes time in proportion
     /// to the number of days.
     pub(super) fn count(&self, zone: &Zone, mut from: i64, until: i64) -> (u64, Option<i64>) {
-        let (mut count, mut last) = (0, None);
+        let mut count = 0;
+        let mut last = None;
         while let Some(at) = self.first_from(zone, from).filter(|at| *at < until) {
             let offset = zone.offset(at);
             let midnight = (at + offset).div_euclid(DAY) * DAY - offset;
@@ -172,11 +174,13 @@ impl Line {
             let is_steady =
                 zone.offset(at - CHANGE_MAX) == offset && zone.offset(end + CHANGE_MAX) == offset;
             if is_steady && end <= until {
-                let (hour, minute) = ((at - midnight) / HOUR, (at - midnight) % HOUR / MINUTE);
+                let hour = (at - midnight) / HOUR;
+                let minute = (at - midnight) % HOUR / MINUTE;
                 let later_hours = (self.hours >> (hour + 1)).count_ones();
                 let this_hour = (self.minutes >> minute).count_ones();
                 count += u64::from(later_hours * self.minutes.count_ones() + this_hour);
-                let (hour, minute) = (self.hours.ilog2(), self.minutes.ilog2());
+                let hour = self.hours.ilog2();
+                let minute = self.minutes.ilog2();
                 last = Some(midnight + i64::from(hour) * HOUR + i64::from(minute) * MINUTE);
                 from = end;
             } else {
@@ -197,7 +201,8 @@ impl Line {
     }
 
     fn first_in_day(&self, from: i64) -> Option<i64> {
-        let (hour, minute) = (from / HOUR, from % HOUR / MINUTE);
+        let hour = from / HOUR;
+        let minute = from % HOUR / MINUTE;
         match first_bit(self.minutes, minute).filter(|_| has(self.hours, hour)) {
             Some(minute) => Some(hour * HOUR + minute * MINUTE),
             None => {

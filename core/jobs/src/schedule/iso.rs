@@ -100,7 +100,10 @@ impl Period {
             return None;
         }
         let mut whole = |unit| take(&mut date, unit).map_or(Some(0), number);
-        let (years, months, weeks, days) = (whole('Y')?, whole('M')?, whole('W')?, whole('D')?);
+        let years = whole('Y')?;
+        let months = whole('M')?;
+        let weeks = whole('W')?;
+        let days = whole('D')?;
         let mut millis = 0_i64;
         for (unit, length) in [('H', HOUR), ('M', MINUTE), ('S', 1000)] {
             let part = take(&mut time, unit).map_or(Some(0), |text| scaled(text, length))?;

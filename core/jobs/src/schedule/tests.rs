@@ -29,8 +29,11 @@ fn calendar(text: &str, zone: &str) -> Calendar {
 fn assert_due(text: &str, zone: &str, expected: &str) {
     let expected: Vec<Wall> = expected.split(' ').map(at).collect();
     let calendar = calendar(text, zone);
-    let found = calendar.due_times(expected[0]).take(expected.len());
-    let found: Vec<String> = found.map(format_utc).collect();
+    let found: Vec<String> = calendar
+        .due_times(expected[0])
+        .take(expected.len())
+        .map(format_utc)
+        .collect();
     let expected: Vec<String> = expected.into_iter().map(format_utc).collect();
     assert_eq!(found, expected);
 }
@@ -196,7 +199,8 @@ fn schedules() -> impl Strategy<Value = Schedule> {
     let days = ["03-07", "03-28", "04-04", "10-03", "10-31"];
     let repeat = (0..60_u32, 0..5_usize, 0..4_u32, 0..6_usize);
     let repeat = repeat.prop_map(move |(count, day, hour, period)| {
-        let (day, period) = (days[day], periods[period]);
+        let day = days[day];
+        let period = periods[period];
         format!("R{count}/2026-{day}T0{hour}:30:00+02:00/{period}")
     });
     let cron = "(15|0,45|\\*/20) (\\*|2|1-3) (\\*|1-8) (3,4|10,11) (\\*|SUN)";
@@ -216,7 +220,8 @@ proptest! {
         let posted = at("2026-01-01");
         let until = Wall(posted.0 + span / MINUTE * MINUTE);
         let calendar = Calendar::new(&schedule, posted);
-        let (mut slow, mut fast) = (calendar.begin(), calendar.begin());
+        let mut slow = calendar.begin();
+        let mut fast = calendar.begin();
         let mut times = Vec::new();
         while slow.next.is_some_and(|next| next < until) {
             times.extend(calendar.spend_one(&mut slow));

@@ -92,7 +92,8 @@ fn fixed_offset(name: &str) -> Option<i64> {
         None => time.split_at_checked(time.len() - 2)?,
     };
     let has_form = hours.len() <= 2 && minutes.len() == 2;
-    let (hours, minutes) = (number(hours)?, number(minutes)?);
+    let hours = number(hours)?;
+    let minutes = number(minutes)?;
     (has_form && hours < 24 && minutes < 60).then(|| sign * (hours * HOUR + minutes * MINUTE))
 }
 
@@ -178,7 +179,8 @@ pub(super) fn local_of(civil: DateTime) -> Option<i64> {
 
 pub(super) fn format_with_offset(at: i64, offset: i64) -> String {
     let time = civil(at.saturating_add(offset));
-    let (sign, minutes) = (if offset < 0 { '-' } else { '+' }, offset.abs() / MINUTE);
+    let sign = if offset < 0 { '-' } else { '+' };
+    let minutes = offset.abs() / MINUTE;
     let suffix = match offset {
         0 => String::from("Z"),
         _ => format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60),

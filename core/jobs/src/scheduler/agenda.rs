@@ -30,7 +30,8 @@ impl Agenda {
     }
 
     pub(super) fn deadline(&self, now: Now) -> Option<Time> {
-        let (next, wall) = (self.0.next()?.as_nanos(), ticks(now.wall).as_nanos());
+        let next = self.0.next()?.as_nanos();
+        let wall = ticks(now.wall).as_nanos();
         Some(now.mono + Duration::from_millis(next.saturating_sub(wall)).min(SLEEP_MAX))
     }
 }

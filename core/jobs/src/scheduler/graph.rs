@@ -57,7 +57,8 @@ pub(super) fn check(
 ) -> Result<(), Error> {
     let bytes = |job: &Job| wire::encoded_len(job) + 2 * job.name.as_str().len() + STATE_BYTES;
     if posts.iter().map(|post| bytes(&post.job)).sum::<usize>() > POSTED_BYTES_MAX {
-        let (what, max) = ("bytes of jobs in one request", POSTED_BYTES_MAX);
+        let what = "bytes of jobs in one request";
+        let max = POSTED_BYTES_MAX;
         return Err(Error::Limit { what, max });
     }
     let mut posted = BTreeMap::new();
@@ -67,10 +68,13 @@ pub(super) fn check(
             return Err(Error::Duplicate(post.job.name.clone()));
         }
     }
-    let created = posted.keys().filter(|name| !table.contains_key(**name));
-    let created = created.count();
+    let created = posted
+        .keys()
+        .filter(|name| !table.contains_key(**name))
+        .count();
     if created > 0 && table.len() + created > jobs_max {
-        let (what, max) = ("jobs", jobs_max);
+        let what = "jobs";
+        let max = jobs_max;
         return Err(Error::Limit { what, max });
     }
     let find = |name: &JobName| {
@@ -81,14 +85,16 @@ pub(super) fn check(
     for job in posted.values() {
         for parent in job.trigger.parents() {
             if find(parent).is_none() {
-                let (name, parent) = (job.name.clone(), parent.clone());
+                let name = job.name.clone();
+                let parent = parent.clone();
                 return Err(Error::UnknownParent { name, parent });
             }
             let is_linked = (children.0.get(parent)).is_some_and(|all| all.contains(&job.name));
             let count = added.entry(parent).or_default();
             *count += usize::from(!is_linked);
             if !is_linked && children.count(parent) + *count > CHILDREN_MAX {
-                let (what, max) = ("children of one job", CHILDREN_MAX);
+                let what = "children of one job";
+                let max = CHILDREN_MAX;
                 return Err(Error::Limit { what, max });
             }
         }

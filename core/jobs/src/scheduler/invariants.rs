@@ -153,7 +153,8 @@ fn tasks_have_runs(jobs: &Jobs) -> Result<(), String> {
         })
     })?;
     let runs = jobs.table.values().flat_map(|status| status.runs());
-    let (attempts, tasks) = (runs.filter_map(Run::current).count(), jobs.tasks.len());
+    let attempts = runs.filter_map(Run::current).count();
+    let tasks = jobs.tasks.len();
     match attempts == tasks {
         true => Ok(()),
         false => Err(format!("{tasks} tasks are listed for {attempts} attempts")),

@@ -18,7 +18,8 @@ impl Jobs {
     /// Goes through the queue in its order, across all classes.
     pub(super) fn place(&mut self, step: &mut Step) {
         let mut heads = self.queue.heads();
-        let (mut batches, mut patterns) = (0, 0);
+        let mut batches = 0;
+        let mut patterns = 0;
         while let Some((_, key)) = heads.pop_first() {
             if batches == BATCHES_PER_STEP_MAX {
                 return self.pool.wake();
@@ -35,8 +36,10 @@ impl Jobs {
             let other = heads.first_key_value().map(|(ticket, _)| ticket);
             let tickets = class.tickets.iter().take(BATCH_MAX).enumerate();
             let is_ahead = |ticket: &Ticket| other.is_none_or(|other| ticket < other);
-            let tickets = tickets.take_while(|(index, ticket)| *index == 0 || is_ahead(ticket));
-            let tickets: Vec<Ticket> = tickets.map(|(_, ticket)| ticket.clone()).collect();
+            let tickets: Vec<Ticket> = tickets
+                .take_while(|(index, ticket)| *index == 0 || is_ahead(ticket))
+                .map(|(_, ticket)| ticket.clone())
+                .collect();
 
             let placements = self.find_room(&key, tickets.len());
             for (ticket, placement) in tickets.iter().zip(&placements) {
@@ -95,11 +98,14 @@ impl Jobs {
         let status = self.table.get(&ticket.name);
         let runs = status.into_iter().flat_map(|status| status.runs());
         let attempts = runs.flat_map(|run| &run.attempts).map(|one| &one.task_id);
-        let in_use = attempts.chain(self.leftovers.of(&ticket.name));
-        let in_use: Vec<_> = in_use.cloned().collect();
+        let in_use: Vec<_> = attempts
+            .chain(self.leftovers.of(&ticket.name))
+            .cloned()
+            .collect();
         let task = self.edit(&ticket.name, step, |edit| {
             // The window may have ended, or the clock was set back, since the run was queued.
-            let (now, is_blocked) = (edit.around.now, edit.around.is_blocked);
+            let now = edit.around.now;
+            let is_blocked = edit.around.is_blocked;
             edit::ready_runs(edit.status, now, is_blocked).find(|run| run.id == ticket.run)?;
             edit.launch(ticket.run, placement, |id| in_use.contains(id))
         });

@@ -232,8 +232,11 @@ impl Jobs {
             .config
             .history_of_each(self.table.len(), self.history_bytes);
         let shared = self.table.get_mut(name)?;
-        let (job_before, before) = (Arc::clone(&shared.job), shared.state.clone());
-        let (queue, pool, now) = (&self.queue, &self.pool, self.now);
+        let job_before = Arc::clone(&shared.job);
+        let before = shared.state.clone();
+        let queue = &self.queue;
+        let pool = &self.pool;
+        let now = self.now;
         let mut edit = Edit {
             status: Arc::make_mut(shared),
             around: Surroundings {

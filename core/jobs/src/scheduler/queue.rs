@@ -84,8 +84,8 @@ impl Queue {
         let class = class.or_insert_with(|| Class::new(job, now));
         let added = tickets
             .iter()
-            .filter(|one| class.tickets.insert(Ticket::clone(one)));
-        let added = added.count();
+            .filter(|one| class.tickets.insert(Ticket::clone(one)))
+            .count();
         self.len += added;
         // The new tickets were added first, so that a class which goes on keeps its statistics.
         if let Some((old_key, mut old_tickets)) = old {

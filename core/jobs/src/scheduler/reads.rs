@@ -97,16 +97,19 @@ impl Jobs {
         let Some(status) = self.table.get(name) else {
             return Vec::new();
         };
-        let runs = status.runs().iter();
-        let runs = runs.filter_map(|run| self.why_run_waits(&status.job.name, run));
+        let runs = status
+            .runs()
+            .iter()
+            .filter_map(|run| self.why_run_waits(&status.job.name, run));
         let mut reasons: Vec<Waiting> = runs.chain(self.why_next_waits(status)).collect();
         reasons.dedup();
         reasons
     }
 
     fn why_run_waits(&self, name: &JobName, run: &Run) -> Option<Waiting> {
-        let task = run.current();
-        let task = task.map(|attempt| (attempt.task_id.clone(), attempt.hostname.clone()));
+        let task = run
+            .current()
+            .map(|attempt| (attempt.task_id.clone(), attempt.hostname.clone()));
         Some(match (run.phase, task) {
             (Phase::Queued { not_before }, _) if not_before > self.now.wall => {
                 let end = run.attempts.last().and_then(|last| last.end.as_ref());

@@ -57,8 +57,10 @@ impl Jobs {
     }
 
     fn job_of(&self, task_id: &TaskId) -> Result<&Job, Error> {
-        let task = self.tasks.get(task_id);
-        let task = task.ok_or_else(|| Error::UnknownTask(task_id.clone()))?;
+        let task = self
+            .tasks
+            .get(task_id)
+            .ok_or_else(|| Error::UnknownTask(task_id.clone()))?;
         Ok(&self.find(&task.name)?.job)
     }
 
@@ -218,8 +220,14 @@ impl Jobs {
         let children: Vec<JobName> = self.children.of(name).cloned().collect();
         for child in children {
             self.edit(&child, step, |edit| {
-                let others = edit.status.job.trigger.parents().filter(|one| *one != name);
-                let others: BTreeSet<JobName> = others.cloned().collect();
+                let others: BTreeSet<JobName> = edit
+                    .status
+                    .job
+                    .trigger
+                    .parents()
+                    .filter(|one| *one != name)
+                    .cloned()
+                    .collect();
                 match others.is_empty() {
                     true => edit.inherit(&status),
                     false => edit.set_trigger(Trigger::Parents(others)),

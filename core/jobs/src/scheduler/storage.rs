@@ -167,8 +167,9 @@ impl Jobs {
         self.index(&status);
         let now = self.now.wall;
         let is_due = status.next_run().is_some_and(|next| next <= now);
-        let wake = is_due.then_some(now);
-        let wake = wake.or_else(|| edit::next_wake(&status, now, false));
+        let wake = is_due
+            .then_some(now)
+            .or_else(|| edit::next_wake(&status, now, false));
         self.agenda.set(&status.job.name, wake);
         self.table.insert(status.job.name.clone(), Arc::new(status));
     }

@@ -87,7 +87,8 @@ impl Archive {
 
     /// Stores a new definition, with one reference.
     pub fn insert(&mut self, definition: &Arc<Definition>, writes: &mut Writes) {
-        let (id, version) = (&definition.app.id, definition.version);
+        let id = &definition.app.id;
+        let version = definition.version;
         let encoded = wire::encode(definition);
         let bytes = encoded.len();
         self.bytes += bytes;
@@ -114,8 +115,9 @@ impl Archive {
 
     /// Decodes a definition once, so that all its users share it. Adds no reference.
     pub fn load(&mut self, id: &PathId, version: Version) -> Result<Arc<Definition>, DecodeError> {
-        let stored = self.stored(id, version);
-        let stored = stored.ok_or_else(|| corrupt(&Archive::key(id, version)))?;
+        let stored = self
+            .stored(id, version)
+            .ok_or_else(|| corrupt(&Archive::key(id, version)))?;
         let definition = match &stored.value {
             Value::Encoded(bytes) => wire::decode(bytes)?,
             Value::Decoded(definition) => return Ok(Arc::clone(definition)),

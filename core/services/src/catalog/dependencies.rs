@@ -55,8 +55,11 @@ impl<'a> Graph<'a> {
 
     fn edges(&self, path: &PathId) -> Vec<&'a PathId> {
         let Some(app) = self.app(path) else {
-            let stored = self.catalog.apps(path).map(|stored| &*stored.app);
-            let stored = stored.filter(|app| !self.changed.contains_key(&app.id));
+            let stored = self
+                .catalog
+                .apps(path)
+                .map(|stored| &*stored.app)
+                .filter(|app| !self.changed.contains_key(&app.id));
             let changed = path.within(&self.changed).filter_map(|(_, app)| *app);
             return stored.chain(changed).map(|app| &app.id).collect();
         };
@@ -106,8 +109,11 @@ impl<'a> Graph<'a> {
 }
 
 fn cycle(stack: &[Visit<'_>], again: &PathId) -> Error {
-    let members = stack.iter().skip_while(|visit| visit.path != again);
-    let members: Vec<&str> = members.map(|visit| visit.path.as_str()).collect();
+    let members: Vec<&str> = stack
+        .iter()
+        .skip_while(|visit| visit.path != again)
+        .map(|visit| visit.path.as_str())
+        .collect();
     let cycle = format!("The cycle is {} -> {again}.", members.join(" -> "));
     Error::Invalid(vec![
         Problem::new("/dependencies", "Dependency graph has cyclic dependencies."),

@@ -165,8 +165,11 @@ impl<'a> Draft<'a> {
             AppChange::Scale(instances) => Ok(scaled(&self.existing(id)?.app, *instances)),
             AppChange::Revert(version) => {
                 self.existing(id)?;
-                let earlier = self.catalog.archive.get(id, *version);
-                let earlier = earlier.ok_or_else(|| Error::NoAppVersion(id.clone(), *version))?;
+                let earlier = self
+                    .catalog
+                    .archive
+                    .get(id, *version)
+                    .ok_or_else(|| Error::NoAppVersion(id.clone(), *version))?;
                 Ok(self.recall(&earlier))
             }
         };
@@ -268,8 +271,14 @@ impl<'a> Draft<'a> {
             self.report(Problem::new("/id", message), place);
         }
         let before = self.catalog.groups.get(id).map(|info| &info.dependencies);
-        let dependencies = group.dependencies.as_ref().or(before);
-        let dependencies: BTreeSet<PathId> = dependencies.into_iter().flatten().cloned().collect();
+        let dependencies: BTreeSet<PathId> = group
+            .dependencies
+            .as_ref()
+            .or(before)
+            .into_iter()
+            .flatten()
+            .cloned()
+            .collect();
         if dependencies.len() > DEPENDENCIES_MAX {
             let message = format!("must not have more than {DEPENDENCIES_MAX} entries");
             self.report(Problem::new("/dependencies", message), place);

@@ -32,10 +32,12 @@ impl Draft<'_> {
     }
 
     pub(super) fn take_hints(&mut self) -> Vec<Hint> {
-        let hints = core::mem::take(&mut self.hints).into_iter();
-        let hints = hints.chain(self.unknown_dependencies());
-        let hints = hints.chain(self.wanted().flat_map(mounts_beside_volumes));
-        let hints = hints.map(Hint::from).chain(self.shared_ports());
+        let hints = core::mem::take(&mut self.hints)
+            .into_iter()
+            .chain(self.unknown_dependencies())
+            .chain(self.wanted().flat_map(mounts_beside_volumes))
+            .map(Hint::from)
+            .chain(self.shared_ports());
         hints.take(HINTS_MAX).collect()
     }
 
@@ -45,8 +47,10 @@ impl Draft<'_> {
 
     fn unknown_dependencies(&self) -> impl Iterator<Item = String> {
         let apps = self.wanted().map(|app| (&app.id, &app.dependencies));
-        let groups = self.groups.iter();
-        let groups = groups.filter_map(|(id, needed)| Some((id, needed.as_ref()?)));
+        let groups = self
+            .groups
+            .iter()
+            .filter_map(|(id, needed)| Some((id, needed.as_ref()?)));
         apps.chain(groups).flat_map(move |(id, needed)| {
             let unknown = needed
                 .iter()
@@ -67,8 +71,11 @@ impl Draft<'_> {
         };
         // Most requests need not look at the other apps.
         let others = self.wanted().any(is_contested);
-        let others = others.then(|| catalog.apps(&PathId::root())).into_iter();
-        let others = others.flatten().map(|definition| &*definition.app);
+        let others = others
+            .then(|| catalog.apps(&PathId::root()))
+            .into_iter()
+            .flatten()
+            .map(|definition| &*definition.app);
         let mut owners: BTreeMap<(u16, bool), &App> = BTreeMap::new();
         for app in others.filter(|app| !self.apps.contains_key(&app.id)) {
             owners.extend(app.listened_ports().map(|port| (port, app)));
@@ -113,8 +120,11 @@ fn mounts_beside_volumes(app: &App) -> Vec<String> {
         let first = from.split('/').find(|part| *part != ".");
         !from.starts_with('/') && persistent.iter().all(|(name, _)| Some(&**name) != first)
     };
-    let volumes = app.container.iter().flat_map(|one| &one.volumes);
-    let volumes = volumes.filter(|_| !persistent.is_empty() && app.pod.is_none());
+    let volumes = app
+        .container
+        .iter()
+        .flat_map(|one| &one.volumes)
+        .filter(|_| !persistent.is_empty() && app.pod.is_none());
     let hints = volumes.filter_map(|volume| match &volume.source {
         VolumeSource::Host(from) if is_beside(from) => Some(format!(
             "{}: the hostPath {from} names none of its persistent volumes, so what is written to \

@@ -52,7 +52,8 @@ impl Draft<'_> {
         if !self.problems.is_empty() {
             return Err(Error::Invalid(self.problems));
         }
-        let (catalog, version) = (self.catalog, self.version);
+        let catalog = self.catalog;
+        let version = self.version;
         let mut proposal = Proposal {
             version,
             hints: self.take_hints(),
@@ -64,7 +65,8 @@ impl Draft<'_> {
             chooses_roles: false,
         };
         for (id, after) in core::mem::take(&mut self.groups) {
-            let (stored, enforce_role) = (catalog.groups.get(&id), self.enforces_role(&id));
+            let stored = catalog.groups.get(&id);
+            let enforce_role = self.enforces_role(&id);
             let before = stored.map(|info| &info.dependencies);
             if before != after.as_ref()
                 || stored.is_some_and(|info| info.enforce_role != enforce_role)
@@ -136,8 +138,10 @@ impl Draft<'_> {
 fn check_size(catalog: &Catalog, proposal: &Proposal) -> Result<(), Error> {
     let apps = proposal.apps.iter().filter_map(|app| app.after.as_ref());
     let definitions: usize = apps.map(|app| wire::encoded_len(app) + ENTRY_BYTES).sum();
-    let groups = proposal.groups.values().flatten();
-    let groups: usize = groups
+    let groups: usize = proposal
+        .groups
+        .values()
+        .flatten()
         .map(|group| wire::encoded_len(group) + ENTRY_BYTES)
         .sum();
     if definitions + groups > CHANGE_BYTES_MAX {

@@ -145,7 +145,8 @@ impl PathId {
     ) -> impl Iterator<Item = (&'a PathId, &'a V)> + use<'a, V> {
         let stem = self.0.trim_end_matches('/');
         // `0` follows `/` in ASCII. Siblings such as `/a-b` sort between `/a` and `/a/`.
-        let (start, end) = (format!("{stem}/"), format!("{stem}0"));
+        let start = format!("{stem}/");
+        let end = format!("{stem}0");
         let range = (Bound::Excluded(&*start), Bound::Excluded(&*end));
         let own = map.get_key_value(self).into_iter();
         own.chain(map.range::<str, _>(range))

@@ -206,8 +206,9 @@ impl App {
                 PodVolumeSource::Secret(alias) => Some(alias),
                 _ => None,
             });
-            let aliases = files.chain(own.secret_variables.values());
-            let aliases = aliases.chain(&own.pull_config);
+            let aliases = files
+                .chain(own.secret_variables.values())
+                .chain(&own.pull_config);
             names.extend(aliases.filter_map(|alias| self.secrets.name_of(alias)));
         }
         names
@@ -231,15 +232,18 @@ impl App {
     /// One container of this app's `pod` as an app of its own, so that the same rules and the same
     /// translation apply to both. It lacks [`Pod::directories_of`].
     pub(crate) fn member(&self, pod: &Pod, index: usize) -> App {
-        let (own, ports) = (&pod.containers[index], pod.ports_of(index));
+        let own = &pod.containers[index];
+        let ports = pod.ports_of(index);
         let own_check = |check: &HealthCheck| HealthCheck {
             // The index of an earlier container's port becomes an invalid one.
             port_index: (check.port_index).map(|port| port.wrapping_sub(ports.start as u32)),
             ..check.clone()
         };
-        let health = pod.health_check_of(index);
-        let health = health.and_then(|index| self.health_checks.get(index));
-        let (mut env, mut secrets) = (self.env.clone(), self.secrets.clone());
+        let health = pod
+            .health_check_of(index)
+            .and_then(|index| self.health_checks.get(index));
+        let mut env = self.env.clone();
+        let mut secrets = self.secrets.clone();
         (secrets.variables).retain(|name, _| !own.env.contains_key(name));
         secrets.variables.extend(own.secret_variables.clone());
         secrets.pull_config.clone_from(&own.pull_config);

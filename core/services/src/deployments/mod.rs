@@ -141,8 +141,9 @@ impl Deployments {
                 let after = after.map(&mut load).transpose()?;
                 apps.push(AppDifference { id, before, after });
             }
-            let step = entries.get(&key(STEP, name));
-            let step: usize = step.map_or(Ok(0), |bytes| wire::decode(bytes))?;
+            let step: usize = entries
+                .get(&key(STEP, name))
+                .map_or(Ok(0), |bytes| wire::decode(bytes))?;
             if step >= record.steps.len() {
                 return Err(crate::corrupt(name));
             }
@@ -207,7 +208,8 @@ impl Deployments {
     /// See [`crate::Services::entries`].
     pub fn store_all(&self, writes: &mut Writes) {
         for (id, running) in &self.running {
-            let (groups, enforced) = (&running.groups_before, &running.enforced_before);
+            let groups = &running.groups_before;
+            let enforced = &running.enforced_before;
             let record = Record::of(&running.plan, groups.clone(), enforced.clone());
             writes.put(key(DEPLOYMENT, id), wire::encode(&record));
             if running.step > 0 {

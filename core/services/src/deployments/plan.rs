@@ -16,7 +16,8 @@ pub fn plan(
     proposal: &Proposal,
     is_restarting: impl Fn(&PathId) -> bool,
 ) -> Deployment {
-    let (mut stops, mut starts) = (Vec::new(), Vec::new());
+    let mut stops = Vec::new();
+    let mut starts = Vec::new();
     let mut ranks: BTreeMap<u32, Vec<Action>> = BTreeMap::new();
     for (difference, rank) in proposal.apps.iter().zip(&proposal.ranks) {
         let AppDifference { id, before, after } = difference;

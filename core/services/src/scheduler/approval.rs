@@ -52,7 +52,8 @@ impl Services {
         let Some(running) = self.deployments.get(id) else {
             return;
         };
-        let (plan, brakes) = (Arc::clone(&running.plan), running.brakes.clone());
+        let plan = Arc::clone(&running.plan);
+        let brakes = running.brakes.clone();
         for app in &plan.apps {
             if self.is_upgrade_pending(&app.id) {
                 let unapproved = self.unapproved(app, &brakes, turn.now);
@@ -68,7 +69,8 @@ impl Services {
         let Some(running) = self.deployments.get(id) else {
             return;
         };
-        let (plan, brakes) = (Arc::clone(&running.plan), running.brakes.clone());
+        let plan = Arc::clone(&running.plan);
+        let brakes = running.brakes.clone();
         for app in &plan.apps {
             if let (Some(before), Some(after)) = (&app.before, &app.after)
                 && before.last_config_change_at == after.last_config_change_at

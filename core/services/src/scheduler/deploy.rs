@@ -45,7 +45,8 @@ impl Services {
         let Some(running) = self.deployments.get(id) else {
             return false;
         };
-        let (plan, step) = (Arc::clone(&running.plan), running.step());
+        let plan = Arc::clone(&running.plan);
+        let step = running.step();
         let is_finished = running.open().len() == 0;
         turn.emit(Event::StepStarted(Arc::clone(&plan), step));
         for action in plan.steps[step]

@@ -142,7 +142,8 @@ impl Services {
     }
 
     fn on_inverse_offers(&mut self, offers: &[Arc<InverseOffer>], turn: &mut Turn<'_>) {
-        let (mut accepted, mut declined) = (Vec::new(), Vec::new());
+        let mut accepted = Vec::new();
+        let mut declined = Vec::new();
         for offer in offers {
             let is_due = tepui_workload::is_maintenance_due(offer.unavailability, turn.now.wall);
             let timer = Timer::Stay(offer.agent_id.clone());
@@ -167,8 +168,14 @@ impl Services {
 
     /// Returns whether all tasks can leave the agent.
     fn evacuate(&mut self, agent_id: &AgentId, is_due: bool, turn: &mut Turn<'_>) -> bool {
-        let tasks = self.shared.by_agent.get(agent_id).into_iter().flatten();
-        let tasks: Vec<TaskId> = tasks.cloned().collect();
+        let tasks: Vec<TaskId> = self
+            .shared
+            .by_agent
+            .get(agent_id)
+            .into_iter()
+            .flatten()
+            .cloned()
+            .collect();
         let mut can_leave = true;
         for task_id in &tasks {
             if let Some(id) = PathId::of_task(task_id) {

@@ -60,7 +60,8 @@ impl Services {
             .iter()
             .filter_map(|(id, to)| Some((self.task(id)?, to)))
         {
-            let (app, id) = (&task.definition.app, &task.id);
+            let app = &task.definition.app;
+            let id = &task.id;
             let why = match to {
                 _ if app.is_resident() => "has a volume: use tepui volumes move",
                 _ if app.every_agent => "belongs to an app on every agent, and cannot move",

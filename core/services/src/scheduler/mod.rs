@@ -130,7 +130,8 @@ impl Services {
         self.restart_for_secrets(turn);
         self.update_framework(&mut turn.step.calls);
         let awaits_volumes = self.awaits_volumes();
-        let (shared, calls) = (&mut self.shared, &mut turn.step.calls);
+        let shared = &mut self.shared;
+        let calls = &mut turn.step.calls;
         let wants_offers = !shared.queue.is_empty() || shared.is_sweeping || awaits_volumes;
         shared.pool.settle(turn.now, wants_offers, calls);
         let first_kill = calls.len();
@@ -341,8 +342,10 @@ impl Replicated for Services {
     fn tasks(&self) -> Vec<(TaskId, Option<AgentId>)> {
         let mut tasks = Vec::new();
         for (agent_id, on_agent) in &self.shared.by_agent {
-            let ids = on_agent.iter().filter_map(|id| self.task(id));
-            let ids = ids.flat_map(|task| task.mesos_ids());
+            let ids = on_agent
+                .iter()
+                .filter_map(|id| self.task(id))
+                .flat_map(|task| task.mesos_ids());
             tasks.extend(ids.map(|id| (id, Some(agent_id.clone()))));
         }
         let kills = self.shared.kills.tasks();

@@ -61,8 +61,10 @@ impl Services {
         let brakes = self.initial_brakes(change, deployment);
         // An upgrade that is held now will count as not approved once it is superseded.
         let held = self.services.get(&app.id).filter(|one| one.is_held());
-        let served = held.and_then(Service::fallback).cloned();
-        let served = served.or_else(|| self.served_before_upgrade(app, &brakes, now))?;
+        let served = held
+            .and_then(Service::fallback)
+            .cloned()
+            .or_else(|| self.served_before_upgrade(app, &brakes, now))?;
         let has_canaries = !after.adopts(&served) && self.needs_promotion(app, &served, &brakes);
         has_canaries.then_some(served)
     }
@@ -108,8 +110,11 @@ impl Services {
             Some(hold) => (hold.explain(id).map(|(_, why)| why), false),
             None => (None, false),
         };
-        let service = self.services.get(id).cloned();
-        let service = service.unwrap_or_else(|| Service::new(id.clone()));
+        let service = self
+            .services
+            .get(id)
+            .cloned()
+            .unwrap_or_else(|| Service::new(id.clone()));
         AppPlacement {
             why_no_data,
             is_searching,
@@ -127,8 +132,10 @@ impl Services {
         let step = &mut Writes::default();
         let changed = self.change(change, force, true, &mut super::Turn { now, step })?;
         let apps = changed.deployment.apps.iter();
-        let locks = apps.filter_map(|app| self.deployments.locking(&app.id));
-        let locks: BTreeSet<_> = locks.map(|running| running.plan.id.clone()).collect();
+        let locks: BTreeSet<_> = apps
+            .filter_map(|app| self.deployments.locking(&app.id))
+            .map(|running| running.plan.id.clone())
+            .collect();
         let is_forced = force || matches!(change, Change::Rollback(_) | Change::Return(_));
         if !locks.is_empty() && !is_forced {
             return Err(Error::Locked(locks.into_iter().collect()));

@@ -66,7 +66,8 @@ impl Services {
     /// Which of the app's newest 100 versions have never served, and which one a rollback deploys.
     #[must_use]
     pub fn app_history(&self, now: Now, id: &PathId) -> Option<AppHistory> {
-        let (current, versions) = (self.catalog.app(id)?, self.catalog.app_versions(id)?);
+        let current = self.catalog.app(id)?;
+        let versions = self.catalog.app_versions(id)?;
         let unserved = self.services.get(id)?.unserved(now, &self.shared.config);
         let distrusted = self.services.get(id)?.distrusted();
         let newest = versions.iter().rev().take(HISTORY_MAX);
@@ -183,7 +184,8 @@ impl Services {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        let (step, steps) = (running.step() + 1, running.plan.steps.len());
+        let step = running.step() + 1;
+        let steps = running.plan.steps.len();
         Some(format!(
             "It waits for a dependency: its deployment is in step {step} of {steps}, which is not \
              finished for {first}{others}."
@@ -209,7 +211,8 @@ impl Services {
 
     /// Explains a failed deployment, until the app is changed again.
     fn why_set_back(&self, id: &PathId) -> Option<String> {
-        let (setback, current) = (self.services.get(id)?.setback()?, self.catalog.app(id)?);
+        let setback = self.services.get(id)?.setback()?;
+        let current = self.catalog.app(id)?;
         let why = &setback.why;
         match setback.outcome {
             _ if !setback.is_current(current.version) => None,

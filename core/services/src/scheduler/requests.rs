@@ -163,8 +163,11 @@ impl Services {
         let mut proposal = self.propose(change, turn.now)?;
         let mut hints = core::mem::take(&mut proposal.hints);
         hints.extend(self.missing_secrets(&proposal).map(crate::Hint::from));
-        let locks = proposal.apps.iter().map(|app| &app.id);
-        let locks = locks.filter_map(|app| self.deployments.locking(app));
+        let locks = proposal
+            .apps
+            .iter()
+            .map(|app| &app.id)
+            .filter_map(|app| self.deployments.locking(app));
         let mut conflicts: BTreeSet<DeploymentId> = locks.map(|l| l.plan.id.clone()).collect();
         let undone = match change {
             Change::Rollback(id) | Change::Return(id) => self.deployments.get(id),
@@ -237,8 +240,10 @@ impl Services {
             Change::RevertGroup(id, version) => draft.revert_group(id, *version)?,
             Change::DeleteGroup(id) => draft.delete_group(id)?,
             Change::Rollback(id) | Change::Return(id) => {
-                let running = self.deployments.get(id);
-                let running = running.ok_or_else(|| Error::NoDeployment(id.clone()))?;
+                let running = self
+                    .deployments
+                    .get(id)
+                    .ok_or_else(|| Error::NoDeployment(id.clone()))?;
                 let apps = match change {
                     Change::Return(_) => self.returns(&running.plan, now),
                     _ => self.rollbacks(&running.plan, now),

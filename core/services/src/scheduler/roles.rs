@@ -82,7 +82,8 @@ impl Roles {
 impl Services {
     /// Call this after the proposal was committed.
     pub(super) fn note_roles(&mut self, proposal: &Proposal, step: &mut Writes) {
-        let (all, mut has_changed) = (&mut self.roles.all, false);
+        let all = &mut self.roles.all;
+        let mut has_changed = false;
         for app in apps_after(proposal) {
             if let Some(role) = app.group_role() {
                 let before = all.get(role).copied();

@@ -26,7 +26,8 @@ impl Services {
 
     fn rollout_plan(&self, id: &PathId, now: Now) -> Option<RolloutPlan> {
         let running = self.deployments.locking(id)?;
-        let (app, brakes) = (running.difference(id)?, &running.brakes);
+        let app = running.difference(id)?;
+        let brakes = &running.brakes;
         let mut plan = RolloutPlan {
             is_paused: brakes.is_paused,
             is_return: brakes.is_return,
@@ -75,7 +76,8 @@ impl Services {
         skipped: Option<Version>,
         now: Now,
     ) -> Option<Arc<Definition>> {
-        let (before, service) = (app.before.as_ref()?, self.services.get(&app.id)?);
+        let before = app.before.as_ref()?;
+        let service = self.services.get(&app.id)?;
         let mut unserved = service.unserved(now, &self.shared.config);
         unserved.extend(skipped);
         let has_served = |one: &Arc<Definition>| {
@@ -83,8 +85,9 @@ impl Services {
             !unserved.contains(config) && !service.distrusted().contains(config)
         };
         let versions = self.catalog.app_versions(&app.id)?.iter().rev();
-        let older = versions.filter(|version| **version < before.version);
-        let older = older.filter_map(|version| self.catalog.archive.get(&app.id, *version));
+        let older = versions
+            .filter(|version| **version < before.version)
+            .filter_map(|version| self.catalog.archive.get(&app.id, *version));
         let mut listed = core::iter::once(Arc::clone(before)).chain(older);
         // Many forced changes can push the approved version off the list.
         let approved = || service.unapproved().map(|one| Arc::clone(&one.approved));
@@ -129,8 +132,10 @@ impl Services {
         control: Control,
         turn: &mut Turn<'_>,
     ) -> Result<(), Error> {
-        let running = self.deployments.get(id);
-        let running = running.ok_or_else(|| Error::NoDeployment(id.clone()))?;
+        let running = self
+            .deployments
+            .get(id)
+            .ok_or_else(|| Error::NoDeployment(id.clone()))?;
         let mut brakes = running.brakes.clone();
         let mut apps: Vec<PathId> = running.open().cloned().collect();
         match control {
@@ -169,7 +174,8 @@ impl Services {
         let Some((verdict, running)) = verdict.zip(self.deployments.locking(app)) else {
             return;
         };
-        let (plan, mut brakes) = (Arc::clone(&running.plan), running.brakes.clone());
+        let plan = Arc::clone(&running.plan);
+        let mut brakes = running.brakes.clone();
         match verdict {
             Verdict::Promote => {
                 brakes.promoted.insert(app.clone());
@@ -249,7 +255,8 @@ impl Services {
 
     /// Ends the warning about a failed deployment for each app that `change` defines as it is.
     pub(super) fn dismiss_setbacks(&mut self, change: &Change, turn: &mut Turn<'_>) {
-        let (mut ids, mut groups) = (Vec::new(), Vec::new());
+        let mut ids = Vec::new();
+        let mut groups = Vec::new();
         match change {
             Change::Apps { apps, .. } => ids.extend(apps.iter().map(|(id, _)| id)),
             Change::Group { group, .. } => groups.push(group),

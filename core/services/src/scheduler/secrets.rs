@@ -34,9 +34,11 @@ impl Services {
     /// A running deployment is awaited and not cancelled, because it may include other apps.
     pub(super) fn restart_for_secrets(&mut self, turn: &mut Turn<'_>) {
         let room = (self.shared.config.deployments_max).saturating_sub(self.deployments.len());
-        let due = self.shared.with_old_secrets.iter();
-        let due =
-            due.filter(|id| self.deployments.locking(id).is_none() && !self.is_unapproved(id));
+        let due = self
+            .shared
+            .with_old_secrets
+            .iter()
+            .filter(|id| self.deployments.locking(id).is_none() && !self.is_unapproved(id));
         let due: Vec<PathId> = (due.take(room.min(RESTARTS_PER_STEP_MAX)).cloned()).collect();
         for id in &due {
             self.shared.with_old_secrets.remove(id);

@@ -105,8 +105,10 @@ impl Service {
 
     fn mark_abandoned(&mut self) {
         let tasks = self.tasks.all().values();
-        let changed = tasks.filter(|task| task.is_abandoned != self.abandons(task));
-        let changed: Vec<TaskId> = changed.map(|task| task.id.clone()).collect();
+        let changed: Vec<TaskId> = tasks
+            .filter(|task| task.is_abandoned != self.abandons(task))
+            .map(|task| task.id.clone())
+            .collect();
         for task_id in changed {
             (self.tasks).modify(&task_id, |task| task.is_abandoned = !task.is_abandoned);
         }
@@ -127,7 +129,8 @@ impl Service {
         if self.action.is_some() || !self.is_held() || self.active.as_ref()?.app.every_agent {
             return None;
         }
-        let (id, approved) = (&self.id, self.fallback()?.version);
+        let id = &self.id;
+        let approved = self.fallback()?.version;
         Some(format!(
             "Its latest version was not approved, so missing tasks start in version {approved}. \
              Deploy it with tepui restart {id}, or go back with tepui rollback {id}"

@@ -51,7 +51,8 @@ struct Sum {
 
 impl Sum {
     fn of(values: impl Iterator<Item = Option<(u64, Time)>>, now: Now) -> Sum {
-        let (mut sum, mut all) = (Sum::default(), 0);
+        let mut sum = Sum::default();
+        let mut all = 0;
         for value in values {
             all += 1;
             if let Some((milli, _)) = value.filter(|(_, at)| now.mono.since(*at) <= FRESH) {
@@ -86,8 +87,9 @@ impl Service {
     /// Call this when a version was activated. The caller stores the service.
     pub(super) fn rebound(&mut self, before: Option<&Definition>) {
         self.load = None;
-        let both = before.zip(self.active.as_deref());
-        let both = both.filter(|(before, _)| before.app.instances > 0);
+        let both = before
+            .zip(self.active.as_deref())
+            .filter(|(before, _)| before.app.instances > 0);
         let (Some((before, after)), Some(rules)) = (both, self.autoscale()) else {
             self.scaled = None;
             self.reporters.clear();
@@ -171,7 +173,8 @@ impl Service {
         let (Some(load), count) = (&mut self.load, self.reporters.len()) else {
             return;
         };
-        let (balancers, now) = (&cx.shared.balancers, cx.now.mono);
+        let balancers = &cx.shared.balancers;
+        let now = cx.now.mono;
         self.reporters.retain(|name| {
             if balancers.has(name) {
                 return true;
@@ -194,7 +197,8 @@ impl Service {
             return;
         };
         load.cpu.retain(|id, _| self.tasks.get(id).is_some());
-        let (wanted, now) = (self.wanted() as u32, cx.now.mono);
+        let wanted = self.wanted() as u32;
+        let now = cx.now.mono;
         let [cpu, rate, open] = self.sums(cx.now);
         let cpus = self.active.as_ref().map_or(0, |one| one.app.cpus.milli());
         let targets = [
@@ -244,7 +248,8 @@ impl Service {
     }
 
     pub fn load(&self, now: Now) -> Option<LoadView> {
-        let (rules, wanted) = (self.autoscale()?, self.wanted() as u32);
+        let rules = self.autoscale()?;
+        let wanted = self.wanted() as u32;
         let [cpu, rate, _] = self.sums(now);
         let low = self.load.as_ref().and_then(|load| load.low);
         let sentence: String = match low {

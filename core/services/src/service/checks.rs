@@ -217,10 +217,8 @@ impl Service {
             return Some(eager_interval(&task, check, cx.now));
         }
         let after = self.record_health(&task, index, failure.as_deref(), cx)?;
-        let (failures, most) = (
-            after.health[index].consecutive_failures,
-            check.max_consecutive_failures,
-        );
+        let failures = after.health[index].consecutive_failures;
+        let most = check.max_consecutive_failures;
         let Some(reason) = failure.filter(|_| most > 0 && failures >= most) else {
             return Some(check.interval);
         };
@@ -264,8 +262,10 @@ impl Service {
         let is_repeated = passed || status.reason == Some(Reason::Reconciliation);
         if !(is_repeated && task.health[index].alive == Some(passed)) {
             // Reconciliations, older agents and other executors do not name the cause.
-            let cause = status.message.strip_prefix(HEALTH_CHECK_FAILED);
-            let cause = cause.unwrap_or("the agent has reported a failure");
+            let cause = status
+                .message
+                .strip_prefix(HEALTH_CHECK_FAILED)
+                .unwrap_or("the agent has reported a failure");
             self.record_health(task, index, (!passed).then_some(cause), cx);
         }
     }

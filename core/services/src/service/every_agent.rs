@@ -22,7 +22,8 @@ const DISCOVERY: Duration = Duration::from_secs(1);
 
 impl Service {
     pub(super) fn steer_every_agent(&mut self, app: &App, cx: &mut Context<'_>) -> bool {
-        let (is_old, order) = (self.old(), app.kill_selection);
+        let is_old = self.old();
+        let order = app.kill_selection;
         if cx.shared.is_informed {
             let is_double = |class: Class| class.must_move && class.is_instance();
             self.kill_some(usize::MAX, is_double, (order, KillCause::Scaled), cx);
@@ -90,8 +91,10 @@ impl Service {
             both.is_some_and(|(census, agent)| !census.admits(agent))
         };
         let all = self.vacancies.iter();
-        let expired = all.filter(|(id, end)| **end <= cx.now.mono || is_ruled_out(id));
-        let expired: Vec<AgentId> = expired.map(|(agent_id, _)| agent_id.clone()).collect();
+        let expired: Vec<AgentId> = all
+            .filter(|(id, end)| **end <= cx.now.mono || is_ruled_out(id))
+            .map(|(agent_id, _)| agent_id.clone())
+            .collect();
         for agent_id in expired {
             self.remove_vacancy(&agent_id, cx);
         }

@@ -90,7 +90,8 @@ impl Service {
 
     /// Follows a lower number of instances, without raising the share of the new version.
     fn kill_surplus_while_held(&mut self, app: &App, min_healthy: usize, cx: &mut Context<'_>) {
-        let (wanted, is_staying) = (self.wanted(), self.staying(app));
+        let wanted = self.wanted();
+        let is_staying = self.staying(app);
         let how = (app.kill_selection, KillCause::Scaled);
         let old_surplus = self.tasks.count(is_staying).saturating_sub(wanted);
         self.kill_some(old_surplus, is_staying, how, cx);
@@ -116,7 +117,8 @@ impl Service {
     fn count_missing_while_held(&mut self, app: &App, min_healthy: usize, now: Now) {
         let wanted = self.wanted();
         let capacity = app.upgrade.capacity(wanted);
-        let (goal, new) = (self.new_goal(), self.tasks.count(is_new));
+        let goal = self.new_goal();
+        let new = self.tasks.count(is_new);
         let covered = match self.fallback() {
             Some(_) => self.new_serving(),
             None => new,

@@ -90,8 +90,11 @@ impl Service {
             }
         }
         // The app may not have been steered since its secret was deleted.
-        let active = self.refill().or(self.active.as_ref()).cloned();
-        let active = active.filter(|_| self.can_start(cx.shared));
+        let active = self
+            .refill()
+            .or(self.active.as_ref())
+            .cloned()
+            .filter(|_| self.can_start(cx.shared));
         let Some(active) = active.filter(|_| self.delay_left(cx.now).is_zero()) else {
             return false;
         };

@@ -235,7 +235,8 @@ impl Service {
         self.set_deadline(&task, cx.now, cx.shared);
         cx.shared.schedule_kill(&task, cx.now);
         if task.state() != before.state() {
-            let (task, message) = (Arc::clone(&task), String::from(cause.explanation()));
+            let task = Arc::clone(&task);
+            let message = String::from(cause.explanation());
             cx.emit(Event::Status { task, message });
         }
         Some(task)
@@ -324,7 +325,8 @@ impl Service {
         };
         let app = &task.definition.app;
         // A task on every agent has nowhere to go, and nothing to lose.
-        let (can_move, loses_nothing) = (!app.is_resident() && !app.every_agent, app.every_agent);
+        let can_move = !app.is_resident() && !app.every_agent;
+        let loses_nothing = app.every_agent;
         let is_due = is_due || self.moves.contains_key(task_id);
         if can_move && task.is_evacuating != is_due {
             self.tasks

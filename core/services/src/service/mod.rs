@@ -162,13 +162,16 @@ impl Service {
     /// See [`crate::Services::lasting_state`].
     pub fn lasting_state(&self) -> String {
         let active = self.active.as_ref().map(|one| one.version);
-        let unapproved = self.unapproved.as_ref();
-        let unapproved = unapproved.map(|one| (one.approved.version, one.config, one.is_paused));
+        let unapproved = self
+            .unapproved
+            .as_ref()
+            .map(|one| (one.approved.version, one.config, one.is_paused));
         let versions = (active, unapproved, &self.unserved, &self.distrusted);
         let secrets = (&self.secrets, &self.secret_state);
         let scaling = (self.scaled, &self.reporters);
         let delay = self.delay.map(Delay::stored);
-        let (reservations, vacant) = (&self.reservations, self.vacancies.keys());
+        let reservations = &self.reservations;
+        let vacant = self.vacancies.keys();
         format!("{versions:?} {secrets:?} {scaling:?} {delay:?} {reservations:?} {vacant:?}")
     }
 

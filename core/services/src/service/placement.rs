@@ -58,8 +58,10 @@ impl Service {
                 });
             }
         }
-        let additions = self.too_small().into_iter();
-        let additions = additions.map(|(key, agent, more)| (Reservation { key, agent }, more));
+        let additions = self
+            .too_small()
+            .into_iter()
+            .map(|(key, agent, more)| (Reservation { key, agent }, more));
         AppPlacement {
             canaries: 0,
             definition: Arc::clone(definition),

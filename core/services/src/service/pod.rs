@@ -63,8 +63,11 @@ pub(super) fn group(task: &Task, config: &Config) -> Option<GroupSpec> {
     let endpoints = endpoint_variables(app, &assigned, &config.env_prefix);
     let one = |(index, (own, task_id)): (usize, (&PodContainer, TaskId))| {
         let member = member(app, pod, index, config);
-        let host_ports = assigned[pod.ports_of(index)].iter().flatten();
-        let host_ports: Vec<u16> = host_ports.copied().collect();
+        let host_ports: Vec<u16> = assigned[pod.ports_of(index)]
+            .iter()
+            .flatten()
+            .copied()
+            .collect();
         let mut variables = spec::environment(&member, &host_ports, task, config);
         variables.extend(endpoints.clone());
         variables.extend(container_variables(own, &task_id));
@@ -100,8 +103,10 @@ fn endpoint_variables(
     let mut variables = BTreeMap::new();
     for (port, host) in app.ports.iter().zip(assigned) {
         let Some(name) = &port.name else { continue };
-        let inside = Some(port.container_port).filter(|number| *number != 0);
-        let inside = inside.or(*host).filter(|_| app.network != Network::Host);
+        let inside = Some(port.container_port)
+            .filter(|number| *number != 0)
+            .or(*host)
+            .filter(|_| app.network != Network::Host);
         let all = [
             ("ENDPOINT", inside.or(*host)),
             ("EP_HOST", *host),
@@ -125,8 +130,8 @@ fn container_variables(own: &PodContainer, task_id: &TaskId) -> Vec<(String, Str
     let scalars = scalars.map(|(name, amount)| (name, format!("{:?}", amount.to_f64())));
     let all = scalars
         .into_iter()
-        .chain([("GPUS", amounts.gpus.to_string())]);
-    let all = all.map(|(name, value)| (format!("MARATHON_CONTAINER_RESOURCE_{name}"), value));
+        .chain([("GPUS", amounts.gpus.to_string())])
+        .map(|(name, value)| (format!("MARATHON_CONTAINER_RESOURCE_{name}"), value));
     let ids = [
         ("MARATHON_CONTAINER_ID".into(), own.name.clone()),
         ("MESOS_TASK_ID".into(), task_id.to_string()),

@@ -39,15 +39,18 @@ impl Service {
         now: Wall,
         answers: &dyn Fn(&AgentId) -> bool,
     ) -> Reliability {
-        let last_end = self.last_end(answers);
-        let last_end = last_end.filter(|end| app.same_tasks(&end.config.app));
+        let last_end = self
+            .last_end(answers)
+            .filter(|end| app.same_tasks(&end.config.app));
         let is_abandoned = self.has_missed_deadline(app) || self.was_cancelled_early(app);
         let all = self.tasks.all().values();
         if last_end.is_none() && !is_abandoned && !all.clone().any(|one| is_unhealthy(one)) {
             return Reliability::Works;
         }
-        let own = all.filter(|task| app.same_tasks(&task.definition.app));
-        let own: Vec<_> = own.filter(|task| answers(&task.agent.id)).collect();
+        let own: Vec<_> = all
+            .filter(|task| app.same_tasks(&task.definition.app))
+            .filter(|task| answers(&task.agent.id))
+            .collect();
         let mut started = own.iter().filter(|task| task.started_at.is_some());
         if own.iter().any(|task| is_unhealthy(task)) {
             if started.all(|task| is_unhealthy(task)) {

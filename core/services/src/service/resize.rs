@@ -31,8 +31,11 @@ pub(super) struct Room {
 
 /// The space on the agent's own disk, for the sandbox and for volumes that have `sizes` already.
 fn root_disk(app: &App, sizes: &[Scalar]) -> Scalar {
-    let volumes = app.persistent_volumes().into_iter().enumerate();
-    let volumes = volumes.filter(|(_, (_, space))| space.disk == DiskKind::Root);
+    let volumes = app
+        .persistent_volumes()
+        .into_iter()
+        .enumerate()
+        .filter(|(_, (_, space))| space.disk == DiskKind::Root);
     volumes.fold(app.disk, |sum, (index, (_, space))| {
         let defined = Scalar::from_units(u32::try_from(space.size_mib).unwrap_or(u32::MAX));
         sum.saturating_add(sizes.get(index).map_or(defined, |size| defined.max(*size)))
@@ -62,7 +65,9 @@ impl Service {
         let Some(active) = self.active.as_ref().filter(|_| is_replaced) else {
             return Needs::default();
         };
-        let (new, old, sizes) = (&active.app, &task.definition.app, self.sizes(task));
+        let new = &active.app;
+        let old = &task.definition.app;
+        let sizes = self.sizes(task);
         Needs {
             cpus: new.cpus.saturating_sub(old.cpus),
             mem: new.mem.saturating_sub(old.mem),
@@ -194,8 +199,11 @@ impl Service {
             (more.mem, "MiB of memory"),
             (more.disk, "MiB of disk"),
         ];
-        let amounts = amounts.iter().filter(|(amount, _)| !amount.is_zero());
-        let amounts: Vec<String> = amounts.map(|(n, what)| format!("{n} {what}")).collect();
+        let amounts: Vec<String> = amounts
+            .iter()
+            .filter(|(amount, _)| !amount.is_zero())
+            .map(|(n, what)| format!("{n} {what}"))
+            .collect();
         Some(format!(
             "It waits for another {} on {}, which has its volume. The old tasks run until then.",
             amounts.join(" and "),

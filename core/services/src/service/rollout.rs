@@ -188,7 +188,9 @@ impl Service {
 
     /// Call this after the app was steered, if its action is not finished.
     pub fn judge(&mut self, cx: &mut Context<'_>) -> Option<Verdict> {
-        let (progress, wanted, now) = (self.progress(), self.wanted(), cx.now.mono);
+        let progress = self.progress();
+        let wanted = self.wanted();
+        let now = cx.now.mono;
         let rollout = self.rolling.as_mut()?;
         // A wait for the app's data is not the new version's fault.
         if rollout.plan.is_paused || !cx.shared.is_informed || self.data_hold.is_some() {
@@ -217,7 +219,8 @@ impl Service {
     }
 
     pub fn rollout(&self, now: Now) -> Option<RolloutView> {
-        let (rollout, canaries) = (self.rolling.as_ref()?, self.canaries());
+        let rollout = self.rolling.as_ref()?;
+        let canaries = self.canaries();
         let phase = if rollout.plan.is_paused {
             Phase::Paused
         } else if rollout.plan.is_return {
@@ -242,7 +245,8 @@ impl Service {
 
     /// Why the deployment waits, if it is not for tasks.
     pub fn why_on_hold(&self, now: Now) -> Option<String> {
-        let (view, id) = (self.rollout(now)?, &self.id);
+        let view = self.rollout(now)?;
+        let id = &self.id;
         Some(match (view.phase, view.promotes_in) {
             (Phase::Paused, _) => format!("Its deployment is paused: tepui resume {id}"),
             (Phase::AwaitingPromotion, Some(left)) => format!(

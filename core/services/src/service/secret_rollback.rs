@@ -109,7 +109,8 @@ impl Service {
         if self.secrets.is_empty() && self.secret_state == SecretState::default() {
             return;
         }
-        let (before, known) = (self.secret_state.clone(), &cx.shared.secrets);
+        let before = self.secret_state.clone();
+        let known = &cx.shared.secrets;
         // The tasks that a restart has not replaced yet may need their pins.
         let is_retrying = self.action.is_some() && self.is_secret_restart();
         self.secret_state.failed.retain(|name, failed| {
@@ -195,7 +196,8 @@ impl Service {
         if self.secrets.is_empty() {
             return;
         }
-        let (config, state) = (self.config(), &mut self.secret_state);
+        let config = self.config();
+        let state = &mut self.secret_state;
         let has_pins = state.failed.values().any(|one| one.pinned.is_some());
         if has_pins && config > Some(state.pinned_until) {
             state.rejected = config;

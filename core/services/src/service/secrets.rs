@@ -40,7 +40,8 @@ impl Service {
         }
         let keeps = self.restarts_for_secrets() && !are_replaced && !self.tasks.all().is_empty();
         let version = |name: &str| {
-            let (before, now) = (self.secrets.get(name).copied(), cx.shared.secrets.get(name));
+            let before = self.secrets.get(name).copied();
+            let now = cx.shared.secrets.get(name);
             let version = if keeps {
                 before.or(now)
             } else {

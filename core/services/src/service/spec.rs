@@ -188,8 +188,10 @@ pub(super) fn environment(
     let mut variables = BTreeMap::new();
     // A task on the host's network that requested any port finds it under its own number too.
     let is_host = app.network == Network::Host;
-    let own = host_ports.iter().filter(|_| is_host);
-    let own = own.map(|port| (format!("PORT_{port}"), port.to_string()));
+    let own = host_ports
+        .iter()
+        .filter(|_| is_host)
+        .map(|port| (format!("PORT_{port}"), port.to_string()));
     let host = [("HOST".into(), task.agent.hostname.clone())];
     let ports = port_variables(&app.ports, host_ports);
     for (name, value) in own.chain(ports).chain(host) {

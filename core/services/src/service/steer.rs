@@ -55,9 +55,11 @@ impl Service {
     }
 
     fn steer_instances(&mut self, app: &App, cx: &mut Context<'_>) -> bool {
-        let (wanted, is_old) = (self.wanted(), self.old());
+        let wanted = self.wanted();
+        let is_old = self.old();
         let limits = UpgradeLimits::of(app, wanted);
-        let (capacity, mut min_healthy) = (limits.capacity, limits.min_healthy);
+        let capacity = limits.capacity;
+        let mut min_healthy = limits.min_healthy;
         if self.is_held() {
             self.steer_held(app, min_healthy, cx);
             return false;

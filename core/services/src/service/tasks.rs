@@ -195,8 +195,10 @@ impl TaskSet {
 
     /// The tasks in some classes.
     pub fn members(&self, wanted: impl Fn(Class) -> bool) -> impl Iterator<Item = &Arc<Task>> {
-        let classes = self.classes.iter();
-        let classes = classes.filter(move |(class, _)| wanted(**class));
+        let classes = self
+            .classes
+            .iter()
+            .filter(move |(class, _)| wanted(**class));
         let members = classes.flat_map(|(_, members)| members);
         members.filter_map(|(_, task_id)| self.get(task_id))
     }
@@ -233,7 +235,8 @@ impl TaskSet {
 
     /// Counts the tasks for the constraints of `app`, from now on.
     pub fn build_census(&mut self, app: &App) -> &mut Census {
-        let (mut census, counted) = (empty_census(app), Counted::of(app));
+        let mut census = empty_census(app);
+        let counted = Counted::of(app);
         for task in self.all.values().filter(|task| counted.includes(task)) {
             census.add_as(&task.agent, task.is_misplaced);
         }

@@ -27,7 +27,8 @@ impl Service {
     /// `None` if no task waits for its launch.
     pub fn queue_entry(&self, now: Now, shared: &Shared, agents_max: usize) -> Option<QueueEntry> {
         let pool = &shared.pool;
-        let (queued, census) = (self.queued.as_ref()?, self.tasks.census()?);
+        let queued = self.queued.as_ref()?;
+        let census = self.tasks.census()?;
         let definition = Arc::clone(self.refill().or(self.active.as_ref())?);
         let mut count = self.missing;
         if definition.app.every_agent {
@@ -98,7 +99,8 @@ impl Service {
 
     /// The failure after which the youngest task that does not serve yet was launched.
     fn retried_failure(&self) -> Option<&Failure> {
-        let (failure, active) = (self.last_failure.as_deref()?, self.active.as_ref()?);
+        let failure = self.last_failure.as_deref()?;
+        let active = self.active.as_ref()?;
         let is_pending = |c: Class| (Condition::Staging..Condition::Serving).contains(&c.condition);
         let (staged_at, _) = self.tasks.least_useful(is_pending)?.last()?;
         let waited = Duration::from_millis(u64::try_from(staged_at.0 - failure.at.0).ok()?);
@@ -137,8 +139,10 @@ impl Service {
             self.tasks.count(|c| is_outdated(c) && !is_old(c)),
             "outdated after a cancelled deployment (restart the app to replace them)",
         );
-        let ending = (self.tasks).least_useful(|c| c.condition == Condition::Ending);
-        let mut ending = ending.into_iter().flatten();
+        let mut ending = (self.tasks)
+            .least_useful(|c| c.condition == Condition::Ending)
+            .into_iter()
+            .flatten();
         if let Some(name) = ending.find_map(|(_, task_id)| balancers.awaited_by(task_id)) {
             parts.push(format!("a kill waits for the load balancer {name}"));
         }

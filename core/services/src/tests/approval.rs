@@ -11,8 +11,10 @@ fn web(canaries: u32, cmd: &str) -> App {
 /// The commands of the tasks, in order.
 fn versions(bench: &Bench) -> String {
     let tasks = bench.view("/shop/web").tasks;
-    let commands = tasks.values().filter_map(|t| t.definition.app.cmd.clone());
-    let mut commands: Vec<String> = commands.collect();
+    let mut commands: Vec<String> = tasks
+        .values()
+        .filter_map(|t| t.definition.app.cmd.clone())
+        .collect();
     commands.sort();
     commands.concat()
 }
@@ -153,7 +155,8 @@ fn a_cancelled_upgrade_stays_unapproved_until_a_restart() {
 
 #[test]
 fn a_forced_change_of_another_app_approves_nothing() {
-    let (mut bench, db) = (Bench::new(), app("/shop/db", 1));
+    let mut bench = Bench::new();
+    let db = app("/shop/db", 1);
     let both = |db: &App, cmd: &str| {
         let mut web = web(1, cmd);
         web.dependencies = vec![db.id.clone()];

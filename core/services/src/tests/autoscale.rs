@@ -20,7 +20,8 @@ fn scaling(min: u32) -> App {
 fn load(bench: &mut Bench, rate: Option<u64>, seconds: u32) -> u32 {
     for _ in 0..seconds / 2 {
         bench.wait(2 * SECOND);
-        let (name, removed) = (String::from("edge"), Vec::new());
+        let name = String::from("edge");
+        let removed = Vec::new();
         let traffic = rate.map(|rate| Traffic {
             rate_milli: rate * 1000,
             open: 0,
@@ -77,8 +78,10 @@ fn a_new_leader_waits_for_each_balancer_before_it_scales_down() {
     web.autoscale.as_mut().expect("set").down_after = 4 * SECOND;
     bench.deploy(&web);
     assert_eq!(load(&mut bench, Some(50), 2), 5);
-    let (name, removed) = (String::from("other"), Vec::new());
-    let (rate_milli, open) = (40_000, 0);
+    let name = String::from("other");
+    let removed = Vec::new();
+    let rate_milli = 40_000;
+    let open = 0;
     let apps = vec![(path("/web"), Traffic { rate_milli, open })];
     let other = Request::Balancer {
         name: name.clone(),
@@ -104,7 +107,8 @@ fn a_silent_balancer_is_forgotten_soon_only_if_it_was_idle() {
     for (rate_milli, instances) in [(0, 0), (1_000, 1)] {
         let mut bench = Bench::new();
         bench.deploy(&scaling(0));
-        let (name, removed) = (String::from("other"), Vec::new());
+        let name = String::from("other");
+        let removed = Vec::new();
         let apps = vec![(
             path("/web"),
             Traffic {

@@ -238,8 +238,10 @@ impl Bench {
     /// Every agent offers room for many tasks. Agents are in the racks 0, 1, 2, 0 and so on.
     pub fn offer(&mut self) -> Vec<Arc<TaskInfo>> {
         let role = self.role.clone().unwrap_or(self.config.role.clone());
-        let free = "cpus:100;mem:100000;disk:1000;ports:[31000-32000]".parse::<Resources>();
-        let free = free.expect("valid").allocated_to(&role);
+        let free = "cpus:100;mem:100000;disk:1000;ports:[31000-32000]"
+            .parse::<Resources>()
+            .expect("valid")
+            .allocated_to(&role);
         let offer = |number: usize| {
             let agent_id = AgentId::new(&format!("agent-{number}")).expect("valid");
             let reserved = self.reserved.remove(&agent_id).unwrap_or_default();

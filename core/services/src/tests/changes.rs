@@ -11,7 +11,8 @@ fn storing_what_was_read_changes_nothing() {
         ..app("/web", 2)
     };
     bench.deploy(&posted);
-    let (read, entries) = (bench.view("/web").definition, bench.entries.clone());
+    let read = bench.view("/web").definition;
+    let entries = bench.entries.clone();
     for same in [&*read.app, &posted] {
         let deployment = bench.change(put(same));
         assert_eq!(
@@ -26,7 +27,8 @@ fn storing_what_was_read_changes_nothing() {
 fn a_change_that_tasks_cannot_see_replaces_none() {
     let mut bench = Bench::new();
     bench.deploy(&app("/web", 2));
-    let (first, tasks) = (bench.view("/web").definition, bench.task_ids("/web"));
+    let first = bench.view("/web").definition;
+    let tasks = bench.task_ids("/web");
     bench.deploy(&App {
         labels: [("team".into(), "shop".into())].into(),
         upgrade: UpgradeStrategy::RESIDENT,

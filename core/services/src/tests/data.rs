@@ -92,7 +92,8 @@ fn the_volume_of_a_canary_does_not_return_to_the_old_version() {
     let [old, canary] =
         [true, false].map(|is_old| tasks.values().find(|t| t.is_outdated == is_old).unwrap());
     host.bench.report(&canary.id, TaskState::Killed);
-    let (tasks, wipe) = (Selection::Tasks(vec![old.id.clone()]), false);
+    let tasks = Selection::Tasks(vec![old.id.clone()]);
+    let wipe = false;
     host.bench.request(Request::Kill { tasks, wipe }).unwrap();
     host.run(4);
     let tasks = host.bench.view("/db").tasks;
@@ -107,7 +108,8 @@ fn a_kept_volume_holds_only_disk_and_can_be_taken_back() {
     host.change(Change::DeleteApp(path("/db")));
     host.bench.fail_over();
     assert_eq!(host.reserved(), [0, 0, 100]);
-    let (volumes, replace) = (host.keys(VolumeState::Kept), BTreeSet::new());
+    let volumes = host.keys(VolumeState::Kept);
+    let replace = BTreeSet::new();
     host.change(Change::Attach { volumes, replace });
     assert_eq!(
         (host.reserved(), host.used()),
@@ -262,7 +264,8 @@ fn a_size_that_was_never_granted_can_be_lowered() {
     let first = host.used();
     host.change(put(&sized("/db", 100, 9000)));
     host.change(Change::DeleteApp(path("/db")));
-    let (volumes, replace) = (host.keys(VolumeState::Kept), BTreeSet::new());
+    let volumes = host.keys(VolumeState::Kept);
+    let replace = BTreeSet::new();
     host.change(Change::Attach { volumes, replace });
     assert!(
         host.bench
@@ -291,7 +294,8 @@ fn no_instance_starts_on_a_volume_that_was_scaled_away() {
         let used = in_use(&host);
         host.change(Change::DeleteApp(path("/db")));
         host.bench.fail_over();
-        let (volumes, replace) = (host.keys(VolumeState::Kept), BTreeSet::new());
+        let volumes = host.keys(VolumeState::Kept);
+        let replace = BTreeSet::new();
         host.change(Change::Attach { volumes, replace });
         assert_eq!(in_use(&host), used);
 
@@ -303,7 +307,8 @@ fn no_instance_starts_on_a_volume_that_was_scaled_away() {
             panic!("no spare");
         };
         host.run(2);
-        let (volumes, replace) = ([Arc::clone(&key)].into(), [Arc::clone(&used[0])].into());
+        let volumes = [Arc::clone(&key)].into();
+        let replace = [Arc::clone(&used[0])].into();
         host.change(Change::Attach { volumes, replace });
         host.bench
             .request(Request::Wipe(Arc::clone(&used[0])))

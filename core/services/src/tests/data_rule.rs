@@ -145,7 +145,8 @@ fn a_volume_is_used_resized_and_wiped_after_a_teardown() {
     assert_eq!((host.serving("/db"), host.used()), (1, first.clone()));
     host.change(put(&sized("/db", 200, 150)));
     assert_eq!((host.reserved(), host.used()), ([1, 200, 150], first));
-    let (id, host_name) = (path("/db"), None);
+    let id = path("/db");
+    let host_name = None;
     let tasks = Selection::App {
         id,
         host: host_name,

@@ -132,7 +132,8 @@ impl Host {
                     self.bench.report(&task_id, TaskState::Killed);
                 }
             }
-            let (machines, retired) = (&self.machines, &self.retired);
+            let machines = &self.machines;
+            let retired = &self.retired;
             self.bench.answer_agent_probes(|agent_id| {
                 match machines.iter().find(|one| one.agent_id == *agent_id) {
                     Some(machine) => machine.away.or(Some(TaskState::Gone)),
@@ -200,8 +201,10 @@ impl Host {
 
     /// The keys of the volumes that a machine has.
     pub fn on_disk(&self, index: usize) -> BTreeSet<Arc<str>> {
-        let volumes = self.machines[index].total.iter();
-        let volumes = volumes.filter_map(|item| item.kind.volume());
+        let volumes = self.machines[index]
+            .total
+            .iter()
+            .filter_map(|item| item.kind.volume());
         volumes.map(|one| key_of(&one.id)).collect()
     }
 

@@ -56,7 +56,8 @@ fn an_instance_is_one_group_that_runs_when_all_containers_do() {
         [a.to_string(), b.to_string()],
         ["a", "b"].map(|name| format!("{instance}_{name}"))
     );
-    let (executor, app) = (&bench.executors[0], bench.view("/p").definition);
+    let executor = &bench.executors[0];
+    let app = bench.view("/p").definition;
     assert_eq!(executor.executor_id.as_str(), instance.as_str());
     let own = [&executor.resources, &bench.launched[0].resources];
     assert_eq!(own.map(|one| one.scalar("mem").to_f64()), [32.0, 128.0]);

@@ -30,7 +30,8 @@ fn previous(state: &Access, name: &str) -> Vec<u64> {
 
 #[test]
 fn a_history_has_a_bound_is_resealed_and_ends_with_its_secret() {
-    let (mut state, bytes) = (with_key(), Bytes::default());
+    let mut state = with_key();
+    let bytes = Bytes::default();
     for _ in 0..4 {
         replace(&mut state, "db", &bytes, 2);
     }
@@ -54,7 +55,8 @@ fn a_history_has_a_bound_is_resealed_and_ends_with_its_secret() {
 
 #[test]
 fn the_oldest_previous_values_make_room_for_new_ones() {
-    let (mut state, large) = (with_key(), Bytes::from(&vec![0; SECRET_BYTES_MAX][..]));
+    let mut state = with_key();
+    let large = Bytes::from(&vec![0; SECRET_BYTES_MAX][..]);
     for _ in 0..3 {
         replace(&mut state, "db", &large, 2);
     }

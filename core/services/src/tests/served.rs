@@ -3,8 +3,10 @@
 use super::*;
 
 fn history(bench: &Bench) -> (Vec<Version>, Option<Version>) {
-    let history = bench.services.app_history(bench.now, &path("/web"));
-    let history = history.expect("exists");
+    let history = bench
+        .services
+        .app_history(bench.now, &path("/web"))
+        .expect("exists");
     (history.never_served, history.rollback_to)
 }
 
@@ -24,7 +26,8 @@ fn upgrade(bench: &mut Bench, cmd: &str) -> Version {
 #[test]
 fn a_second_rollback_skips_the_broken_version_and_the_equal_one() {
     let mut bench = Bench::with(Config::default());
-    let (one, two) = (upgrade(&mut bench, "one"), upgrade(&mut bench, "two"));
+    let one = upgrade(&mut bench, "one");
+    let two = upgrade(&mut bench, "two");
     assert_eq!(history(&bench), (vec![], Some(one)));
     let broken = force(&mut bench, "exit 1");
     let task = bench.start().remove(0);

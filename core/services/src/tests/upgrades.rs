@@ -18,7 +18,8 @@ fn extremes(before: u32, after: u32, upgrade: UpgradeStrategy, fails_over: bool)
         ..with_cmd(&app("/web", after), "two")
     };
     bench.change(put(&next));
-    let (mut fewest, mut most) = (usize::MAX, 0);
+    let mut fewest = usize::MAX;
+    let mut most = 0;
     for _ in 0..30 {
         fewest = fewest.min(bench.count("/web", Task::is_serving));
         let launched = bench.offer();
@@ -260,7 +261,8 @@ fn a_task_that_breaks_cluster_is_replaced_in_the_rack_of_the_others() {
 #[test]
 fn a_forced_change_keeps_the_new_tasks_of_the_upgrade_that_it_continues() {
     let mut bench = Bench::new();
-    let (api, db) = (app("/shop/api", 2), app("/shop/db", 0));
+    let api = app("/shop/api", 2);
+    let db = app("/shop/db", 0);
     bench.deploy(&api);
     bench.deploy(&db);
     let two = with_cmd(&api, "two");
@@ -292,8 +294,12 @@ fn a_pause_holds_an_upgrade_that_a_forced_scaling_has_taken_over() {
     bench.change(put(&two));
     bench.offer();
     let tasks = bench.view("/web").tasks;
-    let new = tasks.values().find(|task| !task.is_outdated);
-    let new = new.expect("it was launched").id.clone();
+    let new = tasks
+        .values()
+        .find(|task| !task.is_outdated)
+        .expect("it was launched")
+        .id
+        .clone();
     bench.report(&new, TaskState::Running);
     bench.wait(30 * SECOND);
     let scaled = App {

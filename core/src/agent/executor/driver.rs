@@ -239,10 +239,8 @@ impl ExecutorDriver {
     /// Schedules the next attempt to connect after a random wait, which grows with each failure.
     fn reconnect(&mut self, now: Now) {
         self.link = Link::Idle;
-        let (first, most) = (
-            self.config.reconnect_backoff,
-            self.config.reconnect_backoff_max,
-        );
+        let first = self.config.reconnect_backoff;
+        let most = self.config.reconnect_backoff_max;
         let longest = doubled(first, self.failures, most);
         self.failures = self.failures.saturating_add(1);
         let wait = self.rng.between(Duration::ZERO, longest);

@@ -110,8 +110,9 @@ fn judge(world: &World) -> Result<(), TestCaseError> {
     for (task_id, believed) in &world.tasks {
         let ends = believed.updates.iter().filter(|s| s.state.is_terminal());
         prop_assert_eq!(ends.count(), 1, "{:?} of {}", &believed.updates, task_id);
-        let heard = believed.updates.iter();
-        let heard: Vec<_> = heard
+        let heard: Vec<_> = believed
+            .updates
+            .iter()
             .filter_map(|s| Some((s.update_id?, s.state)))
             .collect();
         let said = world.said.get(task_id).cloned().unwrap_or_default();

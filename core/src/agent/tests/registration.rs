@@ -186,7 +186,8 @@ fn a_leader_change_during_a_wait_leaves_one_attempt() {
     bench.master(second, ToAgent::NotLeading { leader: None });
     breaks(&mut bench, second);
     breaks(&mut bench, second);
-    let (mut open, mut attempts) = (0, 0);
+    let mut open = 0;
+    let mut attempts = 0;
     for effect in bench.advance(Duration::from_secs(30)) {
         match effect {
             Effect::Connect { .. } => {

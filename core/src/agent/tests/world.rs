@@ -270,8 +270,12 @@ impl World {
 
     /// Delivers the first message of the `index`th lane that is not empty.
     pub fn deliver(&mut self, index: usize) {
-        let lanes = self.lanes.iter().filter(|(_, items)| !items.is_empty());
-        let lanes: Vec<_> = lanes.map(|(lane, _)| lane.clone()).collect();
+        let lanes: Vec<_> = self
+            .lanes
+            .iter()
+            .filter(|(_, items)| !items.is_empty())
+            .map(|(lane, _)| lane.clone())
+            .collect();
         if lanes.is_empty() {
             return;
         }
@@ -306,17 +310,22 @@ impl World {
                 }
                 let reported: BTreeSet<_> =
                     sent.tasks.iter().map(|t| t.info.task_id.clone()).collect();
-                let missing = self.tasks.iter().filter(|(task_id, believed)| {
-                    believed.terminal().is_none() && !reported.contains(*task_id)
-                });
-                let missing: Vec<(FrameworkId, TaskId)> = missing
+                let missing: Vec<(FrameworkId, TaskId)> = self
+                    .tasks
+                    .iter()
+                    .filter(|(task_id, believed)| {
+                        believed.terminal().is_none() && !reported.contains(*task_id)
+                    })
                     .map(|(task_id, _)| (framework_id(), task_id.clone()))
                     .collect();
                 self.say_as_master(reregistered(self.round, missing));
             }
             ToMaster::Operation(report) => {
-                let (uuid, update_id) = (report.uuid, report.status.update_id);
-                let update_id = update_id.expect("an outcome is acknowledged by its name");
+                let uuid = report.uuid;
+                let update_id = report
+                    .status
+                    .update_id
+                    .expect("an outcome is acknowledged by its name");
                 self.say_as_master(ToAgent::AcknowledgeOperation { uuid, update_id });
             }
             ToMaster::Update(update) => {

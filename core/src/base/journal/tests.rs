@@ -8,7 +8,9 @@ const FILE: u64 = 0x7e91;
 /// Records of the given lengths in a file of zeros. The records of each batch state that all
 /// earlier batches are durable.
 fn journal(batches: &[Vec<usize>], spare: usize) -> (Vec<u8>, Vec<usize>, Vec<Vec<u8>>) {
-    let (mut bytes, mut starts, mut payloads) = (Vec::new(), Vec::new(), Vec::new());
+    let mut bytes = Vec::new();
+    let mut starts = Vec::new();
+    let mut payloads = Vec::new();
     let mut number = 0;
     for batch in batches {
         let durable = number;
@@ -86,7 +88,8 @@ fn a_flipped_bit_anywhere_is_corruption_and_never_served_or_cut() {
 #[test]
 fn a_group_of_which_only_some_sectors_were_written_is_torn() {
     let (bytes, starts, written) = journal(&[vec![100], vec![300, 900, 200]], 512);
-    let (base, end) = (starts[1], starts[4]);
+    let base = starts[1];
+    let end = starts[4];
     let sectors = end.div_ceil(SECTOR_BYTES);
     for kept in 0..1_u32 << sectors {
         let mut torn = bytes.clone();

@@ -48,7 +48,8 @@ impl Sink for Vec<u8> {
 /// Shifts the bytes after `start`, because their `length` does not fit into the reserved byte.
 fn insert_length(bytes: &mut Vec<u8>, start: usize, length: usize) {
     let (varint, count) = varint(length as u64);
-    let (body, end) = (start + 1, bytes.len());
+    let body = start + 1;
+    let end = bytes.len();
     bytes.resize(end + count - 1, 0);
     bytes.copy_within(body..end, start + count);
     bytes[start..start + count].copy_from_slice(&varint[..count]);

@@ -70,10 +70,14 @@ impl Former {
         let (first, rest) = pinned.split_once("\n\n").expect(FITS);
         let version = first.strip_prefix("version ").expect(FITS);
         let blocks: Vec<&str> = rest.split("\n\n").collect();
-        let heads = blocks.iter().map(|block| block.lines().next().expect(FITS));
-        let heads = heads.map(|head| head.split_once(' ').expect(FITS).1);
-        let indexes = heads.enumerate().map(|(index, name)| (name, index));
-        let indexes: BTreeMap<&str, usize> = indexes.collect();
+        let heads = blocks
+            .iter()
+            .map(|block| block.lines().next().expect(FITS))
+            .map(|head| head.split_once(' ').expect(FITS).1);
+        let indexes: BTreeMap<&str, usize> = heads
+            .enumerate()
+            .map(|(index, name)| (name, index))
+            .collect();
         let entries = |block: &'static str| {
             let lines = block.lines().skip(1);
             lines.map(|line| line.trim_start().split_once(' ').expect(FITS))

@@ -76,7 +76,8 @@ impl Attributes {
 
 fn attribute(item: &str) -> Result<Attribute, ParseProblem> {
     let (name, text) = item.split_once(':').ok_or(ParseProblem::Colon)?;
-    let (name, text) = (name.trim(), text.trim());
+    let name = name.trim();
+    let text = text.trim();
     parse::check_name(name)?;
     let value = match text.chars().next() {
         Some('[') => match parse::parse_value(text)? {

@@ -106,7 +106,8 @@ impl FromStr for Resources {
 }
 
 fn check_type(sum: &Resources, new: &Resource) -> Result<(), ParseProblem> {
-    let (name, now) = (new.name(), new.value.type_name());
+    let name = new.name();
+    let now = new.value.type_name();
     let before = sum.iter().find(|item| item.name() == name);
     match before.map(|item| item.value.type_name()) {
         Some(before) if before != now => Err(ParseProblem::Type(name.to_string(), now, before)),
@@ -117,7 +118,8 @@ fn check_type(sum: &Resources, new: &Resource) -> Result<(), ParseProblem> {
 fn resource(item: &str, default_role: &Role) -> Result<Resource, ParseProblem> {
     // Read the name and the role first, since a role may contain colons.
     let head_end = item.find(['(', ':']).ok_or(ParseProblem::Colon)?;
-    let (name, mut rest) = (item[..head_end].trim(), &item[head_end..]);
+    let name = item[..head_end].trim();
+    let mut rest = &item[head_end..];
     let mut role = default_role.clone();
     if let Some(after) = rest.strip_prefix('(') {
         let (inside, after) = after.split_once(')').ok_or(ParseProblem::Parenthesis)?;

@@ -99,7 +99,8 @@ proptest! {
         prop_assert!(is_canonical(&common));
         prop_assert_eq!(&b.intersection(&a), &common);
         prop_assert!(a.contains(&common) && b.contains(&common));
-        let (x, y) = (a.checked_sub(&common).unwrap(), b.checked_sub(&common).unwrap());
+        let x = a.checked_sub(&common).unwrap();
+        let y = b.checked_sub(&common).unwrap();
         prop_assert!(x.intersection(&y).is_empty());
     }
 

@@ -145,8 +145,9 @@ impl Quantities {
             assert!(*ours >= 0, "more was taken than there was");
         }
         for (name, milli) in &other.rest {
-            let at = self.find(name);
-            let at = at.expect("only what was added is ever taken away");
+            let at = self
+                .find(name)
+                .expect("only what was added is ever taken away");
             self.rest[at].1 -= milli;
             assert!(self.rest[at].1 >= 0, "more was taken than there was");
             if self.rest[at].1 == 0 {

@@ -127,10 +127,12 @@ impl Ranges {
     /// The numbers that are in both. Walks both lists in parallel, like [`Ranges::contains`].
     #[must_use]
     pub fn intersection(&self, other: &Ranges) -> Ranges {
-        let (mut at, mut common) = (0, Vec::new());
+        let mut at = 0;
+        let mut common = Vec::new();
         for theirs in &other.0 {
             while let Some(ours) = self.0.get(at).filter(|ours| ours.begin <= theirs.end) {
-                let (begin, end) = (ours.begin.max(theirs.begin), ours.end.min(theirs.end));
+                let begin = ours.begin.max(theirs.begin);
+                let end = ours.end.min(theirs.end);
                 if begin <= end {
                     common.push(Range { begin, end });
                 }

@@ -276,15 +276,18 @@ impl ResourceKind {
             return Err(KindError::Anybody);
         }
         for pair in self.reservations.windows(2) {
-            let (outer, inner) = (&pair[0].role, &pair[1].role);
+            let outer = &pair[0].role;
+            let inner = &pair[1].role;
             if pair[1].kind == ReservationType::Static || !outer.is_ancestor_of(inner) {
-                let (outer, inner) = (outer.clone(), inner.clone());
+                let outer = outer.clone();
+                let inner = inner.clone();
                 return Err(KindError::Refinement { outer, inner });
             }
         }
         match (self.reserved_role(), &self.allocation) {
             (Some(reserved), Some(allocated)) if !reserved.covers(allocated) => {
-                let (reserved, allocated) = (reserved.clone(), allocated.clone());
+                let reserved = reserved.clone();
+                let allocated = allocated.clone();
                 Err(KindError::Allocation {
                     reserved,
                     allocated,

@@ -162,7 +162,8 @@ impl Scalar {
 /// Formats thousandths as decimal text without trailing zeros.
 pub(super) fn milli_text(milli: i64) -> String {
     let sign = if milli < 0 { "-" } else { "" };
-    let (units, thousandths) = (milli.unsigned_abs() / 1000, milli.unsigned_abs() % 1000);
+    let units = milli.unsigned_abs() / 1000;
+    let thousandths = milli.unsigned_abs() % 1000;
     if thousandths == 0 {
         return alloc::format!("{sign}{units}");
     }

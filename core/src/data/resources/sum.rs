@@ -195,19 +195,23 @@ impl Resources {
         };
         let ours = &self.items()[at];
         if item.kind.shared && ours.value == item.value {
-            let copies = ours.copies.checked_add(item.copies);
-            let copies = copies.ok_or_else(|| ResourcesError::Copies(name()))?;
+            let copies = ours
+                .copies
+                .checked_add(item.copies)
+                .ok_or_else(|| ResourcesError::Copies(name()))?;
             self.items_mut()[at].copies = copies;
             return Ok(());
         }
         if !item.kind.merges() {
             return Err(ResourcesError::Twice(name()));
         }
-        let sum = ours.value.checked_add(&item.value);
-        let sum = sum.map_err(|why| ResourcesError::Value {
-            resource: name(),
-            why,
-        })?;
+        let sum = ours
+            .value
+            .checked_add(&item.value)
+            .map_err(|why| ResourcesError::Value {
+                resource: name(),
+                why,
+            })?;
         self.items_mut()[at].value = sum;
         Ok(())
     }
@@ -221,15 +225,18 @@ impl Resources {
             return Ok(());
         }
         let name = || item.kind.to_string();
-        let at = self.position(&item.kind);
-        let at = at.map_err(|_| ResourcesError::Missing(item.to_string()))?;
+        let at = self
+            .position(&item.kind)
+            .map_err(|_| ResourcesError::Missing(item.to_string()))?;
         let ours = &self.items()[at];
         let (value, copies) = if item.kind.merges() {
-            let rest = ours.value.checked_sub(&item.value);
-            let rest = rest.map_err(|why| ResourcesError::Value {
-                resource: name(),
-                why,
-            })?;
+            let rest =
+                ours.value
+                    .checked_sub(&item.value)
+                    .map_err(|why| ResourcesError::Value {
+                        resource: name(),
+                        why,
+                    })?;
             (rest, ours.copies)
         } else {
             if ours.value != item.value || ours.copies < item.copies {

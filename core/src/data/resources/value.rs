@@ -122,7 +122,8 @@ impl Value {
     pub fn checked_sub(&self, other: &Value) -> Result<Value, ValueError> {
         Ok(match (self, other) {
             (Value::Scalar(ours), Value::Scalar(theirs)) => {
-                let (have, want) = (*ours, *theirs);
+                let have = *ours;
+                let want = *theirs;
                 let rest = have.checked_sub(want);
                 Value::Scalar(rest.ok_or(ValueError::Short { have, want })?)
             }

@@ -21,7 +21,8 @@ impl Bits {
 
     /// Adds `at` and returns whether it was new.
     pub(super) fn set(&mut self, at: u32) -> bool {
-        let (word, bit) = (at as usize / 64, 1_u64 << (at % 64));
+        let word = at as usize / 64;
+        let bit = 1_u64 << (at % 64);
         if self.words.len() <= word {
             self.words.resize(word + 1, 0);
         }

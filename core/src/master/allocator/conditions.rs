@@ -121,8 +121,11 @@ impl Allocator {
 
     /// Removes a removed agent from all conditions, since its slot will be reused.
     pub(super) fn forget_excluded(&mut self, slot: u32) {
-        let excluding = self.conditional.clients.iter();
-        let excluding = excluding.filter(|client| self.clients.at(*client).wants_nothing_of(slot));
+        let excluding = self
+            .conditional
+            .clients
+            .iter()
+            .filter(|client| self.clients.at(*client).wants_nothing_of(slot));
         for client in excluding.collect::<Vec<_>>() {
             self.clients.at_mut(client).conditions.excluded.unset(slot);
             self.note_wishes(client);

@@ -38,7 +38,8 @@ impl Allocator {
         role: &Role,
         conversions: &[Conversion],
     ) -> Result<(), AllocatorError> {
-        let (mut consumed, mut converted) = (Quantities::ZERO, Quantities::ZERO);
+        let mut consumed = Quantities::ZERO;
+        let mut converted = Quantities::ZERO;
         for step in conversions {
             consumed.add(&step.consumed.exclusive().quantities());
             converted.add(&step.converted.exclusive().quantities());

@@ -158,8 +158,10 @@ impl Filters {
         offered: impl Fn(&Resource) -> bool,
         next: Option<(Time, u64)>,
     ) -> impl Iterator<Item = &Group> {
-        let mine = self.groups.iter();
-        let mine = mine.filter(move |group| group.clients.has(client));
+        let mine = self
+            .groups
+            .iter()
+            .filter(move |group| group.clients.has(client));
         let lasting = mine.filter(move |group| !next.is_some_and(|next| group.ends_in(next)));
         lasting.filter(move |group| covers(&group.refused, free, &offered))
     }
@@ -183,7 +185,8 @@ mod tests {
     fn a_filter_ends_at_most_a_64th_late_and_never_early() {
         for seconds in [1, 5, 60, 86_400, 365 * 86_400] {
             for now in [0, 1, 999_999_999, 123_456_789_012_345] {
-                let (now, refuse) = (Time::from_nanos(now), Duration::from_secs(seconds));
+                let now = Time::from_nanos(now);
+                let refuse = Duration::from_secs(seconds);
                 let late = expiry(now, refuse).since(now + refuse);
                 assert!(expiry(now, refuse) >= now + refuse && late <= refuse / 64);
             }

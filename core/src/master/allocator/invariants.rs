@@ -83,8 +83,9 @@ fn books_balance(allocator: &Allocator) -> Result<(), String> {
     for (_, agent) in allocator.agents.iter() {
         let total = agent.ledger.total.exclusive();
         let all = total.checked_add(&agent.ledger.deficit);
-        let allocated = all.and_then(|all| all.checked_sub(&agent.free.exclusive()));
-        let allocated = allocated.map_err(|error| format!("agent {}: {error}", agent.ledger.id))?;
+        let allocated = all
+            .and_then(|all| all.checked_sub(&agent.free.exclusive()))
+            .map_err(|error| format!("agent {}: {error}", agent.ledger.id))?;
         let mut held = Quantities::ZERO;
         for holder in &agent.holders {
             held.add(&holder.held);
@@ -110,7 +111,8 @@ fn books_balance(allocator: &Allocator) -> Result<(), String> {
 
 fn no_double_offer(allocator: &Allocator) -> Result<(), String> {
     for (_, agent) in allocator.agents.iter() {
-        let (total, free) = (agent.ledger.total.shared(), agent.free.shared());
+        let total = agent.ledger.total.shared();
+        let free = agent.free.shared();
         let none = total.is_empty() && free.is_empty();
         require(none || total.single() == free, || {
             format!(
@@ -151,10 +153,8 @@ fn shares_are_recounts(allocator: &Allocator) -> Result<(), String> {
         }
     }
     for (_, client) in allocator.clients.iter() {
-        let (cached, fresh) = (
-            &tree.nodes.at(client.node).allocated,
-            &held[client.node as usize],
-        );
+        let cached = &tree.nodes.at(client.node).allocated;
+        let fresh = &held[client.node as usize];
         require(cached == fresh, || {
             format!(
                 "a client in role {}: {cached}, recounted {fresh}",

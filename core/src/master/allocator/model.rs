@@ -147,8 +147,10 @@ impl Model {
             totals.add(&agent.total.quantities());
         }
         let role = Role::new(&node.join("/")).ok();
-        let weight = role.and_then(|role| self.weights.get(&role).copied());
-        let weight = weight.unwrap_or(Scalar::from_units(1)).milli() as u128;
+        let weight = role
+            .and_then(|role| self.weights.get(&role).copied())
+            .unwrap_or(Scalar::from_units(1))
+            .milli() as u128;
         let fractions = totals
             .iter()
             .map(|(name, total)| (allocated.milli(name) as u128, total as u128 * weight));
@@ -163,7 +165,8 @@ impl Model {
 
     fn compare(&self, a: &[String], b: &[String]) -> Ordering {
         let parting = a.iter().zip(b).position(|(a, b)| a != b).unwrap();
-        let (a, b) = (&a[..=parting], &b[..=parting]);
+        let a = &a[..=parting];
+        let b = &b[..=parting];
         let ((an, ad), (bn, bd)) = (self.share(a), self.share(b));
         let count = |node: &[String]| self.counts.get(node).copied().unwrap_or(0);
         (an * bd)
@@ -189,7 +192,8 @@ impl Model {
         stage: Stage,
     ) -> Option<Resources> {
         let known = &self.frameworks[&framework];
-        let (accepts, excluded) = (known.accepts, &known.excluded);
+        let accepts = known.accepts;
+        let excluded = &known.excluded;
         let host = &self.agents[&agent];
         if !accepts.gpus && !host.total.scalar("gpus").is_zero()
             || !accepts.remote && host.remote
@@ -265,7 +269,8 @@ impl Model {
             Some(_) if stage == Stage::Guarantees => self.unmet(&top),
             _ => Quantities::ZERO,
         };
-        let (mut there, mut amounts) = (Quantities::ZERO, Quantities::ZERO);
+        let mut there = Quantities::ZERO;
+        let mut amounts = Quantities::ZERO;
         free.iter()
             .filter(|item| is_bounded(item))
             .for_each(|item| add_item(&mut there, item));
@@ -301,7 +306,8 @@ impl Model {
                     None => true,
                 };
                 if is_first {
-                    let (framework, role) = (*framework, role.clone());
+                    let framework = *framework;
+                    let role = role.clone();
                     let allocation = Allocation {
                         framework,
                         role,

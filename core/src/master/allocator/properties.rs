@@ -101,7 +101,8 @@ impl Pair {
                 self.model.agents.get_mut(&agent)?.active = active;
             }
             Action::UpdateTotal(agent, total) => {
-                let (agent, total) = (self.agent(agent)?, self.total(total));
+                let agent = self.agent(agent)?;
+                let total = self.total(total);
                 self.real.update_agent_total(agent, total.clone()).unwrap();
                 self.model.agents.get_mut(&agent)?.total = total;
             }
@@ -143,7 +144,8 @@ impl Pair {
     }
 
     fn claim(&mut self, framework: usize, role: usize, agent: usize) -> Option<()> {
-        let (framework, agent) = (self.framework(framework)?, self.agent(agent)?);
+        let framework = self.framework(framework)?;
+        let agent = self.agent(agent)?;
         let role = role_at(role);
         let resources = half(&self.model.free(agent).allocatable_to(&role));
         self.real
@@ -189,7 +191,8 @@ impl Pair {
             Action::AddFramework { roles, suppressed } => {
                 self.named += 1;
                 let id = FrameworkId::new(&format!("f{}", self.named * 7 % 10)).ok()?;
-                let (roles, suppressed) = (roles_of(roles), roles_of(suppressed));
+                let roles = roles_of(roles);
+                let suppressed = roles_of(suppressed);
                 let framework = self.frameworks.insert(());
                 let real = &mut self.real;
                 let added = real.add_framework(framework, id.clone(), &roles, &suppressed);
@@ -229,14 +232,16 @@ impl Pair {
             }
             Action::UpdateRoles(framework, roles, suppressed) => {
                 let framework = self.framework(framework)?;
-                let (roles, suppressed) = (roles_of(roles), roles_of(suppressed));
+                let roles = roles_of(roles);
+                let suppressed = roles_of(suppressed);
                 let real = &mut self.real;
                 let updated = real.update_framework(framework, &roles, &suppressed);
                 updated.unwrap();
                 self.model.frameworks.get_mut(&framework)?.roles = wanted(&roles, &suppressed);
             }
             Action::Suppress(framework, roles) | Action::Revive(framework, roles) => {
-                let (framework, named) = (self.framework(framework)?, roles_of(roles));
+                let framework = self.framework(framework)?;
+                let named = roles_of(roles);
                 let suppress = matches!(action, Action::Suppress(..));
                 if suppress {
                     self.real.suppress(framework, &named).unwrap();
@@ -292,7 +297,8 @@ impl Pair {
                 self.model.frameworks.get_mut(&framework)?.accepts = accepts;
             }
             Action::SetLeast(framework, role, least) => {
-                let (framework, role) = (self.framework(framework)?, role_at(role));
+                let framework = self.framework(framework)?;
+                let role = role_at(role);
                 let texts = LEAST[least % LEAST.len()];
                 let least = texts.map(|texts| texts.iter().map(|text| amounts(text)).collect());
                 let set = self.real.set_least(framework, &role, least.clone());
@@ -302,7 +308,8 @@ impl Pair {
                 known.least.extend(least.map(|least: Vec<_>| (role, least)));
             }
             Action::Exclude(framework, role, agent, excluded) => {
-                let (framework, agent) = (self.framework(framework)?, self.agent(agent)?);
+                let framework = self.framework(framework)?;
+                let agent = self.agent(agent)?;
                 let role = role_at(role);
                 self.real
                     .exclude(framework, &role, agent, excluded)
@@ -402,7 +409,8 @@ fn wanted(roles: &[Role], suppressed: &[Role]) -> BTreeMap<Role, bool> {
 fn odd(total: &Resources, revocable: bool) -> Resources {
     let mut items = Vec::new();
     for item in total.iter() {
-        let (mut plain, mut odd) = (item.clone(), item.clone());
+        let mut plain = item.clone();
+        let mut odd = item.clone();
         let milli = item.value.scalar().unwrap().milli();
         plain.value = Value::Scalar(Scalar::from_milli(milli / 2).unwrap());
         odd.value = plain.value.clone();

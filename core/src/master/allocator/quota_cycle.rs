@@ -154,7 +154,8 @@ impl Allocator {
 
     /// What a client may have of an agent's free resources, cut to its allowance.
     pub(super) fn fit(&self, terms: &Terms<'_>, allowance: &Allowance) -> Fitting {
-        let (free, role) = (terms.free, terms.role);
+        let free = terms.free;
+        let role = terms.role;
         let mut bounded = Quantities::ZERO;
         if self.agents.at(terms.slot).traits.items {
             let taken = free.filter(|item| terms.accepts.includes(&item.kind));
@@ -191,7 +192,8 @@ impl Allocator {
         let quantities = resources.exclusive().quantities();
         let generation = self.clients.generation(client);
         let entry = self.clients.at(client);
-        let (leaf, bound) = (entry.node, entry.bound);
+        let leaf = entry.node;
+        let bound = entry.bound;
         let agent = self.agents.at_mut(slot);
         agent
             .take(&resources)
@@ -217,8 +219,12 @@ impl Allocator {
             }
         }
         self.tree.hand_over(leaf, &quantities);
-        let unmet = self.quota.bounds.get(bound as usize);
-        let unmet = unmet.map(|bound| bound.unmet.clone()).unwrap_or_default();
+        let unmet = self
+            .quota
+            .bounds
+            .get(bound as usize)
+            .map(|bound| bound.unmet.clone())
+            .unwrap_or_default();
         self.recount(slot);
         self.refresh_bound(bound);
         self.check_grant(bound, &bounded, &unmet);
@@ -236,9 +242,11 @@ impl Allocator {
                 let what = format!("{consumed} of {name} in {}, limit {limit}", bound.role);
                 self.quota.breach.limit = Some(what);
             }
-            let (free, required) = (&self.quota.free, &self.quota.required);
+            let free = &self.quota.free;
+            let required = &self.quota.required;
             if granted > unmet.milli(name) && free.milli(name) < required.milli(name) {
-                let (free, required) = (free.milli(name), required.milli(name));
+                let free = free.milli(name);
+                let required = required.milli(name);
                 let what = format!("{free} of {name} is left for guarantees of {required}");
                 self.quota.breach.guarantee = Some(what);
             }

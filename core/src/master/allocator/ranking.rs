@@ -46,7 +46,8 @@ impl Allocator {
     /// An agent's place in the order, based on what it has free now.
     pub(super) fn place(&mut self, slot: u32) -> Place {
         let agent = self.agents.at(slot);
-        let (free, index) = (agent.free_quantities.dense(), self.agents.index(slot));
+        let free = agent.free_quantities.dense();
+        let index = self.agents.index(slot);
         let places = &mut self.places;
         if places.by_slot.len() <= slot as usize {
             places.by_slot.resize(slot as usize + 1, None);

@@ -143,7 +143,8 @@ fn wide(amount: i64) -> u128 {
 
 /// `a * b * c`, split into its high bits and its low 64 bits.
 fn product(a: i64, b: i64, c: i64) -> (u128, u64) {
-    let (ab, c) = (wide(a) * wide(b), wide(c));
+    let ab = wide(a) * wide(b);
+    let c = wide(c);
     let low = (ab & u128::from(u64::MAX)) * c;
     let high = (ab >> 64) * c + (low >> 64);
     (high, low as u64)
@@ -170,7 +171,8 @@ mod tests {
         let totals = totals("cpus:9;mem:18;licences:4");
         let one = Scalar::from_units(1);
         let share = |text| Share::of(&quantities(text), &totals, one);
-        let (a, b) = (share("cpus:3;mem:12"), share("cpus:6;mem:2"));
+        let a = share("cpus:3;mem:12");
+        let b = share("cpus:6;mem:2");
         assert_eq!(a.compare(&b), Ordering::Equal);
         assert_eq!(share("licences:3").compare(&a), Ordering::Greater);
         assert_eq!(

@@ -94,7 +94,8 @@ impl Allocator {
 
     /// Checks everything except quotas.
     pub(super) fn check(&self, terms: &Terms<'_>) -> Result<(), Failed> {
-        let (accepts, traits) = (terms.accepts, self.agents.at(terms.slot).traits);
+        let accepts = terms.accepts;
+        let traits = self.agents.at(terms.slot).traits;
         if traits.gpus && !accepts.gpus {
             return Err(Failed::Gpus);
         }

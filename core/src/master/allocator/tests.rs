@@ -38,10 +38,8 @@ impl Cluster {
         id: &str,
         roles: &[Role],
     ) -> Result<FrameworkIndex, AllocatorError> {
-        let (id, framework) = (
-            FrameworkId::new(id).unwrap(),
-            FrameworkIndex::nth(self.added),
-        );
+        let id = FrameworkId::new(id).unwrap();
+        let framework = FrameworkIndex::nth(self.added);
         self.added += 1;
         let added = self.allocator.add_framework(framework, id, roles, &[]);
         added.map(|()| framework)
@@ -57,7 +55,8 @@ impl Cluster {
         total: Resources,
         used: &[(FrameworkIndex, Role, Resources)],
     ) -> Result<AgentIndex, AllocatorError> {
-        let (id, agent) = (AgentId::new(id).unwrap(), AgentIndex::nth(self.added));
+        let id = AgentId::new(id).unwrap();
+        let agent = AgentIndex::nth(self.added);
         self.added += 1;
         let added = self.allocator.add_agent(agent, id, total, used);
         added.map(|()| agent)
@@ -353,8 +352,11 @@ fn a_volume_is_offered_as_it_was_created_whatever_its_tasks_called_it() {
     let out = cluster.allocate();
     cluster.give_back(&out[0], &volume("other"), 0);
     let free = cluster.allocator.free(agent.unwrap()).unwrap();
-    let paths = free.iter().filter_map(|item| item.kind.volume());
-    let paths: Vec<_> = paths.map(|volume| &*volume.container_path).collect();
+    let paths: Vec<_> = free
+        .iter()
+        .filter_map(|item| item.kind.volume())
+        .map(|volume| &*volume.container_path)
+        .collect();
     assert_eq!(paths, ["data"]);
 }
 
@@ -399,7 +401,8 @@ fn an_agent_that_comes_back_with_more_than_it_has_offers_nothing_until_that_is_o
     );
     assert_eq!(cluster.served(), []);
     let back = resources("cpus:2;ports:[1-4]");
-    let (now, role) = (cluster.now, role("a"));
+    let now = cluster.now;
+    let role = role("a");
     cluster
         .allocator
         .recover_resources(now, f1, &role, agent, back, None)

@@ -52,7 +52,8 @@ impl Election {
     /// Call this when the first instance joins.
     pub(super) fn new(name: &str, cx: &Context<'_>) -> Election {
         let record = cx.registry().schedulers().get(name);
-        let (since, lasts) = (cx.now().mono, RESUME_WITHIN);
+        let since = cx.now().mono;
+        let lasts = RESUME_WITHIN;
         Election {
             name: String::from(name),
             members: Members::default(),
@@ -145,7 +146,8 @@ impl Election {
         if is_free && is_replaced {
             self.vacate(cx);
         }
-        let (ballot, leader) = (cx.ballot(), self.announced.clone());
+        let ballot = cx.ballot();
+        let leader = self.announced.clone();
         cx.send(peer, ToInstance::Standby { ballot, leader });
         self.review(cx);
     }
@@ -228,7 +230,8 @@ impl Election {
             self.dismiss(peer, &format!("a write failed: {why}"), cx);
             return self.review(cx);
         }
-        let (through, bytes) = (part.number, record.bytes());
+        let through = part.number;
+        let bytes = record.bytes();
         cx.send(peer, ToInstance::Stored { through, bytes });
     }
 
@@ -310,8 +313,9 @@ impl Election {
 
     /// Makes the instance on `peer` the leader. The registry must record it.
     fn install(&mut self, peer: Peer, verb: &str, cx: &mut Context<'_>) {
-        let record = self.record(cx.registry());
-        let record = record.expect("the leader's term is stored");
+        let record = self
+            .record(cx.registry())
+            .expect("the leader's term is stored");
         let Term {
             number, address, ..
         } = record.term();
@@ -356,7 +360,8 @@ impl Election {
         }
         for (peer, _) in self.members.iter() {
             if Some(peer) != self.leader() {
-                let (ballot, leader) = (cx.ballot(), leader.clone());
+                let ballot = cx.ballot();
+                let leader = leader.clone();
                 cx.send(peer, ToInstance::Standby { ballot, leader });
             }
         }

@@ -50,7 +50,8 @@ impl Access {
     pub(super) fn fetch(&mut self, record: &SchedulerRecord, after: Option<&str>) -> ToInstance {
         let after = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut rest = record.entries().range::<str, _>((after, Bound::Unbounded));
-        let (mut entries, mut bytes) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
         while bytes < CHUNK_BYTES
             && let Some((key, value)) = rest.next()
         {

@@ -59,8 +59,9 @@ impl MasterNode {
         if (redirected as usize).saturating_mul(TRIAL_SHARE) < serving.leading.agents_answering() {
             return;
         }
-        let series = warned.postponed;
-        let series = series.filter(|(_, last)| now.since(*last) < POSTPONED_MAX);
+        let series = warned
+            .postponed
+            .filter(|(_, last)| now.since(*last) < POSTPONED_MAX);
         let first = series.map_or(now, |(first, _)| first);
         warned.postponed = Some((first, now));
         // With short ping timeouts, the agents would be unreachable before the hand-over.
@@ -70,14 +71,16 @@ impl MasterNode {
 
     /// A follower requests the leadership. `attempt` contains its count of stranded agents.
     pub(super) fn on_request(&mut self, from: MasterId, attempt: u64, out: &mut Out<'_>) {
-        let (stranded, warned) = (attempt as u32, &mut self.handover.warned);
+        let stranded = attempt as u32;
+        let warned = &mut self.handover.warned;
         // Agents that this leader refuses, or is too busy to answer, are redirected repeatedly too.
         // Another leader would not help them, and without an answer no follower takes over.
         if 2 * warned.registrations.repeated() >= stranded as usize {
             return;
         }
         // Two followers that take over together would cause two elections.
-        let (now, answered) = (out.now.mono, warned.answered);
+        let now = out.now.mono;
+        let answered = warned.answered;
         if answered.is_some_and(|(_, _, at)| now.since(at) < TAKES_OVER_WITHIN) {
             return;
         }

@@ -148,7 +148,8 @@ impl MasterNode {
 
     /// Returns the request to send, if one is due.
     fn count_stranded(&mut self, now: Time) -> Option<Request> {
-        let (round, membership) = (self.round(), self.log.membership());
+        let round = self.round();
+        let membership = self.log.membership();
         let handover = &mut self.handover;
         handover.redirected.forget(now, 2 * round);
         let census = handover.redirected.count(&self.registry);
@@ -230,9 +231,12 @@ impl MasterNode {
     }
 
     fn on_reply(&mut self, from: MasterId, stranded: u32, granted: bool, out: &mut Out<'_>) {
-        let (membership, handover) = (self.log.membership(), &mut self.handover);
-        let open = handover.request.as_mut();
-        let open = open.filter(|request| request.stranded == stranded);
+        let membership = self.log.membership();
+        let handover = &mut self.handover;
+        let open = handover
+            .request
+            .as_mut()
+            .filter(|request| request.stranded == stranded);
         let (Some(request), Some(leader)) = (open, self.log.leader()) else {
             return;
         };

@@ -199,10 +199,16 @@ fn connections_have_one_owner(leading: &Leading) -> Result<(), String> {
             format!("{owner:?} is not at {peer:?}")
         })?;
     }
-    let agents = leading.agents.iter();
-    let agents = agents.filter(|(_, agent)| agent.peer.is_some()).count();
-    let frameworks = leading.frameworks.iter();
-    let frameworks = frameworks.filter(|(_, f)| f.peer.is_some()).count();
+    let agents = leading
+        .agents
+        .iter()
+        .filter(|(_, agent)| agent.peer.is_some())
+        .count();
+    let frameworks = leading
+        .frameworks
+        .iter()
+        .filter(|(_, f)| f.peer.is_some())
+        .count();
     require(leading.peers.len() == agents + frameworks, || {
         let peers = leading.peers.len();
         format!("{peers} connections of {agents} agents and {frameworks} frameworks")
@@ -269,8 +275,11 @@ fn mix_is_a_recount(leading: &Leading) -> Result<(), String> {
 fn presence_is_a_recount(leading: &Leading) -> Result<(), String> {
     let mut counts = BTreeMap::new();
     for (index, agent) in leading.agents.iter() {
-        let tasks = leading.tasks.on_agent(index).iter();
-        let tasks = tasks.map(|task| leading.tasks[*task].framework);
+        let tasks = leading
+            .tasks
+            .on_agent(index)
+            .iter()
+            .map(|task| leading.tasks[*task].framework);
         let executors = agent.executors.keys().map(|key| key.0);
         for framework in tasks.chain(executors) {
             *counts.entry((framework, index)).or_insert(0_u32) += 1;
@@ -306,10 +315,11 @@ fn offers_are_within_limits(leading: &Leading) -> Result<(), String> {
     let allocator = leading.allocation.allocator();
     for (role, limits) in allocator.beyond_limits() {
         let consumed = allocator.consumed(role);
-        let beyond = limits
+        let beyond: Vec<&str> = limits
             .iter()
-            .filter(|(name, limit)| consumed.milli(name) > limit.milli());
-        let beyond: Vec<&str> = beyond.map(|(name, _)| name).collect();
+            .filter(|(name, limit)| consumed.milli(name) > limit.milli())
+            .map(|(name, _)| name)
+            .collect();
         for (_, offered) in leading.offers.iter() {
             let held = offered.offer.resources.unreserved().quantities();
             let helps = beyond.iter().any(|name| held.milli(name) > 0);
@@ -322,8 +332,10 @@ fn offers_are_within_limits(leading: &Leading) -> Result<(), String> {
 }
 
 fn inverse_offers_name_the_living(leading: &Leading) -> Result<(), String> {
-    let standing = leading.inverse.standing();
-    let standing = standing.map_err(|number| format!("inverse offer {number} is misplaced"))?;
+    let standing = leading
+        .inverse
+        .standing()
+        .map_err(|number| format!("inverse offer {number} is misplaced"))?;
     for (agent, framework) in standing {
         let agent = leading.agents.get(agent);
         let framework = leading.frameworks.get(framework);

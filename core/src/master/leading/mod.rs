@@ -351,8 +351,9 @@ impl Leading {
 
     /// Passes an operation to the registrar. It takes effect only once it is stored.
     fn store(&mut self, pending: Pending, operation: Operation, out: &mut Out<'_>) {
-        let id = operation.agent_id();
-        let id = id.expect("a leader's own operations each name an agent");
+        let id = operation
+            .agent_id()
+            .expect("a leader's own operations each name an agent");
         self.agents.pending.begin(id, pending);
         out.store(operation);
     }

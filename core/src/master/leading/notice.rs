@@ -337,7 +337,8 @@ impl Notice {
                 status,
                 state,
             } => {
-                let (task_id, said) = (&status.task_id, status.state);
+                let task_id = &status.task_id;
+                let said = status.state;
                 write!(f, "task {task_id} of {framework_id}, {state}, was {said}")
             }
             _ => Ok(()),
@@ -417,7 +418,9 @@ impl fmt::Display for Notice {
 
 impl Notice {
     pub(in crate::master) fn denied(who: &str, action: &str, why: &str) -> Notice {
-        let (who, action, why) = (who.into(), action.into(), why.into());
+        let who = who.into();
+        let action = action.into();
+        let why = why.into();
         Notice::Denied { who, action, why }
     }
 

@@ -125,7 +125,8 @@ mod tests {
 
     #[test]
     fn the_later_fence_wins_in_any_order_of_arrival() {
-        let (mut a, mut b) = (Lives::default(), Lives::default());
+        let mut a = Lives::default();
+        let mut b = Lives::default();
         a.record(MasterId(4), life(3, 1, 30));
         a.record(MasterId(4), life(3, 2, 31));
         b.record(MasterId(4), life(3, 2, 31));

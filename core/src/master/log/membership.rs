@@ -187,8 +187,11 @@ impl Membership {
     /// must be sorted.
     #[must_use]
     pub fn ever_was(&self, masters: &[MasterId]) -> bool {
-        let changes = self.terms.values().map(|term| term.first);
-        let mut changes = changes.chain(self.terms.values().filter_map(|term| term.removed));
+        let mut changes = self
+            .terms
+            .values()
+            .map(|term| term.first)
+            .chain(self.terms.values().filter_map(|term| term.removed));
         changes.any(|epoch| {
             let there = |term: &Term| {
                 term.first <= epoch && term.removed.is_none_or(|removed| removed > epoch)

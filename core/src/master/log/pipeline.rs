@@ -197,8 +197,10 @@ impl Pipeline {
     /// Ends the pipeline. Returns the tokens of values whose outcome is unknown, then the tokens of
     /// values that were never proposed.
     pub fn abandon(self) -> (Vec<u64>, Vec<u64>) {
-        let unknown = self.in_flight.iter();
-        let unknown = unknown.flat_map(|batch| batch.tokens.iter().map(|(_, token)| *token));
+        let unknown = self
+            .in_flight
+            .iter()
+            .flat_map(|batch| batch.tokens.iter().map(|(_, token)| *token));
         let queued = self.queued.iter().filter_map(|proposal| proposal.token);
         (unknown.collect(), queued.collect())
     }

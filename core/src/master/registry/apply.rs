@@ -108,7 +108,8 @@ impl Operation {
             | Operation::RecordLedTime { .. } => registry.frameworks.apply(self),
             Operation::ChangeAccess(changes) => Ok(registry.access.apply(changes)?),
             Operation::ChangeScheduler { name, change } => {
-                let (records, frameworks) = (&mut registry.schedulers, &registry.frameworks);
+                let records = &mut registry.schedulers;
+                let frameworks = &registry.frameworks;
                 let reader = registry.reader;
                 Ok(schedulers::apply(
                     records, frameworks, name, change, reader,

@@ -64,7 +64,8 @@ impl OperatorState {
             }
             Operation::StopMaintenance { machines } => self.note_up(machines),
             Operation::DrainAgent { agent_id, config } => {
-                let (state, config) = (DrainState::Draining, *config);
+                let state = DrainState::Draining;
+                let config = *config;
                 let drain = Some(DrainInfo { state, config });
                 self.marks.insert(agent_id.clone(), AgentMark { drain });
             }

@@ -174,7 +174,8 @@ impl SchedulerRecord {
 
     /// `room` is what the other records leave of [`TOTAL_BYTES_MAX`].
     fn write(&mut self, part: &Part, room: u64, reader: Reader) -> Result<(), SchedulerReject> {
-        let (number, stored) = (part.number, self.stored);
+        let number = part.number;
+        let stored = self.stored;
         if number <= stored {
             // A leader repeats its unconfirmed parts on each new connection.
             return Ok(());
@@ -188,10 +189,15 @@ impl SchedulerRecord {
             return Err(SchedulerReject::Invalid(why));
         }
         if part.is_last {
-            let pieces = self.staged.iter().map(|staged| &*staged.0);
-            let pieces: Vec<&[u8]> = pieces.chain([&*part.bytes]).collect();
-            let transaction = reader.transaction(&pieces.concat());
-            let transaction = transaction.map_err(SchedulerReject::Invalid)?;
+            let pieces: Vec<&[u8]> = self
+                .staged
+                .iter()
+                .map(|staged| &*staged.0)
+                .chain([&*part.bytes])
+                .collect();
+            let transaction = reader
+                .transaction(&pieces.concat())
+                .map_err(SchedulerReject::Invalid)?;
             self.commit(transaction, room.min(STATE_BYTES_MAX))?;
             self.clear_staged();
         } else {

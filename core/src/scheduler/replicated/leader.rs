@@ -155,13 +155,15 @@ impl<L: Replicated> Leader<L> {
     pub(super) fn end(mut self, cx: &mut Context<'_, L>) {
         let not_leading = || Failure::NotLeading { leader: None };
         self.after_writes.persisted(self.after_writes.issued());
-        let written = core::iter::from_fn(|| self.after_writes.pop());
-        let written = written.map(|effect| (effect, Failure::UnknownOutcome));
-        let unwritten = self.after_ping.into_iter();
-        let unwritten = unwritten.map(|(_, reach, effect)| match reach {
-            Reach::Nothing => (effect, not_leading()),
-            Reach::Actions | Reach::Writes => (effect, Failure::UnknownOutcome),
-        });
+        let written = core::iter::from_fn(|| self.after_writes.pop())
+            .map(|effect| (effect, Failure::UnknownOutcome));
+        let unwritten = self
+            .after_ping
+            .into_iter()
+            .map(|(_, reach, effect)| match reach {
+                Reach::Nothing => (effect, not_leading()),
+                Reach::Actions | Reach::Writes => (effect, Failure::UnknownOutcome),
+            });
         for (effect, failure) in written.chain(unwritten) {
             match effect {
                 Effect::Answer { id, .. } => {

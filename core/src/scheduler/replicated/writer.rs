@@ -115,10 +115,13 @@ impl Writer {
     }
 
     fn seal(&mut self) {
-        let writes = core::mem::take(&mut self.open).into_iter();
-        let writes = writes.map(|(key, value)| (key, value.map(Value))).collect();
+        let writes = core::mem::take(&mut self.open)
+            .into_iter()
+            .map(|(key, value)| (key, value.map(Value)))
+            .collect();
         let encoded = wire::encode(&Transaction { writes });
-        let (through, bytes) = (self.open_through, core::mem::take(&mut self.open_bytes));
+        let through = self.open_through;
+        let bytes = core::mem::take(&mut self.open_bytes);
         self.parts_bytes += bytes;
         let mut pieces = encoded.chunks(PART_BYTES_MAX).peekable();
         while let Some(piece) = pieces.next() {

@@ -316,11 +316,13 @@ fn a_leader_that_was_replaced_is_refused_also_after_a_restart() {
     let (peer, _) = pair.connect();
     pair.ballot = ballot(7);
     let effects = pair.subscribed(peer);
-    let writes = effects.into_iter().filter_map(|effect| match effect {
-        Effect::Persist { write, .. } => Some(write),
-        _ => None,
-    });
-    let writes: Vec<Write> = writes.collect();
+    let writes: Vec<Write> = effects
+        .into_iter()
+        .filter_map(|effect| match effect {
+            Effect::Persist { write, .. } => Some(write),
+            _ => None,
+        })
+        .collect();
     assert!(writes.contains(&Write::Leader(ballot(7))));
     pair.input(Input::Disconnected { peer });
 

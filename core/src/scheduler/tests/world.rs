@@ -290,8 +290,10 @@ impl<F: Logic> World<F> {
     pub(super) fn live(&self) -> Vec<(usize, TaskId)> {
         let mut live = Vec::new();
         for (number, agent) in self.agents.iter().enumerate() {
-            let tasks = agent.tasks.iter();
-            let tasks = tasks.filter(|(_, task)| !task.state.is_terminal());
+            let tasks = agent
+                .tasks
+                .iter()
+                .filter(|(_, task)| !task.state.is_terminal());
             live.extend(tasks.map(|(id, _)| (number, id.clone())));
         }
         live
@@ -388,8 +390,9 @@ impl<F: Logic> World<F> {
         }
         agent.registered = true;
         if core::mem::take(&mut agent.unreachable) {
-            let back = agent.tasks.iter();
-            let back: Vec<_> = back
+            let back: Vec<_> = agent
+                .tasks
+                .iter()
                 .map(|(id, task)| {
                     let head = task.updates.front();
                     (id.clone(), head.map_or(task.state, |head| head.1))

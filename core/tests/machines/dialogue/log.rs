@@ -73,7 +73,8 @@ impl World {
             }
             ("late", [from, to, kind]) => self.keep_for_later(number(from), number(to), kind),
             ("replay", [from, to]) => {
-                let (from, to) = (number(from), number(to));
+                let from = number(from);
+                let to = number(to);
                 let message = self.late.remove(&(from, to)).expect("kept by `late`");
                 self.receive(from, to, message);
             }
@@ -425,11 +426,13 @@ impl World {
 
 /// Names incarnations by letters, in the order in which they occur.
 fn life(lives: &mut Vec<Incarnation>, incarnation: Incarnation) -> String {
-    let at = lives.iter().position(|known| *known == incarnation);
-    let at = at.unwrap_or_else(|| {
-        lives.push(incarnation);
-        lives.len() - 1
-    });
+    let at = lives
+        .iter()
+        .position(|known| *known == incarnation)
+        .unwrap_or_else(|| {
+            lives.push(incarnation);
+            lives.len() - 1
+        });
     format!("life {}", char::from(b'a' + at as u8))
 }
 
@@ -442,7 +445,9 @@ fn text(action: &Action) -> String {
 }
 
 fn texts(first: Position, actions: &[Action]) -> String {
-    let all = actions.iter().enumerate();
-    let all = all.map(|(i, action)| format!("{}={}", first.after(i as u64), text(action)));
+    let all = actions
+        .iter()
+        .enumerate()
+        .map(|(i, action)| format!("{}={}", first.after(i as u64), text(action)));
     all.collect::<Vec<_>>().join(" ")
 }

@@ -78,7 +78,8 @@ impl World {
             }
             ["snapshot", from, to] => {
                 let from = self.master(from);
-                let (bytes, applied) = (snapshot::encode(&from.registry, PRESENT), from.applied);
+                let bytes = snapshot::encode(&from.registry, PRESENT);
+                let applied = from.applied;
                 let to = self.master(to);
                 to.registry = snapshot::decode(&bytes, PRESENT).unwrap();
                 to.applied = applied;

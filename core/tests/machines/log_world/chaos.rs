@@ -67,7 +67,8 @@ impl World {
             false => self.rng.below(count),
         };
         let (key, event) = self.events.iter().nth(at as usize).expect("one of them");
-        let (key, event) = (*key, event.clone());
+        let key = *key;
+        let event = event.clone();
         let message = matches!(event, Event::Deliver { .. });
         // Sometimes a copy of the message remains in flight, and arrives later.
         if !(message && self.rng.chance(1, 8)) {

@@ -175,8 +175,8 @@ impl Checks {
             let told = promise
                 .entries
                 .iter()
-                .find(|entry| entry.position == *position);
-            let told = told.map(|entry| entry.ballot);
+                .find(|entry| entry.position == *position)
+                .map(|entry| entry.ballot);
             assert!(
                 told >= Some(*ballot),
                 "node {id} hid {position} at {ballot} from {}: told {told:?}",
@@ -325,12 +325,14 @@ impl Checks {
         assert!(self.open.remove(&token), "token {token} was answered twice");
         let ballot = self.acting[id].expect("only a leader acknowledges");
         let others = (0..self.acting.len()).filter(|other| *other != id);
-        let held = others.filter(|other| {
-            let lives = (*other, Incarnation(0))..=(*other, Incarnation(u64::MAX));
-            let mut lives = self.vouched.range(lives);
-            lives.any(|(_, vouched)| vouched.accepted.get(&position) >= Some(&ballot))
-        });
-        let held = held.count() + usize::from(own);
+        let held = others
+            .filter(|other| {
+                let lives = (*other, Incarnation(0))..=(*other, Incarnation(u64::MAX));
+                let mut lives = self.vouched.range(lives);
+                lives.any(|(_, vouched)| vouched.accepted.get(&position) >= Some(&ballot))
+            })
+            .count()
+            + usize::from(own);
         assert!(
             held > self.acting.len() / 2,
             "node {id} acknowledged {position}, which only {held} hold"

@@ -77,7 +77,8 @@ fn a_bridge_keeps_one_stable_leader() {
 #[test]
 fn a_half_cut_master_disturbs_nobody() {
     let (mut world, leader) = calm(5, 3);
-    let (half, third) = ((leader + 1) % 3, (leader + 2) % 3);
+    let half = (leader + 1) % 3;
+    let third = (leader + 2) % 3;
     let before = world.ballot();
     world.cut_both(leader, half);
     for _ in 0..40 {

@@ -87,7 +87,8 @@ impl World {
             Step::Wipe { node } => self.wipe(of(node)),
             Step::Rot { node, kept_percent } => self.rot(of(node), kept_percent),
             Step::Cut { from, to } => {
-                let (from, to) = (of(from), of(to));
+                let from = of(from);
+                let to = of(to);
                 self.cuts.insert((from, to));
             }
             Step::Isolate {

@@ -84,7 +84,8 @@ fn heartbeats_and_their_answers_allocate_nothing() {
             Message::HeartbeatAck { .. } => 1,
             _ => continue,
         };
-        let (from, message) = (*from, message.clone());
+        let from = *from;
+        let message = message.clone();
         let input = Input::FromMaster { from, message };
         let (counted, effects) = allocations(&cluster, *to, &input);
         assert_eq!(counted, 0, "{input:?} at {to}");

@@ -200,7 +200,8 @@ fn an_agent_that_is_early_is_answered_when_the_leader_is_recorded() {
     cluster.run_until(Duration::from_secs(30), |c| elected(c).is_some());
     let leader = elected(&cluster).unwrap();
     assert!(cluster.node(leader).leading().is_none());
-    let (early, gone) = (cluster.connect(), cluster.connect());
+    let early = cluster.connect();
+    let gone = cluster.connect();
     cluster.agent_says(leader, early, register(1));
     cluster.agent_says(leader, gone, register(2));
     cluster.input(leader, Input::Disconnected { peer: gone });

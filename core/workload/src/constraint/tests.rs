@@ -31,11 +31,9 @@ fn operators_test_the_whole_value() {
 
 #[test]
 fn removed_instances_free_their_values() {
-    let (first, beside, other) = (
-        agent("a", "rack:1"),
-        agent("b", "rack:1"),
-        agent("c", "rack:2"),
-    );
+    let first = agent("a", "rack:1");
+    let beside = agent("b", "rack:1");
+    let other = agent("c", "rack:2");
     for (rule, blocked) in [("rack:UNIQUE", &beside), ("rack:CLUSTER", &other)] {
         let mut census = census(rule);
         census.add(&first);

@@ -99,19 +99,20 @@ impl TaskSpec {
         (self.command.environment).retain(|(name, _)| !secret.contains_key(name));
         let mut message = messages::task(&self, &task_id, placement);
         adjust(&mut message);
-        let executor = self.executor.as_ref().zip(message.executor.as_deref());
-        let executor = executor.map(|(executor_id, message)| {
-            Arc::new(ExecutorInfo {
-                executor_id: executor_id.clone(),
-                framework_id: placement.framework_id.clone(),
-                command: self.command.clone(),
-                resources: Resources::EMPTY,
-                name: String::new(),
-                data: Arc::default(),
-                shutdown_grace: None,
-                verbatim: protobuf::encode(message).into(),
-            })
-        });
+        let executor = self.executor.as_ref().zip(message.executor.as_deref()).map(
+            |(executor_id, message)| {
+                Arc::new(ExecutorInfo {
+                    executor_id: executor_id.clone(),
+                    framework_id: placement.framework_id.clone(),
+                    command: self.command.clone(),
+                    resources: Resources::EMPTY,
+                    name: String::new(),
+                    data: Arc::default(),
+                    shutdown_grace: None,
+                    verbatim: protobuf::encode(message).into(),
+                })
+            },
+        );
         Arc::new(TaskInfo {
             task_id,
             name: self.name,

@@ -124,7 +124,8 @@ fn checks_use_the_inner_port_and_discovery_the_outer() {
 fn a_custom_executor_receives_the_whole_task() {
     let mut agent = offer("a", "cpus:1;disk:10;ports:[1-9]", "");
     add_mount(&mut agent, 100);
-    let (mut pool, needs) = (pool(&[agent]), resident(50, DiskKind::Mount));
+    let mut pool = pool(&[agent]);
+    let needs = resident(50, DiskKind::Mount);
     let placement = place(&mut pool, &needs, 1, "").remove(0);
     let placement = pool.reserve(placement, &needs, "db", Some("ops")).unwrap();
     let mut command = command(Some("./run"), &[], false);
@@ -180,8 +181,10 @@ fn the_default_user_is_only_for_tasks_without_user_and_image() {
         let instead = spec.command.user_instead_of_root().map(String::from);
         (spec.command.user, instead)
     };
-    let (name, plain) = (|| String::from("web"), TaskSpec::default);
-    let (named, instead) = (DefaultUser::Named, DefaultUser::InsteadOfRoot);
+    let name = || String::from("web");
+    let plain = TaskSpec::default;
+    let named = DefaultUser::Named;
+    let instead = DefaultUser::InsteadOfRoot;
     assert_eq!(users(named(name()), plain()), (Some(name()), None));
     assert_eq!(users(instead(name()), plain()), (None, Some(name())));
     let mut as_root = plain();

@@ -10,7 +10,8 @@ fn sent(kills: &mut Kills, millis: u64) -> usize {
 
 #[test]
 fn a_kill_is_repeated_until_the_task_has_ended() {
-    let (mut kills, task_id) = (Kills::default(), TaskId::new("t").unwrap());
+    let mut kills = Kills::default();
+    let task_id = TaskId::new("t").unwrap();
     kills.add(task_id.clone(), None, at(1_000).mono);
     assert_eq!((sent(&mut kills, 0), kills.deadline()), (0, None));
     // A subscription must not shorten the time before the first kill.

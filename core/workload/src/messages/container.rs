@@ -74,11 +74,13 @@ fn docker(container: &Container, network: &Network, ports: Vec<PortMapping>) -> 
         container_port: port.container_port,
         protocol: port.protocol,
     });
-    let parameters = container.parameters.iter();
-    let parameters = parameters.map(|(key, value)| v1::Parameter {
-        key: text(key),
-        value: text(value),
-    });
+    let parameters = container
+        .parameters
+        .iter()
+        .map(|(key, value)| v1::Parameter {
+            key: text(key),
+            value: text(value),
+        });
     Box::new(DockerInfo {
         image: Some(container.image.clone().unwrap_or_default()),
         network: Some(match network {
@@ -129,7 +131,8 @@ fn image(container: &Container) -> Option<Box<MesosInfo>> {
 
 /// The mappings of the network with this index. A port of the host can lead to one address only.
 fn mappings(spec: &TaskSpec, host_ports: &[u16], network: usize) -> Vec<PortMapping> {
-    let (mut out, ports) = (Vec::new(), &spec.ports);
+    let mut out = Vec::new();
+    let ports = &spec.ports;
     for (port, host) in ports.iter().zip(Port::assigned(ports, host_ports)) {
         let Some(host) = host.filter(|_| port.network_index(&spec.network) == network) else {
             continue;

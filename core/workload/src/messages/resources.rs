@@ -21,7 +21,8 @@ pub(super) fn resource(item: &Resource) -> v1::Resource {
             source: disk.source.as_ref().map(source),
         }
     });
-    let (role, provider) = (kind.allocation.as_ref(), kind.provider.as_ref());
+    let role = kind.allocation.as_ref();
+    let provider = kind.provider.as_ref();
     let mut out = v1::Resource {
         name: text(&kind.name),
         disk: disk.map(Box::new),
@@ -39,11 +40,14 @@ pub(super) fn resource(item: &Resource) -> v1::Resource {
             value::Type::Scalar
         }
         Value::Ranges(ranges) => {
-            let range = ranges.as_slice().iter().map(|range| value::Range {
-                begin: Some(range.begin),
-                end: Some(range.end),
-            });
-            let range = range.collect();
+            let range = ranges
+                .as_slice()
+                .iter()
+                .map(|range| value::Range {
+                    begin: Some(range.begin),
+                    end: Some(range.end),
+                })
+                .collect();
             out.ranges = Some(value::Ranges { range });
             value::Type::Ranges
         }

@@ -46,8 +46,11 @@ pub(crate) fn task(spec: &TaskSpec, task_id: &TaskId, placement: &Placement) -> 
         ports: Some(discovery_ports(spec, host_ports)),
         ..Default::default()
     });
-    let (check, own) = (spec.health_check.as_ref(), spec.labels.iter());
-    let own = own.map(|one| label(&one.key, one.value.as_deref()));
+    let check = spec.health_check.as_ref();
+    let own = spec
+        .labels
+        .iter()
+        .map(|one| label(&one.key, one.value.as_deref()));
     v1::TaskInfo {
         name: text(&spec.name),
         task_id: Some(v1::TaskId {
@@ -94,13 +97,15 @@ fn command(command: &CommandInfo, fetch: &[Fetch]) -> v1::CommandInfo {
         cache: Some(file.cache),
         output_file: file.output_file.clone(),
     });
-    let variables = command.environment.iter();
-    let variables = variables.map(|(name, value)| v1::environment::Variable {
-        name: text(name),
-        value: text(value),
-        ..Default::default()
-    });
-    let variables: Vec<_> = variables.collect();
+    let variables: Vec<_> = command
+        .environment
+        .iter()
+        .map(|(name, value)| v1::environment::Variable {
+            name: text(name),
+            value: text(value),
+            ..Default::default()
+        })
+        .collect();
     v1::CommandInfo {
         uris: uris.collect(),
         environment: (!variables.is_empty()).then_some(v1::Environment { variables }),

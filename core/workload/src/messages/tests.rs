@@ -120,7 +120,8 @@ fn cases() -> Vec<(TaskSpec, Placement)> {
     };
     let mut agent = offer("a", "cpus:1;disk:10;ports:[1-9]", "");
     add_mount(&mut agent, 100);
-    let (mut pool, needs) = (pool(&[agent]), resident(50, DiskKind::Mount));
+    let mut pool = pool(&[agent]);
+    let needs = resident(50, DiskKind::Mount);
     let reserved = place(&mut pool, &needs, 1, "").remove(0);
     let reserved = pool.reserve(reserved, &needs, "db", Some("ops")).unwrap();
     let placed = specs.into_iter().map(|spec| (spec, plain.clone()));

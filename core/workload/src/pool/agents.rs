@@ -71,7 +71,8 @@ impl Agents {
     pub(super) fn see(&mut self, offer: &Offer) -> Arc<Agent> {
         let agent = Agent::of(offer);
         if let Some(seen) = self.seen.get(&agent.id).filter(|seen| *seen.agent == agent) {
-            let (known, is_first_offer) = (Arc::clone(&seen.agent), seen.last.is_none());
+            let known = Arc::clone(&seen.agent);
+            let is_first_offer = seen.last.is_none();
             if is_first_offer {
                 // It was only remembered, so its address is not recorded yet.
                 self.forget_former(&known);

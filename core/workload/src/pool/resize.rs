@@ -106,7 +106,8 @@ impl Pool {
                 .expect("both are parts of one offer");
         }
         if !added.is_empty() {
-            let (source, resources) = (Resources::EMPTY, added);
+            let source = Resources::EMPTY;
+            let resources = added;
             self.operate(lot, ResourceOperation::Reserve { source, resources });
         }
         let fit = match plan.grown.is_empty() {

@@ -186,21 +186,24 @@ impl<'a> Search<'a> {
 
     /// Places each task on the best of `lots`. Returns whether `shares` rejected a lot.
     fn level(&mut self, lots: &[usize], grouping: Option<usize>, shares: Option<Shares>) -> bool {
-        let (mut shares, mut was_limited) = (shares, false);
+        let mut shares = shares;
+        let mut was_limited = false;
         let mut queues = self.queues(lots, grouping);
         let head = |search: &Self, queue: &BTreeSet<Choice>, index: usize| {
             let first = *queue.first()?;
             Some((search.in_group(first.key.lot, grouping), first, index))
         };
-        let heads = queues.iter().enumerate();
-        let mut heads: BTreeSet<_> = heads
+        let mut heads: BTreeSet<_> = queues
+            .iter()
+            .enumerate()
             .filter_map(|(index, queue)| head(self, queue, index))
             .collect();
         while !self.is_done() {
             let Some((_, choice, index)) = heads.pop_first() else {
                 break;
             };
-            let (queue, lot) = (&mut queues[index], choice.key.lot);
+            let queue = &mut queues[index];
+            let lot = choice.key.lot;
             queue.remove(&choice);
             let is_admitted = |shares: &Shares| shares.admit(self.census, self.agent(lot));
             if !self.fits(lot) {

@@ -21,7 +21,8 @@ const MAINTENANCE_AHEAD_NANOS: i64 = 300_000_000_000;
 /// on the agent, and move those that run there.
 #[must_use]
 pub fn is_maintenance_due(window: Unavailability, now: Wall) -> bool {
-    let (now, start) = (now.0.saturating_mul(1_000_000), window.start_nanos);
+    let now = now.0.saturating_mul(1_000_000);
+    let start = window.start_nanos;
     let end = (window.duration_nanos).map(|nanos| start.saturating_add(nanos));
     start.saturating_sub(MAINTENANCE_AHEAD_NANOS) <= now && end.is_none_or(|end| now < end)
 }
@@ -264,7 +265,8 @@ fn random_port(resources: &Resources, rng: &mut Rng) -> Option<u16> {
 }
 
 fn take_port(room: &mut Room, port: u16) -> Option<Resources> {
-    let (begin, end) = (u64::from(port), u64::from(port));
+    let begin = u64::from(port);
+    let end = u64::from(port);
     let ranges = Ranges::new(alloc::vec![Range { begin, end }]).ok()?;
     let wanted = Resource::new(ResourceKind::plain("ports"), Value::Ranges(ranges));
     room.take(&Resources::new([wanted]).ok()?)

@@ -250,7 +250,8 @@ pub(super) fn with_volumes(
     needs: &Needs,
     key: &str,
 ) -> Option<(Resources, Resources)> {
-    let (mut all, mut created) = (reserved.clone(), Resources::EMPTY);
+    let mut all = reserved.clone();
+    let mut created = Resources::EMPTY;
     for (index, (path, space)) in needs.volumes.iter().enumerate() {
         let mut existing = reserved.iter().filter_map(|item| item.kind.volume());
         if existing.any(|volume| *volume.container_path == **path) {

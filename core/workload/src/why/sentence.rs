@@ -140,8 +140,12 @@ impl<'a> Findings<'a> {
                 short("too few GPUs", needed, Dimension::Gpu, "")
             }
             Reason::InsufficientPorts => {
-                let fixed = needs.ports.iter().filter(|port| **port != 0);
-                let fixed: Vec<String> = fixed.map(ToString::to_string).collect();
+                let fixed: Vec<String> = needs
+                    .ports
+                    .iter()
+                    .filter(|port| **port != 0)
+                    .map(ToString::to_string)
+                    .collect();
                 match fixed.is_empty() {
                     true => format!("too few ports on {agents}"),
                     false => format!("port {} is not offered by {agents}", fixed.join(" or ")),

@@ -119,8 +119,10 @@ fn table(name: &str, pairs: &[[Cost; 2]]) -> Table {
     let mut table = Table::new(&[&title, "former", "this", "ratio", "lowest", "highest"]);
     let mut row = |name: &str, part: fn(&Cost) -> f64| {
         let sorted = |of: &dyn Fn(f64, f64) -> f64| {
-            let all = pairs.iter().map(|[old, new]| of(part(old), part(new)));
-            let mut all: Vec<f64> = all.collect();
+            let mut all: Vec<f64> = pairs
+                .iter()
+                .map(|[old, new]| of(part(old), part(new)))
+                .collect();
             all.sort_by(f64::total_cmp);
             all
         };
@@ -155,7 +157,8 @@ fn measure(binary: &Path, tasks: u32, together: bool) -> Result<Cost, Error> {
     launches::one_by_one(&mut driver, 5, &work)?;
     let agent = driver.agent();
     let read = || [children_ticks(agent), children_ticks(KERNEL)];
-    let (own_before, before) = (ticks(agent), read());
+    let own_before = ticks(agent);
+    let before = read();
     if together {
         launches::many(&mut driver, tasks as usize, &work)?;
         driver.check_all_finished()?;
@@ -163,7 +166,8 @@ fn measure(binary: &Path, tasks: u32, together: bool) -> Result<Cost, Error> {
         launches::one_by_one(&mut driver, tasks as usize, &work)?;
     }
     std::thread::sleep(CLEAN_UP);
-    let (own, after) = (ticks(agent), read());
+    let own = ticks(agent);
+    let after = read();
     let for_task = |ticks: u64| ticks as f64 * TICK_MS / f64::from(tasks);
     let grown = |which: usize| {
         let earlier = |pid| before[which].get(pid).copied().unwrap_or(0);
@@ -190,8 +194,10 @@ fn ticks(pid: u32) -> [u64; 2] {
 
 /// The CPU time of each running child of a process.
 fn children_ticks(parent: u32) -> BTreeMap<u32, u64> {
-    let threads = fs::read_dir(format!("/proc/{parent}/task"));
-    let threads = threads.into_iter().flatten().flatten();
+    let threads = fs::read_dir(format!("/proc/{parent}/task"))
+        .into_iter()
+        .flatten()
+        .flatten();
     let lists =
         threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok());
     let list = lists.collect::<Vec<_>>().join(" ");

@@ -91,8 +91,9 @@ impl Driver {
 
     /// Mesos' names of what isolates the agent's containers.
     pub(super) fn isolation(&self) -> Result<String, Error> {
-        let state = runtime()?.block_on(self.cluster.ask(AGENT, "/state"));
-        let state = state.ok_or_else(|| Error(String::from("the agent does not answer")))?;
+        let state = runtime()?
+            .block_on(self.cluster.ask(AGENT, "/state"))
+            .ok_or_else(|| Error(String::from("the agent does not answer")))?;
         Ok(state["flags"]["isolation"]
             .as_str()
             .unwrap_or_default()
@@ -112,8 +113,9 @@ impl Driver {
             self.receive()?;
         }
         let offers = std::mem::take(&mut self.offers);
-        let ids = (0..works.len()).map(|index| format!("task-{}", self.launched + index));
-        let ids: Vec<String> = ids.collect();
+        let ids: Vec<String> = (0..works.len())
+            .map(|index| format!("task-{}", self.launched + index))
+            .collect();
         self.launched += works.len();
         let tasks = ids
             .iter()

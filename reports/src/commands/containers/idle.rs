@@ -45,7 +45,8 @@ pub(super) fn measure(driver: &mut Driver, count: usize, directory: &str) -> Res
         .collect();
     let beside: u64 = helpers.iter().map(|pid| memory_kib(*pid)).sum();
     let watched: Vec<u32> = helpers.into_iter().chain([driver.agent()]).collect();
-    let (start, used) = (Instant::now(), cpu_ticks(&watched));
+    let start = Instant::now();
+    let used = cpu_ticks(&watched);
     while start.elapsed() < TIME {
         driver.catch_up()?;
         std::thread::sleep(Duration::from_millis(100));

@@ -17,14 +17,14 @@ fn reset(copy: &Path) -> Result<(), Error> {
         "--cached",
         "--others",
         "--exclude-standard",
-    ]);
-    let list =
-        list.ok_or_else(|| Error("git finds no checkout here: run this in its root".into()))?;
+    ])
+    .ok_or_else(|| Error("git finds no checkout here: run this in its root".into()))?;
     // A file that was deleted but is still in the index is not part of the tree.
     let names = list.split('\0').filter(|name| Path::new(name).is_file());
     let mut kept = BTreeSet::new();
     for name in names {
-        let (bytes, target) = (at(name, fs::read(name))?, copy.join(name));
+        let bytes = at(name, fs::read(name))?;
+        let target = copy.join(name);
         if !fs::read(&target).is_ok_and(|old| old == bytes) {
             fs::create_dir_all(target.parent().unwrap_or(copy))?;
             at(target.display(), fs::write(&target, bytes))?;

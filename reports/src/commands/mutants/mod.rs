@@ -167,7 +167,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
                 continue;
             }
         };
-        let (range, searched) = (range(&found), started.elapsed() - built);
+        let range = range(&found);
+        let searched = started.elapsed() - built;
         eprintln!("    seeds: {range} (build {built:.0?}, search {searched:.0?})");
         if !found.missed.is_empty() {
             failures.push(format!("{name}: not always found within the limits"));
@@ -326,10 +327,8 @@ fn read_mutant(patch: &Path) -> Result<Mutant, Error> {
 fn test(options: &Options, faulty: &Path, sound: &Path, mutant: &Mutant) -> Result<Found, Error> {
     let mut found = search(options, faulty, sound, mutant)?;
     found.lines = found.first.filter(|_| options.shrink).map(|seed| {
-        let (programs, run) = (
-            shrink::Programs { faulty, sound },
-            (&*mutant.scenario, seed),
-        );
+        let programs = shrink::Programs { faulty, sound };
+        let run = (&*mutant.scenario, seed);
         shrink::run(&options.scratch, &programs, &mutant.name, run)
     });
     Ok(found)
@@ -381,8 +380,10 @@ fn search(
         let status = child.wait()?;
         match failure? {
             Some(outcome) => {
-                let by = outcome.violations.first();
-                let by = by.map_or(outcome.verdict.as_str(), ViolationLine::promise);
+                let by = outcome
+                    .violations
+                    .first()
+                    .map_or(outcome.verdict.as_str(), ViolationLine::promise);
                 if !found.by.iter().any(|known| known == by) {
                     found.by.push(by.to_owned());
                 }
@@ -408,7 +409,8 @@ fn median(found: &Found) -> Option<u64> {
 }
 
 fn range(found: &Found) -> String {
-    let (missed, searches) = (found.missed.len(), found.missed.len() + found.seeds.len());
+    let missed = found.missed.len();
+    let searches = found.missed.len() + found.seeds.len();
     let limit = found.missed.iter().min().unwrap_or(&0);
     match found.seeds[..] {
         [] => format!("over {limit}"),

@@ -55,7 +55,8 @@ fn create(around: &OwnedFd, name: &OsStr, like: &Stat) -> Result<OwnedFd, Errno>
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let made = openat(around, name, flags, Mode::empty())?;
     require_new(&made)?;
-    let (user, group) = (Uid::from_raw(like.st_uid), Gid::from_raw(like.st_gid));
+    let user = Uid::from_raw(like.st_uid);
+    let group = Gid::from_raw(like.st_gid);
     fchown(&made, Some(user), Some(group))?;
     fchmod(&made, Mode::from_raw_mode((like.st_mode & 0o1777) | 0o755))?;
     Ok(made)

@@ -24,7 +24,8 @@ pub fn is_process_1<'a>(
     command: &[&str],
     variables: impl Iterator<Item = (&'a str, &'a str)>,
 ) -> bool {
-    let (mut chosen, mut has_s6) = (None, false);
+    let mut chosen = None;
+    let mut has_s6 = false;
     for (name, value) in variables {
         has_s6 |= name.starts_with("S6_");
         if name == INIT_VARIABLE {
@@ -71,11 +72,9 @@ mod tests {
 
     #[test]
     fn init_systems_are_process_1_unless_the_task_decides() {
-        let (s6, yes, no) = (
-            ("S6_VERBOSITY", "1"),
-            (INIT_VARIABLE, "true"),
-            (INIT_VARIABLE, "false"),
-        );
+        let s6 = ("S6_VERBOSITY", "1");
+        let yes = (INIT_VARIABLE, "true");
+        let no = (INIT_VARIABLE, "false");
         for (command, variables, expected) in [
             (&["/init"][..], &[][..], true),
             (&["nginx", "/init"], &[], false),

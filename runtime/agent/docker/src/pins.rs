@@ -63,7 +63,8 @@ impl Pins {
         sources: impl Iterator<Item = &'a Source>,
         engine: Option<i32>,
     ) -> Result<Vec<PathBuf>, Error> {
-        let (mut paths, mut pins) = (Vec::new(), Vec::new());
+        let mut paths = Vec::new();
+        let mut pins = Vec::new();
         for source in sources {
             let pin = match source {
                 Source::Secret(value) => Pin::Secret(value),

@@ -148,11 +148,13 @@ mod tests {
     #[tokio::test]
     async fn pieces_are_divided_however_they_arrive() {
         let pieces: [(u8, &[u8]); 4] = [(1, b"one"), (2, b"bad"), (1, b""), (1, b"\x01\n")];
-        let stream = pieces.iter().flat_map(|(kind, piece)| {
-            let length = u32::try_from(piece.len()).unwrap().to_be_bytes();
-            [&[*kind, 0, 0, 0], &length[..], piece].concat()
-        });
-        let stream: Vec<u8> = stream.collect();
+        let stream: Vec<u8> = pieces
+            .iter()
+            .flat_map(|(kind, piece)| {
+                let length = u32::try_from(piece.len()).unwrap().to_be_bytes();
+                [&[*kind, 0, 0, 0], &length[..], piece].concat()
+            })
+            .collect();
         let (mut engine, from) = duplex(5);
         let (mut out, to_out) = duplex(100);
         let (mut err, to_err) = duplex(100);

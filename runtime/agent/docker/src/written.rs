@@ -12,11 +12,12 @@ pub(crate) fn directories(inspected: &ContainerInspectResponse, pid: Option<i64>
     let requested = host.flat_map(|host| host.mounts.iter().flatten());
     let named: Vec<&String> = requested.flat_map(|mount| &mount.source).collect();
     let mounts = inspected.mounts.iter().flatten();
-    let unnamed = mounts.filter(|mount| {
-        let name = mount.name.as_ref();
-        name.is_some_and(|name| !name.is_empty() && !named.contains(&name))
-    });
-    let unnamed = unnamed.filter_map(|mount| mount.source.as_ref().map(PathBuf::from));
+    let unnamed = mounts
+        .filter(|mount| {
+            let name = mount.name.as_ref();
+            name.is_some_and(|name| !name.is_empty() && !named.contains(&name))
+        })
+        .filter_map(|mount| mount.source.as_ref().map(PathBuf::from));
     // Not every version of the engine reports this directory, but the kernel does.
     let table = pid.and_then(|pid| fs::read(format!("/proc/{pid}/mountinfo")).ok());
     let changes = table.and_then(|table| changes(&String::from_utf8_lossy(&table)));

@@ -77,9 +77,8 @@ impl Credentials {
     /// # Errors
     /// If it cannot be read, and as for [`Credentials::parse`].
     pub fn read(path: &Path) -> Result<Credentials, Error> {
-        let text = std::fs::read(path);
-        let text =
-            text.map_err(|error| Error::Credentials(format!("{}: {error}", path.display())))?;
+        let text = std::fs::read(path)
+            .map_err(|error| Error::Credentials(format!("{}: {error}", path.display())))?;
         Credentials::parse_trusted(&text)
     }
 

@@ -141,8 +141,8 @@ pub(crate) fn choose<'a>(
     }
     let offered = manifests
         .iter()
-        .filter_map(|manifest| manifest.platform.as_ref());
-    let offered = offered.filter(|platform| platform.os != "unknown");
+        .filter_map(|manifest| manifest.platform.as_ref())
+        .filter(|platform| platform.os != "unknown");
     let names: BTreeSet<String> = offered
         .map(|platform| format!("{}/{}", platform.os, platform.architecture))
         .collect();
@@ -187,7 +187,8 @@ pub(crate) fn parse_config(
     let document = document.map_err(|error| invalid(format!("its configuration: {error}")))?;
     let other = |given: &str, own: &str| !given.is_empty() && given != own;
     if other(&document.os, "linux") || other(&document.architecture, architecture) {
-        let (os, built_for) = (excerpt(&document.os), excerpt(&document.architecture));
+        let os = excerpt(&document.os);
+        let built_for = excerpt(&document.architecture);
         return Err(invalid(format!(
             "it is built for {os}/{built_for}, not for linux/{architecture}"
         )));

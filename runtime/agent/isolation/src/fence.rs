@@ -61,10 +61,12 @@ pub fn write_only_in(directory: BorrowedFd<'_>) -> io::Result<()> {
     // a new descriptor, which nothing else owns.
     #[allow(unsafe_code)]
     unsafe {
-        let (call, size) = (libc::SYS_landlock_create_ruleset, size_of_val(&allowed));
+        let call = libc::SYS_landlock_create_ruleset;
+        let size = size_of_val(&allowed);
         let set = checked(libc::syscall(call, &raw const allowed, size, NONE))?;
         let _open = OwnedFd::from_raw_fd(set as RawFd);
-        let (call, rule) = (libc::SYS_landlock_add_rule, &raw const rule);
+        let call = libc::SYS_landlock_add_rule;
+        let rule = &raw const rule;
         checked(libc::syscall(call, set, RULE_PATH_BENEATH, rule, NONE))?;
         checked(libc::syscall(libc::SYS_landlock_restrict_self, set, NONE)).map(drop)
     }

@@ -168,8 +168,8 @@ impl ContainerFlags {
     ) -> Result<(Roots, Missing), String> {
         let registry = self.docker_registry.clone().unwrap_or_default();
         let references = |flag: &str, names: &[String]| {
-            let all = names.iter().map(|name| registry.reference(name));
-            let all: Result<Vec<Reference>, String> = all.collect();
+            let all: Result<Vec<Reference>, String> =
+                names.iter().map(|name| registry.reference(name)).collect();
             all.map_err(|error| format!("--{flag}: {error}"))
         };
         let ahead = references("pull_images", &self.pull_images)?;
@@ -179,8 +179,8 @@ impl ContainerFlags {
             None => (None, None),
             Some(DockerConfig::File(path)) => (Some(path.clone()), None),
             Some(DockerConfig::Json(text)) => {
-                let parsed = Credentials::parse_trusted(text.as_bytes());
-                let parsed = parsed.map_err(|error| format!("--docker_config: {error}"))?;
+                let parsed = Credentials::parse_trusted(text.as_bytes())
+                    .map_err(|error| format!("--docker_config: {error}"))?;
                 (None, Some(parsed))
             }
         };
@@ -236,8 +236,8 @@ impl ContainerFlags {
         let parsed = self
             .default_container_dns
             .as_deref()
-            .map(NameServers::parse);
-        let parsed = parsed.unwrap_or_else(|| Ok(NameServers::default()));
+            .map(NameServers::parse)
+            .unwrap_or_else(|| Ok(NameServers::default()));
         parsed.map_err(|error| format!("invalid --default_container_dns: {error}"))
     }
 

@@ -57,8 +57,8 @@ pub fn resources(
         if listed.iter().any(|listed| listed == name) {
             continue;
         }
-        let detected = Resources::parse(&format!("{name}:{value}"), default_role);
-        let detected = detected.expect("a name and a number");
+        let detected = Resources::parse(&format!("{name}:{value}"), default_role)
+            .expect("a name and a number");
         for item in detected.iter() {
             resources
                 .include(item)
@@ -76,15 +76,19 @@ fn read(text: &str, default_role: &Role) -> Result<(Resources, Vec<String>), Str
     };
     if !text.trim_start().starts_with('[') {
         let items = text.split(';').map(str::trim);
-        let names = items.map(|item| item.split([':', '(']).next().unwrap_or_default());
-        let names = names.map(|name| name.trim().to_owned()).collect();
+        let names = items
+            .map(|item| item.split([':', '(']).next().unwrap_or_default())
+            .map(|name| name.trim().to_owned())
+            .collect();
         let parsed = Resources::parse(&text, default_role);
         return Ok((parsed.map_err(|error| error.to_string())?, names));
     }
     let list: Vec<v1::Resource> =
         json::decode_list(text.as_bytes()).map_err(|error| error.to_string())?;
-    let names = list.iter().filter_map(|resource| resource.name.clone());
-    let names = names.collect();
+    let names = list
+        .iter()
+        .filter_map(|resource| resource.name.clone())
+        .collect();
     let resources = resources::to_core(&list).map_err(|error| error.to_string())?;
     let reserved = resources.iter().cloned().map(|mut item| {
         if item.kind.reservations.is_empty() && !default_role.is_any() {
@@ -128,8 +132,8 @@ fn kept(total_mb: u64, kept_mb: u64) -> u64 {
 #[must_use]
 pub fn cpus(bounds: &Bounds) -> f64 {
     // `available_parallelism` would count the limits of the agent's own service too.
-    let usable = sched_getaffinity(None).map(|cpus| cpus.count() as usize);
-    let usable = usable
+    let usable = sched_getaffinity(None)
+        .map(|cpus| cpus.count() as usize)
         .unwrap_or_else(|_| std::thread::available_parallelism().map_or(1, std::num::NonZero::get));
     let usable = usable as f64;
     bounds.cpus.map_or(usable, |cpus| cpus.min(usable))

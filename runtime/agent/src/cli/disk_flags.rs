@@ -101,8 +101,9 @@ impl FromStr for ImageGc {
 
     fn from_str(text: &str) -> Result<ImageGc, String> {
         let read = |path| fs::read_to_string(path).map_err(|error| format!("{path}: {error}"));
-        let path = text.strip_prefix("file://");
-        let path = path.or(Some(text).filter(|text| text.starts_with('/')));
+        let path = text
+            .strip_prefix("file://")
+            .or(Some(text).filter(|text| text.starts_with('/')));
         let text = path.map_or_else(|| Ok(text.to_owned()), read)?;
         let config: ImageGcConfig = serde_json::from_str(&text).map_err(|error| {
             format!(

@@ -248,7 +248,8 @@ impl MesosFlags {
     /// # Errors
     /// Names all flags that are refused.
     pub(super) fn check(&self) -> Result<Vec<String>, String> {
-        let (mut warnings, mut refusals) = (Vec::new(), Vec::new());
+        let mut warnings = Vec::new();
+        let mut refusals = Vec::new();
         for (name, is_accepted, why) in &self.given {
             match is_accepted {
                 true => warnings.push(format!("--{name} has no effect: {why}")),

@@ -225,7 +225,8 @@ impl Flags {
 
     fn detect_resources(&self) -> Result<Resources, Failure> {
         let gpus = self.isolation.gpus().len();
-        let (text, role) = (&self.resources, &self.default_role);
+        let text = &self.resources;
+        let role = &self.default_role;
         let resources = detect::resources(text, role, (&self.work_dir, gpus))?;
         let offered = resources.scalar("gpus").to_f64();
         match gpus > 0 && offered > gpus as f64 {

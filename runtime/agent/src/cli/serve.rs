@@ -34,8 +34,7 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let clock = Clock::start();
     let mut signals = Signals::listen(&flags.parent)?;
     let _lock = WorkDirLock::take(&flags.work_dir)?;
-    let listener = listen(flags.listen.ip, flags.port);
-    let listener = listener.map_err(Failure::run)?;
+    let listener = listen(flags.listen.ip, flags.port).map_err(Failure::run)?;
     let security = flags.security.start(&flags.applicant())?;
     exposure::warn(flags.listen.ip, exposure::FIREWALL);
     let work_dir = WorkDir::create(&flags.work_dir).map_err(failed)?;
@@ -150,7 +149,8 @@ impl Flags {
         let reaper = Reaper::start().map_err(failed)?;
         volumes::finish_wiping(work_dir.root(), &info.resources);
         let private = self.private(security, (work_dir, &run_dir), info);
-        let (places, history) = ((run_dir, reaper.clone()), SharedHistory::default());
+        let places = (run_dir, reaper.clone());
+        let history = SharedHistory::default();
         let settings = self.settings(
             work_dir,
             places,

@@ -85,10 +85,13 @@ impl Flags {
             .filter_map(|(name, value)| Some((name, value?)));
         let fixed = FIXED.map(|(name, value)| (name, value.to_owned()));
         let of_fetcher = self.fetcher.texts(&settings.fetcher);
-        let all = texts.chain(durations).chain(fixed);
-        let all = all.chain(of_fetcher).chain(self.disk.texts());
-        let all = all.chain(self.recovery.texts());
-        let all = all.chain(self.oversubscription.texts());
+        let all = texts
+            .chain(durations)
+            .chain(fixed)
+            .chain(of_fetcher)
+            .chain(self.disk.texts())
+            .chain(self.recovery.texts())
+            .chain(self.oversubscription.texts());
         all.map(|(name, value)| (name.to_owned(), value)).collect()
     }
 }

@@ -84,8 +84,9 @@ impl Containers {
         let isolation = &self.settings().isolation;
         let mut spec = isolation.base();
         let network = parts.network.as_ref();
-        let namespace = network.map(|network| network.namespace.as_path());
-        let namespace = namespace.or(order.outer.network);
+        let namespace = network
+            .map(|network| network.namespace.as_path())
+            .or(order.outer.network);
         if let Some(namespace) = namespace {
             spec.namespaces.network = Namespace::At(namespace.to_owned());
         }
@@ -292,14 +293,16 @@ impl Containers {
             };
             // Copies, as in Docker: programs in images change these files.
             for path in OF_NETWORK.into_iter().filter(|path| is_on_host(path)) {
-                let text = std::fs::read(path);
-                let text = text.map_err(|error| format!("cannot read {path}: {error}"))?;
+                let text =
+                    std::fs::read(path).map_err(|error| format!("cannot read {path}: {error}"))?;
                 add_file(spec, root, path, &text)?;
             }
             return Ok(());
         };
-        let given = order.container.and_then(|info| info.hostname.clone());
-        let given = given.filter(|name| !name.is_empty());
+        let given = order
+            .container
+            .and_then(|info| info.hostname.clone())
+            .filter(|name| !name.is_empty());
         let name = given.unwrap_or_else(|| owner.chars().take(HOSTNAME_BYTES_MAX).collect());
         let servers = &self.settings().name_servers;
         let mut files = network.etc_files(&name, |network| servers.of(network))?;

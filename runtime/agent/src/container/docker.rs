@@ -162,15 +162,20 @@ impl Containers {
         mut kind: Kind,
         stop: &Stop,
     ) -> Result<TaskContainer, String> {
-        let docker = self.settings().docker.clone();
-        let docker = docker.ok_or("this agent does not use Docker Engine")?;
+        let docker = self
+            .settings()
+            .docker
+            .clone()
+            .ok_or("this agent does not use Docker Engine")?;
         let id = launch.container_id.as_str();
         let is_resumed = docker.may_have_started(id);
         if is_resumed {
             // A former agent has fetched the files, and the program may be using them.
             kind.uris.clear();
         }
-        let (containers, own, own_task) = (self.clone(), Arc::clone(launch), Arc::clone(task));
+        let containers = self.clone();
+        let own = Arc::clone(launch);
+        let own_task = Arc::clone(task);
         let starting = stop.clone();
         let describe = move || containers.describe_docker(&own, &own_task, &kind, &starting);
         let ((container, fetched), directory, limits) = self.in_turn(true, stop, describe).await?;
@@ -258,8 +263,9 @@ impl Containers {
         let resources = resources(self, &share);
         let task_id = (String::from("MESOS_TASK_ID"), task.task_id.to_string());
         let mut items = task.resources.iter();
-        let role = items.find_map(|item| item.kind.allocation.as_ref());
-        let role = role.map(ToString::to_string);
+        let role = items
+            .find_map(|item| item.kind.allocation.as_ref())
+            .map(ToString::to_string);
         let described = Task {
             container_id: launch.container_id.as_str(),
             framework_id: launch.framework_id.as_str(),
@@ -332,8 +338,11 @@ impl Containers {
         id: &str,
         file: &PidFile,
     ) -> Result<TaskContainer, String> {
-        let docker = self.settings().docker.clone();
-        let docker = docker.ok_or("this agent does not use Docker Engine any more")?;
+        let docker = self
+            .settings()
+            .docker
+            .clone()
+            .ok_or("this agent does not use Docker Engine any more")?;
         let mut tries = 0;
         let running = loop {
             tries += 1;
@@ -367,8 +376,9 @@ fn lead_into(found: &volumes::Found<'_>, info: &mut v1::ContainerInfo) {
             .as_ref()
             .and_then(|of| of.sandbox_path.as_ref());
         let own = own.filter(|own| own.r#type != Some(volume::source::sandbox_path::Type::Parent));
-        let from = own.and_then(|own| own.path.as_deref());
-        let from = from.or(volume.host_path.as_deref().filter(|_| !has_driver));
+        let from = own
+            .and_then(|own| own.path.as_deref())
+            .or(volume.host_path.as_deref().filter(|_| !has_driver));
         let target = volume.container_path.as_deref().unwrap_or_default();
         if let Some(rest) = from.and_then(|from| found.rest_of(from))
             && target.starts_with('/')

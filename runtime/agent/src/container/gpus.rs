@@ -111,8 +111,11 @@ impl Gpus {
     /// The device files of a container's GPUs, with those that all GPUs need.
     pub(super) fn files(&self, id: &str) -> Vec<PathBuf> {
         let allocated = self.allocated.lock();
-        let own = allocated.get(id).filter(|own| !own.is_empty());
-        let own = own.into_iter().flatten();
+        let own = allocated
+            .get(id)
+            .filter(|own| !own.is_empty())
+            .into_iter()
+            .flatten();
         let mut files: Vec<PathBuf> = own.map(|number| file_of(*number)).collect();
         if !files.is_empty() {
             let shared = SHARED.iter().map(PathBuf::from);
@@ -160,8 +163,10 @@ fn numbers() -> Vec<u32> {
 /// When the host has no such GPU.
 pub fn parse(text: &str) -> Result<u32, String> {
     driver::make_devices();
-    let number = text.trim().parse();
-    let number = number.map_err(|_| String::from("expected numbers, for example 0,1"))?;
+    let number = text
+        .trim()
+        .parse()
+        .map_err(|_| String::from("expected numbers, for example 0,1"))?;
     Device::at(Path::new(&file_of(number))).map(|_| number)
 }
 

@@ -47,8 +47,10 @@ pub(super) struct Allowed {
 impl Allowed {
     /// The whole path, without the operator's links.
     pub(super) fn real(&self) -> PathBuf {
-        let within = self.within.canonicalize();
-        let within = within.unwrap_or_else(|_| self.within.clone());
+        let within = self
+            .within
+            .canonicalize()
+            .unwrap_or_else(|_| self.within.clone());
         within.join(self.path.strip_prefix("/").unwrap_or(&self.path))
     }
 }
@@ -69,8 +71,7 @@ pub(super) fn allow(rules: &[HostPath], path: &str, is_written: bool) -> Result<
         .clone()
         .filter(|rule| !rule.read_only)
         .min_by_key(depth);
-    let rule = around.max_by_key(depth);
-    let rule = rule.ok_or_else(|| {
+    let rule = around.max_by_key(depth).ok_or_else(|| {
         format!(
             "tasks may not mount the host path '{path}': allow it with --host_path_volumes={path}"
         )

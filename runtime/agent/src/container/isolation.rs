@@ -142,11 +142,10 @@ impl Isolation {
         if options.favordynmods && geteuid().is_root() {
             speed_up(&groups);
         }
-        let seccomp = Seccomp::docker_default(None);
-        let seccomp = seccomp.map_err(|error| {
-            missing.entry(Isolator::Seccomp).or_insert(error);
-        });
-        let seccomp = seccomp
+        let seccomp = Seccomp::docker_default(None)
+            .map_err(|error| {
+                missing.entry(Isolator::Seccomp).or_insert(error);
+            })
             .ok()
             .filter(|_| !missing.contains_key(&Isolator::Seccomp));
         Isolation {
@@ -183,8 +182,9 @@ impl Isolation {
             let same = by_reason.entry(reason).or_default();
             same.push(isolator.to_string());
         }
-        let parts = by_reason.iter();
-        let parts = parts.map(|(reason, names)| format!("{} ({reason})", names.join(", ")));
+        let parts = by_reason
+            .iter()
+            .map(|(reason, names)| format!("{} ({reason})", names.join(", ")));
         parts.collect::<Vec<_>>().join("; ")
     }
 
@@ -440,12 +440,15 @@ fn why_missing(groups: &Groups, support: &Support) -> BTreeMap<Isolator, String>
             let reason = groups.missing(controller)?;
             Some((isolator, reason.to_owned()))
         });
-    let parts = parts.into_iter();
-    let parts = parts.filter_map(|(isolator, part)| Some((isolator, support.of(part).err()?)));
+    let parts = parts
+        .into_iter()
+        .filter_map(|(isolator, part)| Some((isolator, support.of(part).err()?)));
     // A host that runs no images loses nothing without this isolator.
-    let id_maps = support.of(Part::Overlay).ok();
-    let id_maps = id_maps.and_then(|()| support.of(Part::IdMaps).err());
-    let id_maps = id_maps.map(|reason| (Isolator::UserNamespace, reason));
+    let id_maps = support
+        .of(Part::Overlay)
+        .ok()
+        .and_then(|()| support.of(Part::IdMaps).err())
+        .map(|reason| (Isolator::UserNamespace, reason));
     controllers.chain(parts).chain(id_maps).collect()
 }
 

@@ -70,18 +70,20 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
         .and_then(|text| text.to_str()?.parse().ok());
     let patience = Duration::from_millis(millis.ok_or(io::ErrorKind::InvalidInput)?);
     // An agent that ended very early has not written this file, and had no containers.
-    let networks = record::read(Path::new(NETWORKS)).unwrap_or_else(|error| {
-        eprintln!("{error}: ended containers stay attached to networks until an agent starts");
-        None
-    });
-    let networks = networks.map(|settings| Networks::new(settings, Arc::new(OwnChildren)));
+    let networks = record::read(Path::new(NETWORKS))
+        .unwrap_or_else(|error| {
+            eprintln!("{error}: ended containers stay attached to networks until an agent starts");
+            None
+        })
+        .map(|settings| Networks::new(settings, Arc::new(OwnChildren)));
     let run_dir = RunDir::at(std::env::current_dir()?);
     let work_dir = run_dir.work_dir()?;
     // Start a session, so that this process does not end with the agent's terminal.
     let _ = setsid();
     rotate_output(run_dir.clone(), WorkDir::at(work_dir.clone()));
     let me = identity(std::process::id());
-    let (mut away_since, mut reported) = (None, Vec::new());
+    let mut away_since = None;
+    let mut reported = Vec::new();
     loop {
         let lock = match run_dir.lock() {
             // The agent ended in order, and had no containers.
@@ -140,7 +142,8 @@ fn end_containers(
     all: bool,
 ) -> io::Result<usize> {
     let adopters = adopters(std::process::id());
-    let (mut left, mut was_nested) = (files.unreadable.len(), false);
+    let mut left = files.unreadable.len();
+    let mut was_nested = false;
     for (id, file) in files.found {
         let tree = file.tree(&id);
         let is_kept = file.fields.outlives_agent && !all && file.is_of_this_boot();
@@ -193,7 +196,8 @@ fn named_in(path: &Path) -> Option<Process> {
 
 /// Keeps a keeper running for as long as the agent `node` runs.
 pub async fn keep(containers: Containers, patience: Duration, node: Handle<AgentNode>) {
-    let (reaper, settings) = (containers.reaper(), containers.settings());
+    let reaper = containers.reaper();
+    let settings = containers.settings();
     let run_dir = &settings.run_dir;
     for orphan in run_dir.orphans().into_iter().filter(RunDir::is_free) {
         // Its keeper was killed. This one ends at once.

@@ -117,8 +117,10 @@ impl Containers {
     /// Starts the container of a framework's own executor. The outcome is reported.
     pub fn launch(&self, launch: Arc<ContainerLaunch>) {
         let sandbox = self.settings().work_dir.sandbox(&launch);
-        let (stop, id) = (Stop::default(), launch.container_id.clone());
-        let (run, granted) = (Run::Starting(stop.clone()), launch.resources.clone().into());
+        let stop = Stop::default();
+        let id = launch.container_id.clone();
+        let run = Run::Starting(stop.clone());
+        let granted = launch.resources.clone().into();
         self.table().open(&id, sandbox, run, granted);
         let containers = self.clone();
         tokio::spawn(async move {
@@ -126,7 +128,8 @@ impl Containers {
                 Ok(kind) => kind,
                 Err(message) => return containers.failed(&id, &message).await,
             };
-            let (fetches, starting) = (containers.must_fetch(&kind), containers.clone());
+            let fetches = containers.must_fetch(&kind);
+            let starting = containers.clone();
             let own_stop = stop.clone();
             let start = move || starting.start_executor(&launch, &kind, &own_stop);
             match containers.in_turn(fetches, &stop, start).await {
@@ -150,7 +153,8 @@ impl Containers {
         if stop.is_requested() {
             return Err(String::from("it was destroyed before"));
         }
-        let (id, sandbox) = (&launch.container_id, &prepared.sandbox);
+        let id = &launch.container_id;
+        let sandbox = &prepared.sandbox;
         let share = launch.resources.clone().into();
         let order = Order {
             id: id.as_str(),
@@ -222,7 +226,8 @@ impl Containers {
     /// Kills a container with all its processes; its end is reported.
     pub fn destroy(&self, container_id: &ContainerId) {
         let run = self.table().stop(container_id);
-        let (containers, container_id) = (self.clone(), container_id.clone());
+        let containers = self.clone();
+        let container_id = container_id.clone();
         tokio::spawn(async move {
             match run {
                 // There is nothing to kill yet: the function that starts the container checks
@@ -356,7 +361,8 @@ impl Containers {
     /// Reports that a container could not be started.
     pub async fn failed(&self, id: &ContainerId, why: &str) {
         let message = format!("Failed to launch container: {why}");
-        let (status, limit) = (None, interruption(why));
+        let status = None;
+        let limit = interruption(why);
         self.over(id, Some(Ended { status, limit }), &message).await;
     }
 
@@ -397,7 +403,8 @@ impl Containers {
         let settings = self.settings();
         let has_gpus = settings.isolation.gpus().count(id) > 0;
         if has_gpus || settings.roots.has(id) || self.network_of(id).is_some() {
-            let (containers, id) = (self.clone(), id.to_owned());
+            let containers = self.clone();
+            let id = id.to_owned();
             // This function never panics. If it did, the next agent would repeat its work.
             let _ = tokio::task::spawn_blocking(move || containers.dismantle_now(&id)).await;
         }

@@ -167,7 +167,8 @@ impl Nested {
             needs,
         };
         let is_wanted = self.table().fill(name, &entry);
-        let (nested, own) = (self.clone(), name.clone());
+        let nested = self.clone();
+        let own = name.clone();
         tokio::spawn(async move {
             let ended = nested.until_end(&own, started).await;
             // An error means that no caller waits for the container's end.

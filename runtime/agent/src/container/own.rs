@@ -131,7 +131,8 @@ impl Containers {
     /// # Errors
     /// Says why it cannot be created.
     pub async fn prepare_own(&self, launch: &Arc<ContainerLaunch>) -> Result<(), String> {
-        let (containers, launch) = (self.clone(), Arc::clone(launch));
+        let containers = self.clone();
+        let launch = Arc::clone(launch);
         let kind = self.kind_with_secrets(&launch, &Stop::default()).await?;
         let make = move || containers.make(&launch, &kind, &Stop::default()).map(drop);
         self.in_turn(false, &Stop::default(), make).await
@@ -157,7 +158,8 @@ impl Containers {
         }
         if docker::is_asked(kind.container.as_ref()) {
             let containers = self.clone();
-            let (id, of_docker) = (launch.container_id.clone(), kind.clone());
+            let id = launch.container_id.clone();
+            let of_docker = kind.clone();
             let other = move || containers.without_engine(id.as_str(), &of_docker);
             match self.in_turn(false, stop, other).await? {
                 None => return self.start_docker(launch, task, kind, stop).await,
@@ -165,7 +167,9 @@ impl Containers {
             }
         }
         let fetches = self.must_fetch(&kind);
-        let (containers, launch, task) = (self.clone(), Arc::clone(launch), Arc::clone(task));
+        let containers = self.clone();
+        let launch = Arc::clone(launch);
+        let task = Arc::clone(task);
         let own_stop = stop.clone();
         let start = move || match in_group {
             false => containers.start_single(&launch, &task, &kind, &own_stop),
@@ -201,7 +205,8 @@ impl Containers {
             tokio::spawn(kill(tree));
             return Err(String::from("the container was destroyed meanwhile"));
         }
-        let (containers, container_id) = (self.clone(), id.clone());
+        let containers = self.clone();
+        let container_id = id.clone();
         let started = Report::Started { container_id, pid };
         tokio::spawn(async move { containers.report(started).await });
         Ok(running)
@@ -275,7 +280,8 @@ impl Containers {
         let kind = Kind::of_task(described);
         let watched = file.process().map_or(Watched::Gone, Watched::Found);
         self.resume_terminal(id, file);
-        let (tree, fields) = (file.tree(id), &file.fields);
+        let tree = file.tree(id);
+        let fields = &file.fields;
         let sandbox = fields.sandbox.clone();
         let [outermost, rest @ ..] = fields.name.as_slice() else {
             return Err(String::from("its file has no name"));
@@ -306,10 +312,11 @@ impl Containers {
             watched,
         };
         let nested = Nested::new(self.clone());
-        let entered = nested.enter(&fields.name, (&Stop::default(), Arc::default()), || {
-            Ok(started)
-        });
-        let entered = entered.map(TaskContainer::from);
+        let entered = nested
+            .enter(&fields.name, (&Stop::default(), Arc::default()), || {
+                Ok(started)
+            })
+            .map(TaskContainer::from);
         entered.map_err(|error| format!("{error:?}"))
     }
 
@@ -359,8 +366,9 @@ impl Containers {
         let group = match self.table().group(id) {
             Some(group) => Some(group),
             None => {
-                let share = self.needed(&launch.executor);
-                let share = share.unwrap_or_else(|| launch.resources.clone().into());
+                let share = self
+                    .needed(&launch.executor)
+                    .unwrap_or_else(|| launch.resources.clone().into());
                 self.reclaim_gpus(&share);
                 let cgroups_root = settings.isolation.cgroups_root();
                 settings.run_dir.announce(id.as_str(), cgroups_root)?;
@@ -391,7 +399,9 @@ impl Containers {
         watched: Watched,
     ) -> TaskContainer {
         let (end, ended) = watch::channel(None);
-        let (containers, own_id, own) = (self.clone(), id.clone(), tree.clone());
+        let containers = self.clone();
+        let own_id = id.clone();
+        let own = tree.clone();
         tokio::spawn(async move {
             let id = own_id;
             let ended = containers

@@ -31,8 +31,11 @@ pub(super) fn of_executor(framework: &Path, id: &str) -> PathBuf {
     if id.chars().all(is_plain) || fs::symlink_metadata(&usual).is_ok_and(|found| found.is_dir()) {
         return usual;
     }
-    let start = id.chars().take(NAME_CHARS_MAX);
-    let start: String = start.map(|c| if is_plain(c) { c } else { '_' }).collect();
+    let start: String = id
+        .chars()
+        .take(NAME_CHARS_MAX)
+        .map(|c| if is_plain(c) { c } else { '_' })
+        .collect();
     let hash = digest(&SHA256, id.as_bytes());
     let hash = hash.as_ref().iter().take(8);
     let hash = hash.fold(0, |hash, byte| hash << 8 | u64::from(*byte));

@@ -211,8 +211,7 @@ impl Containers {
     #[must_use]
     pub fn variables(&self, launch: &ContainerLaunch, sandbox: &Path) -> Vec<(String, String)> {
         let settings = self.settings();
-        let own = environment::of_executor(launch, settings, sandbox);
-        let own = own
+        let own = environment::of_executor(launch, settings, sandbox)
             .into_iter()
             .map(|(name, value)| (name.to_owned(), value));
         settings.variables.iter().cloned().chain(own).collect()

@@ -59,10 +59,13 @@ impl Containers {
         let id = order.name.first().and_then(|id| ContainerId::new(id).ok());
         let history = settings.history.lock();
         let executor = id.and_then(|id| history.executor_in(&id));
-        let tasks = executor.iter().flat_map(|found| found.tasks.values());
-        let tasks = tasks.filter(|task| !task.state().is_terminal());
-        let resources = tasks.map(|task| &task.info.resources);
-        let resources = resources.chain(executor.map(|found| &found.info.resources));
+        let tasks = executor
+            .iter()
+            .flat_map(|found| found.tasks.values())
+            .filter(|task| !task.state().is_terminal());
+        let resources = tasks
+            .map(|task| &task.info.resources)
+            .chain(executor.map(|found| &found.info.resources));
         let items = resources.chain(order.volumes).flatten();
         let root = settings.work_dir.root();
         let mut directories: BTreeSet<_> =
@@ -84,8 +87,10 @@ impl Containers {
             return Ok(());
         }
         // An executor can subscribe before the agent has stored its processes.
-        let process = self.found_tree(id).and_then(|tree| tree.first_process());
-        let process = process.ok_or("the container has ended")?;
+        let process = self
+            .found_tree(id)
+            .and_then(|tree| tree.first_process())
+            .ok_or("the container has ended")?;
         let root = settings.work_dir.root();
         for directory in resources.iter().filter_map(|item| directory_of(root, item)) {
             if let Some(target) = settings.isolation.mount_point(&directory) {

@@ -32,8 +32,9 @@ impl Isolation {
             (Ability::Seccomp, Part::Seccomp),
         ];
         let parts = parts.into_iter();
-        let missing = parts.filter_map(|(ability, part)| Some((ability, support.of(part).err()?)));
-        let mut missing: Missing = missing.collect();
+        let mut missing: Missing = parts
+            .filter_map(|(ability, part)| Some((ability, support.of(part).err()?)))
+            .collect();
         if !self.has(Isolator::NoNewPrivileges) && !self.trusts_tasks() {
             // A volume at /etc could turn a task into root through a program such as `sudo`.
             let reason = String::from("it needs no_new_privileges, see --no_isolation");

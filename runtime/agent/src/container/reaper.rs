@@ -99,8 +99,7 @@ impl Reaper {
         };
         threads.flatten().any(|thread| {
             // If a thread has ended meanwhile, its children are listed under another one.
-            let children = fs::read_to_string(thread.path().join("children"));
-            let children = children.unwrap_or_default();
+            let children = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
             let mut pids = children.split_ascii_whitespace();
             pids.any(|pid| pid.parse().is_ok_and(|pid| !waiting.contains_key(&pid)))
         })

@@ -69,16 +69,19 @@ pub(super) fn restrict(
     info: &v1::ContainerInfo,
     isolation: &Isolation,
 ) -> Result<(), String> {
-    let limits = info.rlimit_info.iter().flat_map(|info| &info.rlimits);
-    let limits = limits.map(|limit| {
-        let name = limit.r#type.map_or("", |kind| kind.name());
-        if PRIORITIES.contains(&name) && !isolation.trusts_tasks() {
-            return Err(format!(
-                "container.rlimit_info: {name} could delay other tasks"
-            ));
-        }
-        Rlimit::named(name, limit.soft, limit.hard)
-    });
+    let limits = info
+        .rlimit_info
+        .iter()
+        .flat_map(|info| &info.rlimits)
+        .map(|limit| {
+            let name = limit.r#type.map_or("", |kind| kind.name());
+            if PRIORITIES.contains(&name) && !isolation.trusts_tasks() {
+                return Err(format!(
+                    "container.rlimit_info: {name} could delay other tasks"
+                ));
+            }
+            Rlimit::named(name, limit.soft, limit.hard)
+        });
     spec.rlimits = limits.collect::<Result<_, _>>()?;
     let Some(linux) = &info.linux_info else {
         return Ok(());

@@ -27,8 +27,10 @@ impl Containers {
     /// The containers of the frameworks' own executors. All others are part of the agent.
     fn custom_executors(&self) -> Vec<ContainerId> {
         let history = self.settings().history.lock();
-        let all = history.frameworks.values();
-        let all = all.flat_map(|framework| framework.executors.values());
+        let all = history
+            .frameworks
+            .values()
+            .flat_map(|framework| framework.executors.values());
         let custom = all.filter(|executor| executor.is_custom());
         custom.map(|found| found.container_id.clone()).collect()
     }
@@ -52,11 +54,15 @@ impl Containers {
         }
         let name = PathBuf::from(format!("socket:[{}]", socket.inode));
         let has_socket = |pid: u32| {
-            let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter();
-            let mut files = files.flatten().flatten().take(FILES_MAX);
+            let mut files = fs::read_dir(format!("/proc/{pid}/fd"))
+                .into_iter()
+                .flatten()
+                .flatten()
+                .take(FILES_MAX);
             files.any(|file| fs::read_link(file.path()).is_ok_and(|target| target == name))
         };
-        let (mut marks, mut snapshot) = (Marks::default(), None);
+        let mut marks = Marks::default();
+        let mut snapshot = None;
         if undecided.iter().any(|(_, tree)| tree.group.is_none()) {
             snapshot = Some(ProcessSnapshot::new(Process::all().ok()?, &[], &mut marks));
         }

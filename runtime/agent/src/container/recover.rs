@@ -77,7 +77,8 @@ impl Containers {
     /// Continues to watch the containers of frameworks' own executors, and returns their ids. Those
     /// that have ended meanwhile are removed.
     pub async fn adopt(&self, former: BTreeMap<Name, FormerContainer>) -> Vec<ContainerId> {
-        let (mut adopted, mut over) = (Vec::new(), BTreeSet::new());
+        let mut adopted = Vec::new();
+        let mut over = BTreeSet::new();
         for (name, former) in former {
             let process = former.file.process();
             let id = ContainerId::new(&former.id).ok();
@@ -87,16 +88,15 @@ impl Containers {
                 over.insert(former.id);
                 continue;
             };
-            let (tree, sandbox) = (
-                former.file.tree(&former.id),
-                former.file.fields.sandbox.clone(),
-            );
+            let tree = former.file.tree(&former.id);
+            let sandbox = former.file.fields.sandbox.clone();
             let run = Run::Running(tree.clone());
             self.table().open(&id, sandbox, run, Share::default());
             self.restore_limits(&id);
             self.store_pid(&id, &tree);
             self.resume_terminal(&former.id, &former.file);
-            let (containers, watched) = (self.clone(), id.clone());
+            let containers = self.clone();
+            let watched = id.clone();
             tokio::spawn(async move {
                 containers
                     .watch(watched, Watched::Found(process), tree)

@@ -118,7 +118,8 @@ impl Roots {
         };
         let kept = [&self.kept, excluded].concat();
         let evicted = images.prune(&kept).map_err(|error| error.to_string())?;
-        let (images, bytes) = (evicted.images.len(), evicted.bytes);
+        let images = evicted.images.len();
+        let bytes = evicted.bytes;
         tracing::info!(images, bytes, "deleted unused images");
         Ok(())
     }
@@ -299,8 +300,9 @@ impl RootFs {
     ) -> Result<PathBuf, String> {
         let path = self.directory.join(ETC).join(name);
         let root = ids.map(|ids| ids.first);
-        let written = fs::write(&path, contents).and_then(|()| readable(&path));
-        let written = written.and_then(|()| chown(&path, root, root));
+        let written = fs::write(&path, contents)
+            .and_then(|()| readable(&path))
+            .and_then(|()| chown(&path, root, root));
         written.map_err(|error| format!("cannot write {}: {error}", path.display()))?;
         Ok(path)
     }

@@ -231,7 +231,8 @@ impl RunDir {
     /// supervisor has replaced it or has ended.
     fn lock_announcement(&self, id: &str) -> io::Result<File> {
         let path = self.pid_file(id);
-        let (file, began) = (File::open(&path)?, Instant::now());
+        let file = File::open(&path)?;
+        let began = Instant::now();
         loop {
             match file.try_lock() {
                 Ok(()) => return Ok(file),
@@ -279,7 +280,8 @@ impl RunDir {
     /// # Errors
     /// When the directory cannot be listed.
     pub fn all(&self) -> io::Result<ContainerFiles> {
-        let (mut files, mut others) = (ContainerFiles::default(), BTreeSet::new());
+        let mut files = ContainerFiles::default();
+        let mut others = BTreeSet::new();
         let entries = match fs::read_dir(self.root.join(CONTAINERS)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(files),
             entries => entries?,
@@ -324,11 +326,14 @@ impl RunDir {
             // Such a container may be a task in the group of an executor that is only announced.
             return Ok(files);
         }
-        let around = files.found.iter().filter_map(|(_, file)| {
-            let (outermost, nested) = file.fields.name.split_first()?;
-            (!nested.is_empty()).then_some(outermost)
-        });
-        let around: BTreeSet<&String> = around.collect();
+        let around: BTreeSet<&String> = files
+            .found
+            .iter()
+            .filter_map(|(_, file)| {
+                let (outermost, nested) = file.fields.name.split_first()?;
+                (!nested.is_empty()).then_some(outermost)
+            })
+            .collect();
         for (id, _lock) in unstarted.iter().filter(|(id, _)| !around.contains(id)) {
             self.undo_start(id)?;
         }

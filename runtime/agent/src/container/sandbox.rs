@@ -40,7 +40,8 @@ impl WorkDir {
     /// When a directory cannot be created.
     pub fn create(root: &Path) -> io::Result<WorkDir> {
         create_passable(root)?;
-        let (given, root) = (root.to_owned(), root.canonicalize()?);
+        let given = root.to_owned();
+        let root = root.canonicalize()?;
         if geteuid().is_root() {
             // The directory may have been created for this agent only, but tasks of other users
             // must get through.
@@ -117,8 +118,10 @@ impl WorkDir {
     pub fn inner_name(&self, sandbox: &Path) -> Option<Vec<String>> {
         let (outside, below) = self.split(sandbox)?;
         // Between two ids there is a directory `containers`.
-        let ids = below.components().step_by(2);
-        let ids = ids.map(|id| id.as_os_str().to_string_lossy().into_owned());
+        let ids = below
+            .components()
+            .step_by(2)
+            .map(|id| id.as_os_str().to_string_lossy().into_owned());
         let name: Vec<String> = ids.collect();
         (name.len() > 1 || outside == self.standalone()).then_some(name)
     }

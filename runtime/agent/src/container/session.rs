@@ -89,7 +89,8 @@ impl Session {
         let copy = || terminal.try_clone().map(File::from);
         let input = copy().and_then(Sender::from_file_unchecked);
         let out = copy().and_then(Receiver::from_file_unchecked);
-        let (input, out) = (input.map_err(failed)?, out.map_err(failed)?);
+        let input = input.map_err(failed)?;
+        let out = out.map_err(failed)?;
         let terminal = Some(Terminal::Own(Arc::new(terminal)));
         Ok(Session::connect(input, (out, None::<Receiver>), terminal))
     }

@@ -203,8 +203,8 @@ impl Containers {
     /// Starts the supervisor of a container. It ends by itself if the other parts cannot be made.
     fn spawn_supervisor(&self, order: &Order<'_>, streams: Streams) -> Result<Supervisor, String> {
         // `inside` itself may be a link in `/proc`.
-        let directory = enter_directory(CWD, order.inside.join("."));
-        let directory = directory.map_err(|error| format!("cannot enter its sandbox: {error}"))?;
+        let directory = enter_directory(CWD, order.inside.join("."))
+            .map_err(|error| format!("cannot enter its sandbox: {error}"))?;
         // Operators see in the environment of a supervisor which container it has.
         let mut label = OsString::from("MESOS_SANDBOX=");
         label.push(order.sandbox);
@@ -214,7 +214,8 @@ impl Containers {
             stdout: streams.stdout.as_fd(),
             stderr: streams.stderr.as_fd(),
         };
-        let (helper, reaper) = (self.settings().isolation.helper(), self.reaper());
+        let helper = self.settings().isolation.helper();
+        let reaper = self.reaper();
         let (process, waiting) =
             helper.supervisor(inherited, |command| reaper.spawn(command).map(drop))?;
         let child = reaper.adopt(process.pid);

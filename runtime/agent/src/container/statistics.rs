@@ -52,12 +52,16 @@ impl Containers {
     /// host is asked.
     #[must_use]
     pub fn statistics(&self, names: &[Name]) -> BTreeMap<Name, v1::ResourceStatistics> {
-        let subjects = names.iter().filter_map(|name| {
-            let executor = name.first().filter(|_| name.len() == 1);
-            let executor = executor.and_then(|id| self.executor_to_measure(id));
-            Some((name, executor.or_else(|| self.nested_to_measure(name))?))
-        });
-        let mut subjects: BTreeMap<&Name, Subject> = subjects.collect();
+        let mut subjects: BTreeMap<&Name, Subject> = names
+            .iter()
+            .filter_map(|name| {
+                let executor = name
+                    .first()
+                    .filter(|_| name.len() == 1)
+                    .and_then(|id| self.executor_to_measure(id));
+                Some((name, executor.or_else(|| self.nested_to_measure(name))?))
+            })
+            .collect();
         docker::find_groups(subjects.values_mut());
         let by_engine = docker::ask_engine(&subjects);
         let without_group = subjects.values().filter(|subject| subject.group.is_none());

@@ -39,7 +39,8 @@ impl Containers {
             .0
             .lock()
             .insert(id.to_owned(), session.clone());
-        let (containers, id) = (self.clone(), id.to_owned());
+        let containers = self.clone();
+        let id = id.to_owned();
         tokio::spawn(async move {
             while let Some((_, bytes)) = pieces.next().await {
                 // The disk may be full. The program goes on nevertheless, as one without a

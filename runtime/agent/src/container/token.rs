@@ -62,7 +62,8 @@ mod tests {
     #[test]
     fn only_an_unchanged_token_of_the_same_key_is_valid() {
         let [cid, eid, fid] = ["c", "e", "f"].map(str::to_owned);
-        let (key, claims) = (ExecutorKey::derive(b"one"), Claims { cid, eid, fid });
+        let key = ExecutorKey::derive(b"one");
+        let claims = Claims { cid, eid, fid };
         let token = key.sign(&claims);
         assert_eq!(ExecutorKey::derive(b"one").verify(&token), Some(claims));
         assert_eq!(ExecutorKey::derive(b"two").verify(&token), None);

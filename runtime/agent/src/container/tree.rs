@@ -61,8 +61,8 @@ impl Tree {
             left = match self.kill_group() {
                 Some(left) => left,
                 None => {
-                    let all = Process::all();
-                    let all = all.map_err(|error| format!("cannot read /proc: {error}"))?;
+                    let all =
+                        Process::all().map_err(|error| format!("cannot read /proc: {error}"))?;
                     ProcessSnapshot::new(all, adopters, &mut Marks::default()).kill(self)
                 }
             };
@@ -82,8 +82,8 @@ impl Tree {
     pub fn kill_group(&self) -> Option<usize> {
         let group = self.group.as_ref().filter(|group| group.exists())?;
         // The first process may not have entered the group yet.
-        let root = Process::read(self.root);
-        let root = root.filter(|now| now.start_ticks == self.root_start_ticks && !now.zombie);
+        let root = Process::read(self.root)
+            .filter(|now| now.start_ticks == self.root_start_ticks && !now.zombie);
         let killed = root.is_some_and(|root| root.signal(Signal::KILL));
         let populated = group.is_populated();
         if populated && let Err(error) = group.kill() {
@@ -94,8 +94,7 @@ impl Tree {
 
     /// Signals the container's program, through its supervisor. Do not use this for SIGKILL.
     pub fn signal(&self, signal: Signal) {
-        let root = Process::read(self.root);
-        let root = root.filter(|now| now.start_ticks == self.root_start_ticks);
+        let root = Process::read(self.root).filter(|now| now.start_ticks == self.root_start_ticks);
         // The container may have ended already.
         let _ = root.is_some_and(|root| root.signal(signal));
     }
@@ -235,8 +234,8 @@ impl ProcessSnapshot<'_> {
         let groups: BTreeMap<u32, &Process> = own.map(|process| (process.group, process)).collect();
         for (group, member) in groups {
             // A pid is not reused while it is the number of a group with members.
-            let still = Process::read(member.pid);
-            let still = still.is_some_and(|now| now.start_ticks == member.start_ticks);
+            let still =
+                Process::read(member.pid).is_some_and(|now| now.start_ticks == member.start_ticks);
             let leader = i32::try_from(group).ok().and_then(Pid::from_raw);
             if let Some(leader) = leader.filter(|_| still) {
                 // The group may have ended already.

@@ -98,7 +98,8 @@ impl Containers {
     }
 
     fn raise_limits(&self, running: &RunningExecutor) -> Result<(), String> {
-        let (id, sum) = (&running.container_id, running.needed.clone());
+        let id = &running.container_id;
+        let sum = running.needed.clone();
         if !self.table().needs_more(id, &sum) {
             return Ok(());
         }

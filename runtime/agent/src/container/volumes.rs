@@ -85,8 +85,10 @@ pub(super) fn directories(resources: &Resources) -> Vec<PathBuf> {
 
 /// As [`directories`], but also those that do not exist yet, and with the links in their paths.
 pub fn on_other_disks(resources: &Resources) -> impl Iterator<Item = PathBuf> {
-    let disks = resources.iter().filter_map(|item| item.kind.disk.as_ref());
-    let disks = disks.filter(|disk| disk.source.is_some());
+    let disks = resources
+        .iter()
+        .filter_map(|item| item.kind.disk.as_ref())
+        .filter(|disk| disk.source.is_some());
     let roots = disks.filter_map(|disk| disk_root(Path::new("/"), Some(disk)));
     roots.map(|root| root.join("volumes"))
 }

@@ -43,7 +43,8 @@ impl Containers {
                 .map_err(|error| error.to_string());
         }
         let path = self.settings().run_dir.pid_file(&container.id);
-        let (containers, command) = (self.clone(), command.clone());
+        let containers = self.clone();
+        let command = command.clone();
         let stop = Stop::default();
         let starting = stop.clone();
         let start = move || {
@@ -55,8 +56,10 @@ impl Containers {
             let isolation = &containers.settings().isolation;
             let mut launch = isolation.helper().launch(&spec, None)?;
             launch.command.stdout(Stdio::null()).stderr(Stdio::null());
-            let child = containers.reaper().spawn(&mut launch.command);
-            let child = child.map_err(|error| error.to_string())?;
+            let child = containers
+                .reaper()
+                .spawn(&mut launch.command)
+                .map_err(|error| error.to_string())?;
             let kills = KillOnDrop {
                 supervisor: Process::read(child.pid),
                 marker,
@@ -98,7 +101,8 @@ impl Containers {
     /// When the disk refuses, or when the task has deleted or replaced the file.
     pub async fn write_stderr(&self, container: &TaskContainer, line: &str) -> Result<(), String> {
         let work_dir = self.settings().work_dir.clone();
-        let (sandbox, line) = (container.sandbox.clone(), format!("{line}\n"));
+        let sandbox = container.sandbox.clone();
+        let line = format!("{line}\n");
         let write = move || {
             let directory = work_dir
                 .enter(&sandbox)
@@ -154,8 +158,10 @@ impl Drop for KillOnDrop {
         };
         // In a container's namespaces, the program has a session of its own, and the container's
         // first process adopts its orphans.
-        let program = self.init.and_then(|_| first_process(supervisor.pid));
-        let program = program.filter(|_| supervisor.exists());
+        let program = self
+            .init
+            .and_then(|_| first_process(supervisor.pid))
+            .filter(|_| supervisor.exists());
         let mut adopters = adopters(std::process::id());
         adopters.extend(self.init.map(|init| init.pid));
         // If the container's own program is process 1, it adopts them instead.

@@ -84,7 +84,8 @@ pub(super) async fn serve(
             Ok(empty(StatusCode::OK))
         }
         _ => {
-            let (nested, own) = (agent.nested.clone(), name.clone());
+            let nested = agent.nested.clone();
+            let own = name.clone();
             match aside(move || nested.remove(&own)).await {
                 // Removing a container that no longer exists succeeds.
                 Ok(()) | Err(NestedError::Unknown) => Ok(empty(StatusCode::OK)),
@@ -118,8 +119,10 @@ async fn launch_session(
     // the answer: it runs to its end, and dropping its unused answer kills the container.
     let answering = tokio::spawn(async move {
         launch(&agent, &name, part, Some(stop)).await?;
-        let session = agent.nested.session(&name);
-        let session = session.map_err(|error| refusal(error, &name))?;
+        let session = agent
+            .nested
+            .session(&name)
+            .map_err(|error| refusal(error, &name))?;
         Ok(output(&agent, &session, client, Some(name)))
     });
     let answered = answering.await;
@@ -162,13 +165,15 @@ async fn launch(
 /// The sandbox and the user of the container in which another one will be nested.
 fn parent(agent: &AgentHttp, name: &[String]) -> Option<(PathBuf, String)> {
     let history = agent.history.lock();
-    let executors = history.frameworks.iter().flat_map(|(id, framework)| {
-        framework
-            .executors
-            .values()
-            .map(move |e| (id, framework, e))
-    });
-    let mut executors = executors
+    let mut executors = history
+        .frameworks
+        .iter()
+        .flat_map(|(id, framework)| {
+            framework
+                .executors
+                .values()
+                .map(move |e| (id, framework, e))
+        })
         .filter(|(_, _, e)| Some(e.container_id.as_str()) == name.first().map(String::as_str));
     let Some((framework_id, framework, executor)) = executors.next() else {
         drop(history);

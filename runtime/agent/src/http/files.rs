@@ -229,7 +229,8 @@ impl AgentHttp {
         caller: &Caller,
         path: String,
     ) -> Result<Vec<Entry>, PathError> {
-        let (agent, caller) = (self.clone(), caller.clone());
+        let agent = self.clone();
+        let caller = caller.clone();
         let listing = tokio::task::spawn_blocking(move || agent.locate(&caller, &path)?.list());
         let listed = listing.await;
         listed.unwrap_or_else(|panic| Err(PathError::Failed(std::io::Error::other(panic))))
@@ -243,7 +244,8 @@ impl AgentHttp {
         portion: Portion,
         is_exact: bool,
     ) -> Result<Excerpt, PathError> {
-        let (agent, caller) = (self.clone(), caller.clone());
+        let agent = self.clone();
+        let caller = caller.clone();
         let reading = tokio::task::spawn_blocking(move || {
             // Nothing is read at this offset, which is behind the end of any file.
             let offset = portion.offset.unwrap_or(u64::MAX);

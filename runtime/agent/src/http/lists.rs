@@ -175,22 +175,25 @@ pub(super) fn containers(
         let executors = framework.executors.values();
         executors.flat_map(move |executor| of_executor(id, executor, nested))
     });
-    let others = agent.nested.running().into_iter();
-    let others = others.filter(|(name, _)| if name.len() > 1 { nested } else { standalone });
-    let others = others.filter(|(name, _)| {
-        history
-            .executors()
-            .any(|own| own.container_id.as_str() == name[0] && name.len() > 1)
-            || caller.may(Action::ViewStandaloneContainers, &Object::CLUSTER)
-                && (caller.sees_all() || !agent.executors.is_in_use(&name[0]))
-    });
-    let others = others.map(|(name, pid)| {
-        let status = v1::ContainerStatus {
-            executor_pid: Some(pid),
-            ..v1::ContainerStatus::default()
-        };
-        listed(name, status)
-    });
+    let others = agent
+        .nested
+        .running()
+        .into_iter()
+        .filter(|(name, _)| if name.len() > 1 { nested } else { standalone })
+        .filter(|(name, _)| {
+            history
+                .executors()
+                .any(|own| own.container_id.as_str() == name[0] && name.len() > 1)
+                || caller.may(Action::ViewStandaloneContainers, &Object::CLUSTER)
+                    && (caller.sees_all() || !agent.executors.is_in_use(&name[0]))
+        })
+        .map(|(name, pid)| {
+            let status = v1::ContainerStatus {
+                executor_pid: Some(pid),
+                ..v1::ContainerStatus::default()
+            };
+            listed(name, status)
+        });
     let found: Vec<Listed> = executors.chain(others).collect();
     let names: Vec<Name> = found.iter().map(|(name, _)| name.clone()).collect();
     let mut statistics = agent.executors.statistics(&names);

@@ -113,7 +113,9 @@ fn of_disk(figures: &Figures, add: &mut impl FnMut(&str, f64)) {
 }
 
 fn of_executors(history: &AgentHistory, add: &mut impl FnMut(&str, f64)) {
-    let (mut registering, mut running, mut terminating) = (0.0, 0.0, 0.0);
+    let mut registering = 0.0;
+    let mut running = 0.0;
+    let mut terminating = 0.0;
     for executor in history.executors() {
         let place = match (executor.terminating, executor.pid) {
             (true, _) => &mut terminating,

@@ -210,8 +210,11 @@ pub fn executor(
     let queued = |task: &&TaskEntry| task.state() == TaskState::Staging && !entry.subscribed;
     let (queued, live): (Vec<_>, Vec<_>) = live.into_iter().partition(queued);
     let completed = entry.completed_tasks.iter().chain(over).collect();
-    let default_role = framework.info.as_ref().and_then(|info| info.roles.first());
-    let default_role = default_role.map_or("*", |role| role.as_str());
+    let default_role = framework
+        .info
+        .as_ref()
+        .and_then(|info| info.roles.first())
+        .map_or("*", |role| role.as_str());
     let first_task = entry.tasks.values().chain(&entry.completed_tasks).next();
     let role = role_of(&entry.info.resources)
         .or_else(|| role_of(&first_task?.info.resources))
@@ -325,8 +328,11 @@ mod tests {
         let info = tepui_mesos::json::decode(TASK.as_bytes()).unwrap();
         let info = Arc::new(to_core(&info, &framework_id).unwrap());
         let history = launched(&info, &framework_id);
-        let executor = history.frameworks[&framework_id].executors.values().next();
-        let executor = executor.unwrap();
+        let executor = history.frameworks[&framework_id]
+            .executors
+            .values()
+            .next()
+            .unwrap();
         let entry = executor.tasks.values().next().unwrap();
         let page = task(entry, &framework_id, executor);
         assert_eq!(page["limits"], json!({ "cpus": 0.5, "mem": 64.0 }));

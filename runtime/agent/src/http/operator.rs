@@ -74,7 +74,8 @@ async fn answer(
     let kind = call
         .r#type
         .ok_or_else(|| invalid("Expecting 'type' to be present"))?;
-    let (caller, need) = (&sender.caller, of_call(kind));
+    let caller = &sender.caller;
+    let need = of_call(kind);
     if sender.executor.is_some() && !matches!(need, CallNeed::Container(..)) {
         let what = format!(
             "send {}, only calls about its nested containers",
@@ -190,18 +191,20 @@ async fn get_operations(agent: &AgentHttp, caller: &Caller) -> response::GetOper
         (checkpoint.agent_id.clone(), reports)
     });
     let (id, reports) = read.await.unwrap_or_default();
-    let operations = reports.iter().filter(|report| {
-        let (_, resources) = Action::of_operation(&report.operation);
-        let mut roles = resources.iter().map(|item| Object {
-            role: item.kind.reserved_role().map(Role::as_str),
-            ..Object::CLUSTER
+    let operations = reports
+        .iter()
+        .filter(|report| {
+            let (_, resources) = Action::of_operation(&report.operation);
+            let mut roles = resources.iter().map(|item| Object {
+                role: item.kind.reserved_role().map(Role::as_str),
+                ..Object::CLUSTER
+            });
+            roles.all(|role| caller.may(Action::ViewRoles, &role))
+        })
+        .map(|report| v1::Operation {
+            agent_id: id.as_ref().map(ids::agent_id_to_v1),
+            ..operation::report_to_v1(report)
         });
-        roles.all(|role| caller.may(Action::ViewRoles, &role))
-    });
-    let operations = operations.map(|report| v1::Operation {
-        agent_id: id.as_ref().map(ids::agent_id_to_v1),
-        ..operation::report_to_v1(report)
-    });
     response::GetOperations {
         operations: operations.collect(),
     }
@@ -229,7 +232,8 @@ async fn state(
     kind: Type,
     asked: Option<call::GetContainers>,
 ) -> Result<Answer, Refusal> {
-    let (agent, caller) = (agent.clone(), caller.clone());
+    let agent = agent.clone();
+    let caller = caller.clone();
     let building = tokio::task::spawn_blocking(move || {
         let actions = match kind {
             Type::GetContainers => &[Action::ViewContainers],
@@ -293,9 +297,11 @@ async fn prune_images(agent: &AgentHttp, call: Call) -> Result<Response, Refusal
     // Mesos accepts the call without this field, too.
     let wanted = call.prune_images.unwrap_or_default();
     let roots = agent.executors.settings().roots.clone();
-    let excluded = wanted.excluded_images.iter();
-    let excluded = excluded.map(|image| roots.reference_of(image));
-    let excluded: Result<Vec<_>, String> = excluded.collect();
+    let excluded: Result<Vec<_>, String> = wanted
+        .excluded_images
+        .iter()
+        .map(|image| roots.reference_of(image))
+        .collect();
     let excluded = excluded.map_err(|error| invalid(&format!("excluded_images: {error}")))?;
     let pruned = tokio::task::spawn_blocking(move || roots.prune(&excluded)).await;
     match pruned.unwrap_or_else(|panic| Err(panic.to_string())) {

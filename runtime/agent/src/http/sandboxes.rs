@@ -190,7 +190,8 @@ fn unrecorded_tasks(executor_id: &str, sandbox: &Path, sought: &Sought) -> Vec<V
 }
 
 fn described(task: &TaskEntry) -> Value {
-    let (info, last) = (&task.info, task.statuses.last());
+    let info = &task.info;
+    let last = task.statuses.last();
     let start = |text: &str| text.chars().take(TEXT_MAX).collect::<String>();
     let amount = |name: &'static str| (name, info.resources.scalar(name).to_f64());
     let mut resources = info.resources.iter();

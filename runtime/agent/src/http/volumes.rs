@@ -67,7 +67,8 @@ struct Named {
 
 impl Named {
     fn has(&self, item: &Resource) -> bool {
-        let (volume, role) = (item.kind.volume(), item.kind.reserved_role());
+        let volume = item.kind.volume();
+        let role = item.kind.reserved_role();
         role.is_some_and(|role| role.as_str() == self.role)
             && volume.is_some_and(|volume| self.ids.iter().any(|id| **id == *volume.id))
     }
@@ -152,8 +153,10 @@ async fn admit(
     caller: &Caller,
     asked: &Parameters,
 ) -> Result<(Named, Vec<Stored>, SemaphorePermit<'static>), Response> {
-    let given = asked.get("role").zip(asked.get("ids"));
-    let given = given.filter(|(_, ids)| ids.split(',').count() <= VOLUMES_MAX);
+    let given = asked
+        .get("role")
+        .zip(asked.get("ids"))
+        .filter(|(_, ids)| ids.split(',').count() <= VOLUMES_MAX);
     let Some((role, ids)) = given else {
         let why = format!("name the volumes as ?role=ROLE&ids=ID,ID: at most {VOLUMES_MAX}");
         return Err(text(StatusCode::BAD_REQUEST, why));
@@ -164,9 +167,11 @@ async fn admit(
     };
     let stored = named.find(agent, caller).await?;
     let busy = "it transfers too many volumes: try again";
-    let permit = TRANSFERS.try_acquire();
-    let permit = permit.map_err(|_| text(StatusCode::SERVICE_UNAVAILABLE, busy))?;
-    let (directories, volumes) = (agent.directories(), stored.clone());
+    let permit = TRANSFERS
+        .try_acquire()
+        .map_err(|_| text(StatusCode::SERVICE_UNAVAILABLE, busy))?;
+    let directories = agent.directories();
+    let volumes = stored.clone();
     // The thread keeps the permit, so that a disk that hangs cannot collect threads.
     let checked = on_thread(move || check_present(&directories, &volumes).map(|()| permit));
     let checked = checked.await.map_err(|_| ending())?;
@@ -346,7 +351,8 @@ pub(super) async fn fill(
         _ => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
     };
     // A team must not get a program of root onto a host.
-    let (volumes, is_trusted) = (stored.clone(), caller.rights().is_admin());
+    let volumes = stored.clone();
+    let is_trusted = caller.rights().is_admin();
     let staged = on_thread(move || {
         let (_permit, rest) = (permit, Bytes::new());
         Staged::read(&volumes, Source { chunks, rest }, is_trusted)

@@ -253,10 +253,12 @@ impl OwnExecutor {
 
     /// Starts a task, and reports its end.
     fn start(&self, task: Arc<TaskInfo>) {
-        let (own, stop) = (self.clone(), self.insert(&task.task_id));
+        let own = self.clone();
+        let stop = self.insert(&task.task_id);
         tokio::spawn(async move {
             let starting = async {
-                let (containers, launch) = (&own.containers, &own.launch);
+                let containers = &own.containers;
+                let launch = &own.launch;
                 let described = containers.with_secrets(launch, &task, &stop).await?;
                 own.prepare().await?;
                 let start =

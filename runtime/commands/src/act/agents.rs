@@ -190,7 +190,8 @@ pub fn drain(session: &mut Session<'_, '_>, flags: &Drain) -> Result<(), Failure
             .map(|grace| grace.as_millis().div_ceil(1000) as u64),
         mark_gone: flags.mark_gone,
     };
-    let (consent, limit) = (flags.agents.consent, flags.timeout.unwrap_or(MOVES_TIMEOUT));
+    let consent = flags.agents.consent;
+    let limit = flags.timeout.unwrap_or(MOVES_TIMEOUT);
     let is_made = match flags.start_first {
         true => start_first(session, (ids(&agents), &act), consent, limit)?,
         false => change(session, &act, consent)?,

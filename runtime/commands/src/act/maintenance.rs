@@ -208,8 +208,8 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Maintenance) -> Result<(), Fai
     let machines = words
         .machines
         .iter()
-        .map(|word| machine(session, &windows, word));
-    let machines = machines.collect::<Result<Vec<MachineName>, Failure>>()?;
+        .map(|word| machine(session, &windows, word))
+        .collect::<Result<Vec<MachineName>, Failure>>()?;
     let act = match verb {
         Verb::Plan { from, length, .. } => {
             let from = begin(from, session.now())?;

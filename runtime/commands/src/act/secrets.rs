@@ -183,7 +183,8 @@ pub fn prompt(session: &mut Session<'_, '_>, name: &str) -> Result<Vec<u8>, Fail
 fn list(session: &mut Session<'_, '_>, as_json: bool) -> Result<(), Failure> {
     let list: List = session.call(api::LIST, None::<&()>)?;
     let mut users = users(session);
-    let (now, mut rows) = (session.now(), Vec::new());
+    let now = session.now();
+    let mut rows = Vec::new();
     let stored = list.secrets.iter().map(|one| (one.name.clone(), Some(one)));
     let mut all: BTreeMap<_, _> = users.keys().map(|name| (name.clone(), None)).collect();
     all.extend(stored);
@@ -231,8 +232,9 @@ fn delete(session: &mut Session<'_, '_>, name: &str, yes: bool) -> Result<(), Fa
 
 /// For each secret, the apps and jobs that name it and that the caller may see.
 fn users(session: &mut Session<'_, '_>) -> BTreeMap<String, Vec<String>> {
-    let apps = rows::<App>(session, "apps").into_iter();
-    let apps = apps.map(|app| (format!("app {}", app.id), app.progress.secrets));
+    let apps = rows::<App>(session, "apps")
+        .into_iter()
+        .map(|app| (format!("app {}", app.id), app.progress.secrets));
     let jobs = rows::<Job>(session, "jobs").into_iter();
     let mut users: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (user, names) in apps.chain(jobs.map(|job| (format!("job {}", job.name), job.secrets))) {
@@ -247,7 +249,8 @@ fn users(session: &mut Session<'_, '_>) -> BTreeMap<String, Vec<String>> {
 fn rows<R: DeserializeOwned>(session: &mut Session<'_, '_>, list: &str) -> Vec<R> {
     const PAGE: usize = 1000;
     const ROWS_MAX: usize = 1_000_000;
-    let (mut rows, mut schedulers) = (Vec::new(), vec![String::new()]);
+    let mut rows = Vec::new();
+    let mut schedulers = vec![String::new()];
     while let Some(id) = schedulers.pop() {
         for offset in (0..ROWS_MAX).step_by(PAGE) {
             let path = format!(

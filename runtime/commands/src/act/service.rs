@@ -93,8 +93,9 @@ impl Service {
                 request = request.header("Authorization", login);
             }
             let json = (!body.is_null()).then(|| body.to_string());
-            let request = request.body(Full::from(json.unwrap_or_default()));
-            let request = request.map_err(|error| error.to_string())?;
+            let request = request
+                .body(Full::from(json.unwrap_or_default()))
+                .map_err(|error| error.to_string())?;
             Expect::Scheduler.send(&address, request).await
         };
         let exchange = async {
@@ -151,9 +152,10 @@ pub fn refusal(address: &str, status: u16, body: &[u8]) -> Failure {
     let json: Value = serde_json::from_slice(body).unwrap_or_default();
     let details = json["details"].as_array().into_iter().flatten();
     let errors = details.filter_map(|detail| detail["errors"][0].as_str());
-    let text = Some(Vec::from_iter(errors).join(" ")).filter(|text| !text.is_empty());
-    let text = text.or(json["message"].as_str().map(str::to_owned));
-    let text = text.unwrap_or_else(|| String::from_utf8_lossy(body).into_owned());
+    let text = Some(Vec::from_iter(errors).join(" "))
+        .filter(|text| !text.is_empty())
+        .or(json["message"].as_str().map(str::to_owned))
+        .unwrap_or_else(|| String::from_utf8_lossy(body).into_owned());
     if let Some(refused) = credentials::refusal(address, status, text.as_bytes()) {
         return Failure::new(code::REFUSED, refused.message);
     }
@@ -172,7 +174,8 @@ pub fn until<T>(
     end: Moment,
     mut look: impl FnMut(&mut Session<'_, '_>) -> Result<ControlFlow<T, String>, Failure>,
 ) -> Result<T, Failure> {
-    let (mut shown, mut shown_at) = (String::new(), session.now());
+    let mut shown = String::new();
+    let mut shown_at = session.now();
     loop {
         let why = match look(session) {
             Ok(ControlFlow::Break(result)) => return Ok(result),

@@ -71,7 +71,8 @@ impl Flags {
             }
             asking.join_all().await
         })?;
-        let (mut lines, mut failures) = (Vec::new(), Vec::new());
+        let mut lines = Vec::new();
+        let mut failures = Vec::new();
         for answer in answers {
             match answer {
                 (Ok(some), _) => lines.extend(some.into_iter().filter(|one| self.wants(&one.line))),
@@ -189,8 +190,8 @@ async fn read(expect: &Expect, server: &str, path: &str) -> Result<Vec<Line>, Fa
     if let Some(refused) = refusal(server, answer.status.as_u16(), &answer.body) {
         return Err(Failure::new(refused.code, refused.message));
     }
-    let lines = serde_json::from_slice::<Vec<AuditLine>>(&answer.body);
-    let lines = lines.map_err(|_| failed(format!("{server} answers {}", answer.status)))?;
+    let lines = serde_json::from_slice::<Vec<AuditLine>>(&answer.body)
+        .map_err(|_| failed(format!("{server} answers {}", answer.status)))?;
     let with_server = |line| Line {
         server: server.to_owned(),
         line,

@@ -82,7 +82,8 @@ impl Own {
             let failed = |error| Failure::usage(format!("{}: {error}", path.display()));
             std::fs::read_to_string(path).map_err(failed)
         };
-        let (certificate, key) = (read(certificate)?, read(key)?);
+        let certificate = read(certificate)?;
+        let key = read(key)?;
         let own = Some(api::OwnAuthority { certificate, key });
         Ok(NewAuthority { own })
     }
@@ -169,7 +170,8 @@ impl Security {
         self.how.confirm(session, question.into())?;
         let issued: Issued = session.call(api::ENABLE, Some(new))?;
         let token = credentials::parse(&issued.token, "the leader's token")?;
-        let (settings, target) = (session.around.settings.as_deref(), &session.target);
+        let settings = session.around.settings.as_deref();
+        let target = &session.target;
         let saved = save_in(settings, &token, &target.masters, target.name.as_deref());
         let kept = match &saved {
             Ok(context) => format!("It is stored with the context {context}"),
@@ -198,11 +200,15 @@ fn describe(status: &Status, session: &Session<'_, '_>) -> String {
         ),
         Mode::Secure => ("secure", ""),
     };
-    let authority = status.pin.as_ref().zip(status.authority_expires);
-    let authority = authority.map(|(pin, end)| {
-        let (number, end) = (status.authority, time(end, session.now()));
-        format!("number {number}, pin {pin}, valid until {end}")
-    });
+    let authority = status
+        .pin
+        .as_ref()
+        .zip(status.authority_expires)
+        .map(|(pin, end)| {
+            let number = status.authority;
+            let end = time(end, session.now());
+            format!("number {number}, pin {pin}, valid until {end}")
+        });
     let hosts = authority.as_ref().map(|_| status.hosts.to_string());
     let rotation = status.is_rotating.then(|| progress(status));
     facts([
@@ -263,8 +269,8 @@ impl Authority {
         match &self.verb {
             None => {
                 let request = Request::new(api::AUTHORITY, None, Some(session.timeout));
-                let pem = std::io::read_to_string(session.open(&request)?);
-                let pem = pem.map_err(|error| session.broken(&error))?;
+                let pem = std::io::read_to_string(session.open(&request)?)
+                    .map_err(|error| session.broken(&error))?;
                 how.asking.show(session, &json!({ "pem": pem }), &pem)
             }
             Some(Rotation::Rotate { own, timeout }) => {
@@ -287,7 +293,8 @@ impl Authority {
 
 /// Shows the progress of a rotation until it is complete.
 fn rotated(session: &mut Session<'_, '_>, timeout: Duration) -> Result<Status, Failure> {
-    let (start, mut shown) = (session.now(), String::new());
+    let start = session.now();
+    let mut shown = String::new();
     while Duration::from_millis(session.now().0.saturating_sub(start.0)) <= timeout {
         let text = match get::<Status>(session, api::STATUS) {
             Ok(status) if !status.is_rotating => return Ok(status),

@@ -164,7 +164,8 @@ impl Flags {
             );
             (all.iter().find(|one| one.name == name)).ok_or_else(|| Failure::missing(text))
         };
-        let (how, asking) = (&self.how, &self.how.asking);
+        let how = &self.how;
+        let asking = &self.how.asking;
         match &self.verb {
             None | Some(Verb::List) => list(session, asking, &all),
             Some(Verb::Show { name }) => {
@@ -199,8 +200,8 @@ impl Flags {
                 acls,
                 dry_run,
             }) => {
-                let files = MesosFiles::read(credentials.as_deref(), acls.as_deref());
-                let files = files.map_err(|why| Failure::usage(plain(&why)))?;
+                let files = MesosFiles::read(credentials.as_deref(), acls.as_deref())
+                    .map_err(|why| Failure::usage(plain(&why)))?;
                 self.import(session, &files, all, *dry_run)
             }
         }
@@ -299,7 +300,8 @@ fn list(
     let titles = ["PRINCIPAL", "MAY", "ROLES", "APPS", "JOBS", "USERS"];
     asking.list(session, all, titles, |one| {
         let [roles, apps, jobs, users] = limits(&one.rights);
-        let (name, may) = (one.name.clone(), verbs(&one.rights));
+        let name = one.name.clone();
+        let may = verbs(&one.rights);
         [name, may, roles, apps, jobs, users]
     })
 }
@@ -324,8 +326,11 @@ fn describe(name: &str, rights: &Rights) -> String {
     };
     let word = |allows| if allows { "allow" } else { "refuse" };
     for rule in &acls.rules {
-        let objects = rule.objects.as_ref().map(|names| names.join(","));
-        let objects = objects.unwrap_or_else(|| "all".into());
+        let objects = rule
+            .objects
+            .as_ref()
+            .map(|names| names.join(","))
+            .unwrap_or_else(|| "all".into());
         text += &facts([(word(rule.allows), format!("{} on {objects}", rule.action))]);
     }
     text + &facts([(word(acls.permissive), "other actions of Mesos".into())])

@@ -117,7 +117,8 @@ impl Flags {
                 Some(end) => time(end, now),
             };
             let uses = token.uses.map_or("-".into(), |uses| uses.to_string());
-            let (id, created) = (token.id.clone(), time(token.created, now));
+            let id = token.id.clone();
+            let created = time(token.created, now);
             [id, purpose, created, expires, uses, token.note.clone()]
         })
     }

@@ -86,7 +86,8 @@ pub(crate) fn save_in(
     let Some(directory) = settings else {
         return Err(Failure::usage("set HOME: tokens are kept in a file there"));
     };
-    let (mut stored, mut file) = (Stored::read(settings)?, Contexts::read(settings)?);
+    let mut stored = Stored::read(settings)?;
+    let mut file = Contexts::read(settings)?;
     let former = stored.clusters.remove(&token.pin.to_string());
     // A cluster that was founded again at the same address has another pin.
     stored.clusters.retain(|_, old| !old.is_for(masters));
@@ -107,8 +108,11 @@ pub(crate) fn save_in(
         .contexts
         .iter()
         .filter(|(_, old)| old.master == masters);
-    let name = name.or_else(|| same.next().map(|(name, _)| &**name));
-    let name = name.or(first).unwrap_or_default().to_owned();
+    let name = name
+        .or_else(|| same.next().map(|(name, _)| &**name))
+        .or(first)
+        .unwrap_or_default()
+        .to_owned();
     let context = Context {
         master: masters.to_owned(),
         protect: file.contexts.get(&name).is_some_and(|old| old.protect),

@@ -24,8 +24,8 @@ pub(crate) fn with(settings: Option<&Path>, masters: &str) -> String {
     // A damaged file is reported when the token is chosen.
     let stored = Stored::read(settings).unwrap_or_default();
     let listed = find(&stored, settings, masters)
-        .and_then(|(own, learned)| of_agent(own).or_else(|| fs::read_to_string(learned).ok()));
-    let listed = listed.unwrap_or_default();
+        .and_then(|(own, learned)| of_agent(own).or_else(|| fs::read_to_string(learned).ok()))
+        .unwrap_or_default();
     let mut all: Vec<&str> = masters.split(',').collect();
     for one in listed.trim().split(',') {
         let address = one.rsplit('=').next().unwrap_or_default();

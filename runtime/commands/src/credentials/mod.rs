@@ -45,7 +45,8 @@ const REFUSAL_MAX: usize = 600;
 /// # Errors
 /// If `token` is invalid, or the files cannot be written.
 pub fn save(token: &str, master: &str, masters_file: &Path) -> Result<(), cli::Failure> {
-    let (directory, token) = (settings(), parse(token, "the token")?);
+    let directory = settings();
+    let token = parse(token, "the token")?;
     file::save_in(directory.as_deref(), &token, master, None)?;
     let mut stored = Stored::read(directory.as_deref())?;
     if let Some(own) = stored.clusters.get_mut(&token.pin.to_string()) {
@@ -234,7 +235,7 @@ pub(crate) fn wait<T: Send>(work: impl Future<Output = T> + Send) -> Result<T, F
         runtime.shutdown_background();
         std::io::Result::Ok(result)
     };
-    let ran = std::thread::scope(|scope| scope.spawn(run).join());
-    let ran = ran.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    let ran = std::thread::scope(|scope| scope.spawn(run).join())
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
     ran.map_err(|error| Failure::new(code::FAILED, error.to_string()))
 }

@@ -80,7 +80,8 @@ fn only_masters_receive_the_token() {
     let sent_to = |name| super::wait(tickets.authorization(&name)).unwrap();
     let master = sent_to(Name::Master { host: 1, id: 1 });
     assert_eq!(master, Ok(Some(format!("Bearer {text}"))));
-    let (token, scheduler) = (1, String::from("service/shop"));
+    let token = 1;
+    let scheduler = String::from("service/shop");
     for other in [Name::Agent { host: 2 }, Name::Instance { token, scheduler }] {
         assert!(sent_to(other).unwrap_err().contains("ticket"));
     }

@@ -75,8 +75,11 @@ impl Task {
 
     fn target(&self) -> Result<Target, String> {
         let Task { id, state, .. } = self;
-        let containers = self.statuses.iter().rev();
-        let mut containers = containers.filter_map(|status| status.container_status.as_ref());
+        let mut containers = self
+            .statuses
+            .iter()
+            .rev()
+            .filter_map(|status| status.container_status.as_ref());
         let container = containers.find_map(|status| status.container_id.as_ref());
         let container = container.ok_or_else(|| {
             format!("task '{id}' has no container yet: it is {state}; try again in a moment")
@@ -97,8 +100,9 @@ pub(super) async fn find(
     wanted: &str,
     framework: Option<&str>,
 ) -> Result<Target, String> {
-    let framework = framework.map(|id| format!("&framework_id={}", encoded(id)));
-    let framework = framework.unwrap_or_default();
+    let framework = framework
+        .map(|id| format!("&framework_id={}", encoded(id)))
+        .unwrap_or_default();
     let exact = format!("/tasks?limit=-1&task_id={}{framework}", encoded(wanted));
     let mut tasks = ask(masters, &exact).await?;
     if tasks.is_empty() {
@@ -143,8 +147,10 @@ fn choose<'a>(tasks: &'a [Task], wanted: &str) -> Result<&'a Task, String> {
         ([], []) => Err(format!("there is no task whose id contains '{wanted}'")),
         ([], [task, ..]) => Err(format!("task '{}' has ended: {}", task.id, task.state)),
         (several, _) => {
-            let lines = several.iter().take(LISTED_MAX);
-            let lines = lines.map(|task| format!("\n  {} of {}", task.id, task.framework_id));
+            let lines = several
+                .iter()
+                .take(LISTED_MAX)
+                .map(|task| format!("\n  {} of {}", task.id, task.framework_id));
             let mut list: String = lines.collect();
             if several.len() > LISTED_MAX {
                 list.push_str("\n  ..");

@@ -205,7 +205,8 @@ async fn follow(
     let mut output = std::pin::pin!(copy(output));
     let sending = input::send(agent.clone(), container_id.clone(), has_terminal);
     let mut sending = std::pin::pin!(sending);
-    let (mut is_sending, mut is_signalled) = (true, false);
+    let mut is_sending = true;
+    let mut is_signalled = false;
     loop {
         tokio::select! {
             copied = &mut output => return copied.map(|()| Shown::All),
@@ -272,7 +273,8 @@ async fn copy(mut output: Incoming) -> Result<(), Failure> {
 /// The exit code that a shell would report. `status` is as `waitpid` reports it: a signal stands
 /// for itself.
 fn exit_code(status: i32) -> ExitCode {
-    let (code, signal) = (status >> 8 & 0xff, status & 0x7f);
+    let code = status >> 8 & 0xff;
+    let signal = status & 0x7f;
     let code = if signal == 0 { code } else { 128 + signal };
     ExitCode::from(u8::try_from(code).unwrap_or(FAILED))
 }

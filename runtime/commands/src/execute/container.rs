@@ -122,8 +122,12 @@ impl ContainerFlags {
 
     /// The networks that the container joins. None stands for the host's.
     fn joined(&self) -> Vec<&str> {
-        let names = self.networks.iter().map(String::as_str);
-        let names: Vec<&str> = names.filter(|name| *name != "host").collect();
+        let names: Vec<&str> = self
+            .networks
+            .iter()
+            .map(String::as_str)
+            .filter(|name| *name != "host")
+            .collect();
         match names.is_empty() && !self.publish.is_empty() {
             true => vec!["bridge"],
             false => names,
@@ -185,8 +189,9 @@ fn volume(text: &str) -> Result<Volume, String> {
 
 fn published(text: &str) -> Result<PortMapping, String> {
     let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    let ports = ports.split_once(':');
-    let ports = ports.and_then(|(host, own)| Some((host.parse().ok()?, own.parse().ok()?)));
+    let ports = ports
+        .split_once(':')
+        .and_then(|(host, own)| Some((host.parse().ok()?, own.parse().ok()?)));
     let (host_port, container_port): (u16, u16) =
         ports.ok_or("it must be HOST:CONTAINER, for example 31080:80")?;
     Ok(PortMapping {

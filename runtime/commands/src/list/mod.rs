@@ -150,8 +150,8 @@ pub fn first<R: DeserializeOwned>(
     let rows = page
         .items
         .iter()
-        .map(|item| session.parsed(item.get().as_bytes()));
-    let rows = rows.collect::<Result<Vec<R>, Failure>>()?;
+        .map(|item| session.parsed(item.get().as_bytes()))
+        .collect::<Result<Vec<R>, Failure>>()?;
     let total = page.total.unwrap_or(rows.len());
     Ok((rows, total))
 }
@@ -166,9 +166,12 @@ struct Writer<'k, R: 'static> {
 
 impl<'k, R: DeserializeOwned> Writer<'k, R> {
     fn new(kind: &'k Kind<R>, format: Format, session: &Session<'_, '_>) -> Writer<'k, R> {
-        let columns = kind.columns.iter();
-        let columns = columns.filter(|column| format == Format::Wide || !column.is_wide);
-        let columns: Vec<Column<R>> = columns.copied().collect();
+        let columns: Vec<Column<R>> = kind
+            .columns
+            .iter()
+            .filter(|column| format == Format::Wide || !column.is_wide)
+            .copied()
+            .collect();
         let heads = columns.iter().map(|column| Head {
             title: column.title,
             is_number: column.is_number,
@@ -191,8 +194,8 @@ impl<'k, R: DeserializeOwned> Writer<'k, R> {
         }
         let rows = items
             .iter()
-            .map(|item| session.parsed::<R>(item.get().as_bytes()));
-        let rows = rows.collect::<Result<Vec<R>, Failure>>()?;
+            .map(|item| session.parsed::<R>(item.get().as_bytes()))
+            .collect::<Result<Vec<R>, Failure>>()?;
         self.write_rows(session, &rows)
     }
 
@@ -253,7 +256,8 @@ fn once<R: DeserializeOwned>(
         .unwrap_or(if is_short { ROWS } else { usize::MAX });
     let mut writer = Writer::new(kind, format, session);
     writer.table.keep_reasons();
-    let (mut after, mut shown) = (None, 0);
+    let mut after = None;
+    let mut shown = 0;
     loop {
         let limit = left.min(LIMIT_MAX);
         let sort = listing.sort.as_deref();
@@ -308,7 +312,8 @@ fn explain_none<R>(
     }
     // A new leader learns of live tasks from their agents, but not of those that ended before.
     let view: Overview = session.view("overview")?;
-    let (since, now) = (view.masters.since, session.now());
+    let since = view.masters.since;
+    let now = session.now();
     if !filter.is_empty() && now.since(since) < DAY {
         let since = clock(since, now);
         session.hint(format_args!(

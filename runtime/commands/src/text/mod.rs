@@ -64,7 +64,8 @@ pub fn cut(text: &str, columns: usize) -> Cow<'_, str> {
     if text.len() <= columns {
         return Cow::Borrowed(text);
     }
-    let (mut used, mut end) = (0, 0);
+    let mut used = 0;
+    let mut end = 0;
     for (at, c) in text.char_indices() {
         let wide = c.width().unwrap_or(0);
         if used + wide > columns {

@@ -96,8 +96,9 @@ pub const FINDER: &Finder<AgentRow> = &Finder {
 /// Region, zone and attributes.
 fn place(agent: &AgentRow) -> String {
     let places = [("region", &agent.region), ("zone", &agent.zone)].into_iter();
-    let places = places.filter(|(_, value)| !value.is_empty());
-    let places = places.map(|(name, value)| format!("{name} {value}"));
+    let places = places
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(name, value)| format!("{name} {value}"));
     let attributes = agent
         .attributes
         .iter()
@@ -126,7 +127,8 @@ pub fn show(session: &mut Session<'_, '_>, agent: &AgentRow, is_json: bool) -> R
         return write_json(session, &body);
     }
     let detail: AgentDetail = session.parsed(&body)?;
-    let (row, now) = (&detail.row, session.now());
+    let row = &detail.row;
+    let now = session.now();
     let Cell { text: word, tone } = agent_state(row.state);
     let word = toned(&word, tone, session.around.has_colour);
     let since = age(now.since(row.since));
@@ -150,8 +152,10 @@ pub fn show(session: &mut Session<'_, '_>, agent: &AgentRow, is_json: bool) -> R
         },
     );
     facts.add("free", resources(&row.free));
-    let reserved = detail.reserved.iter();
-    let reserved = reserved.map(|(role, amounts)| format!("{} for {role}", resources(amounts)));
+    let reserved = detail
+        .reserved
+        .iter()
+        .map(|(role, amounts)| format!("{} for {role}", resources(amounts)));
     facts.add("reserved", reserved.collect::<Vec<_>>().join("; "));
     let volumes = detail
         .volumes

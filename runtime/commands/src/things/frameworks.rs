@@ -137,7 +137,8 @@ pub fn show(
         return write_json(session, &body);
     }
     let detail: FrameworkDetail = session.parsed(&body)?;
-    let (row, now) = (&detail.row, session.now());
+    let row = &detail.row;
+    let now = session.now();
     let Cell { text: word, tone } = state(row.state);
     let word = toned(&word, tone, session.around.has_colour);
     let since = age(now.since(row.since));
@@ -148,15 +149,18 @@ pub fn show(
     facts.add("scheduler", &*detail.hostname);
     facts.add("its page", &*detail.webui_url);
     facts.add("user", &*detail.user);
-    let states = detail.states.iter();
-    let states = states.map(|(state, tasks)| format!("{tasks} {}", state.names()[0]));
+    let states = detail
+        .states
+        .iter()
+        .map(|(state, tasks)| format!("{tasks} {}", state.names()[0]));
     facts.add("tasks", states.collect::<Vec<_>>().join(", "));
     let share = percent(row.share, 1.0);
     facts.add(
         "uses",
         format!("{}; {share} of the cluster", resources(&row.used)),
     );
-    let (used, refused) = (count(detail.offers.used), count(detail.offers.refused));
+    let used = count(detail.offers.used);
+    let refused = count(detail.offers.refused);
     facts.add(
         "offers",
         format!("holds {}, used {used}, refused {refused}", row.offers_held),

@@ -56,7 +56,8 @@ fn state(row: &MasterRow) -> Cell {
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
-    let (listing, format) = (flags.short.listing(), flags.short.output.format());
+    let listing = flags.short.listing();
+    let format = flags.short.output.format();
     let masters: Masters = session.view("masters")?;
     let has_leader = masters.items.iter().any(|row| row.master.leads);
     // Only a leader has contact with all masters. Without one, each is asked.

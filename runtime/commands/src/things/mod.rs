@@ -140,10 +140,12 @@ impl Facts {
             let text = cut(text, TEXT_MAX);
             let name = format!("  {name:<width$}", width = indent - 2);
             let name = toned(&name, Tone::Quiet, has_colour);
-            let lines = text.lines().map(str::trim_end);
-            let lines = lines.filter(|line| !line.is_empty()).take(LINES_MAX);
-            let lines =
-                lines.flat_map(|line| wrapped(&plain(line), columns.saturating_sub(indent)));
+            let lines = text
+                .lines()
+                .map(str::trim_end)
+                .filter(|line| !line.is_empty())
+                .take(LINES_MAX)
+                .flat_map(|line| wrapped(&plain(line), columns.saturating_sub(indent)));
             for (at, line) in lines.enumerate() {
                 match at {
                     0 => session.say(format_args!("{name}{line}"))?,

@@ -151,7 +151,8 @@ fn show<R: Serialize + DeserializeOwned, D: DeserializeOwned>(
     let screen = session.around.screen.map(|screen| screen.columns);
     let mut table = Table::new(heads.collect(), screen, session.around.has_colour);
     table.keep_reasons();
-    let (name, scheduler) = (encoded(asked.name), asked.of.query());
+    let name = encoded(asked.name);
+    let scheduler = asked.of.query();
     let path = format!("{}?q={name}&{}&{scheduler}", asked.list, asked.filter);
     for offset in (0..ROWS_MAX).step_by(PAGE) {
         let page: Rows<R> = session.view(&format!("{path}&limit={PAGE}&offset={offset}"))?;
@@ -168,8 +169,11 @@ fn show<R: Serialize + DeserializeOwned, D: DeserializeOwned>(
                 session.say(format_args!("{}", json_line(&json)))?;
             }
         } else {
-            let rows = page.items.iter().map(|item| row(item, session.now()));
-            let rows = rows.collect();
+            let rows = page
+                .items
+                .iter()
+                .map(|item| row(item, session.now()))
+                .collect();
             table.write(session.around.out, rows)?;
         }
         if page.next.is_none() {
@@ -281,14 +285,16 @@ fn joined(parts: &[&str]) -> String {
 }
 
 fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
-    let (app, now) = (&view.app, session.now());
+    let app = &view.app;
+    let now = session.now();
     let title = format!("{}  {}, {}", app.id, app.word(), app.summary());
     let mut facts = Facts::new(session.shown(&title));
     facts.add("why", app.progress.why.clone().unwrap_or_default());
     for (name, text) in view.settings() {
         facts.add(name, text);
     }
-    let (cpus, mem) = (cpus(milli(app.cpus)), mib(milli(app.mem)));
+    let cpus = cpus(milli(app.cpus));
+    let mem = mib(milli(app.mem));
     facts.add(
         "each",
         format!("{}, {mem}", tepui_page::text::counted(cpus, "CPU")),
@@ -310,20 +316,27 @@ fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
         } else {
             &endpoints
         };
-        let containers = one.service.containers.iter();
-        let containers = containers.map(|one| format!("{} {}", one.name, one.status()));
-        let containers = containers.collect::<Vec<_>>().join(", ");
+        let containers = one
+            .service
+            .containers
+            .iter()
+            .map(|one| format!("{} {}", one.name, one.status()))
+            .collect::<Vec<_>>()
+            .join(", ");
         joined(&[&one.id, &one.status(), place, &containers, one.note()])
     });
     facts.add("instances", lines(instances));
     if view.instance_count > SHOWN {
         facts.add("", format!("and {} more", view.instance_count - SHOWN));
     }
-    let volumes = view.volumes.iter();
-    let volumes = volumes.map(|one| joined(&[&one.id, &one.state, &one.text()]));
+    let volumes = view
+        .volumes
+        .iter()
+        .map(|one| joined(&[&one.id, &one.state, &one.text()]));
     facts.add("data", lines(volumes));
     if let Some(last) = &progress.setback {
-        let (at, version) = (day_clock(last.at, now), &last.version);
+        let at = day_clock(last.at, now);
+        let version = &last.version;
         let mut last = last.clone();
         let why = progress.why.as_deref().unwrap_or_default();
         last.reason.take_if(|reason| why.contains(reason.as_str()));
@@ -345,7 +358,8 @@ fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
 }
 
 fn job_facts(session: &Session<'_, '_>, view: &JobDetail) -> Facts {
-    let (job, now) = (&view.row, session.now());
+    let job = &view.row;
+    let now = session.now();
     let mut facts = Facts::new(session.shown(&format!("{}  {}", job.name, job.word())));
     facts.add("about", job.description.as_str());
     facts.add(
@@ -397,13 +411,16 @@ pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool
             sentences.extend(attention::of_agents(session));
         }
         sentences.extend(app.progress.why);
-        let (rollout, load) = (app.progress.rollout, app.progress.autoscale);
+        let rollout = app.progress.rollout;
+        let load = app.progress.autoscale;
         sentences.extend(rollout.map(|one| format!("Upgrade: {}.", one.text())));
         sentences.extend(load.map(|one| format!("It scales by load: {}", one.text())));
         // The scheduler's own sentence is about the setback, unless the app has another problem.
         let is_said = |reason: &String| sentences.iter().any(|one| one.contains(reason.as_str()));
-        let setback = app.progress.setback;
-        let setback = setback.filter(|last| last.is_current && !last.reason.iter().any(is_said));
+        let setback = app
+            .progress
+            .setback
+            .filter(|last| last.is_current && !last.reason.iter().any(is_said));
         sentences.extend(setback.map(|last| {
             let at = day_clock(last.at, now);
             format!("At {at} UTC, its last deployment {}", last.text())

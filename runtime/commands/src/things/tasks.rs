@@ -84,7 +84,8 @@ pub const FINDER: &Finder<TaskRow> = &Finder {
     fields: &["task", "name", "framework", "agent"],
     names: |task| [&task.task_id, &task.name],
     beside: |task, now| {
-        let (framework, id) = (short(&task.framework), short(&task.framework_id));
+        let framework = short(&task.framework);
+        let id = short(&task.framework_id);
         let since = age(now.since(task.changed_at));
         format!("{framework} ({id}), {} for {since}", task.state.names()[0])
     },
@@ -274,7 +275,8 @@ pub fn newest(
         newest = rows.pop().filter(|_| same >= total);
     }
     if let Some(task) = &newest {
-        let (id, framework) = (short(&task.task_id), short(&task.framework_id));
+        let id = short(&task.task_id);
+        let framework = short(&task.framework_id);
         let list = command(&["tasks", &id, "--wide"]);
         session.hint(format_args!(
             "The newest of {total} tasks {id}, of framework {framework}. For another, add \
@@ -300,7 +302,8 @@ pub fn show(session: &mut Session<'_, '_>, task: &TaskRow, is_json: bool) -> Res
         return write_json(session, &body);
     }
     let detail: TaskDetail = session.parsed(&body)?;
-    let (row, now) = (&detail.row, session.now());
+    let row = &detail.row;
+    let now = session.now();
     let Cell { text: word, tone } = state(row.state);
     let word = toned(&word, tone, session.around.has_colour);
     let since = age(now.since(row.changed_at));
@@ -327,17 +330,21 @@ pub fn show(session: &mut Session<'_, '_>, task: &TaskRow, is_json: bool) -> Res
             None => "",
         },
     );
-    let statuses = detail.statuses.iter();
-    let statuses =
-        statuses.map(|status| format!("{} {}", day_clock(status.at, now), status.state.names()[0]));
+    let statuses = detail
+        .statuses
+        .iter()
+        .map(|status| format!("{} {}", day_clock(status.at, now), status.state.names()[0]));
     facts.add("history", statuses.collect::<Vec<_>>().join(", "));
     let labels = detail
         .labels
         .iter()
         .map(|(key, value)| format!("{key}={value}"));
     facts.add("labels", labels.collect::<Vec<_>>().join(", "));
-    let runs = detail.runs.iter().take(4);
-    let runs = runs.map(|run| format!("{} {}", short(&run.task_id), run.state.names()[0]));
+    let runs = detail
+        .runs
+        .iter()
+        .take(4)
+        .map(|run| format!("{} {}", short(&run.task_id), run.state.names()[0]));
     facts.add("others", runs.collect::<Vec<_>>().join(", "));
     let flags: &[&str] = match row.state.family() {
         Family::Bad => &["--stderr"],

@@ -26,8 +26,12 @@ fn the_same_change_again_leaves_other_things_alone() {
     let words = ["mark-gone", "node-1", "--yes"];
     assert_eq!(place.run(&words).code, 0);
     assert!(place.fake.acts[0].contains("\"d3f1-S1\""));
-    let gone = place.fake.cluster.agent("d3f1-S1");
-    let mut gone = gone.expect("the agent is there").clone();
+    let mut gone = place
+        .fake
+        .cluster
+        .agent("d3f1-S1")
+        .expect("the agent is there")
+        .clone();
     gone.state = AgentState::Gone;
     place.fake.cluster.put_agent(gone);
     let ran = place.run(&words);
@@ -82,8 +86,12 @@ fn an_agent_has_an_address_and_an_application_a_name() {
 #[test]
 fn an_id_wins_over_the_same_name_of_another() {
     let mut place = Place::new(Size::Small);
-    let hostile = place.fake.cluster.framework("d3f1-0001");
-    let mut hostile = hostile.expect("it is there").clone();
+    let mut hostile = place
+        .fake
+        .cluster
+        .framework("d3f1-0001")
+        .expect("it is there")
+        .clone();
     hostile.name = "d3f1-0000".into();
     place.fake.cluster.put_framework(hostile);
     let ran = place.run(&["teardown", "d3f1-0000", "--yes"]);
@@ -93,8 +101,12 @@ fn an_id_wins_over_the_same_name_of_another() {
     let shown = place.run(&["frameworks", "d3f1-0000"]);
     assert!(shown.out.starts_with("marathon: "), "{}", shown.out);
     // The name counts as little once the framework with the id has ended.
-    let ended = place.fake.cluster.framework("d3f1-0000");
-    let mut ended = ended.expect("it is there").clone();
+    let mut ended = place
+        .fake
+        .cluster
+        .framework("d3f1-0000")
+        .expect("it is there")
+        .clone();
     ended.state = FrameworkState::Ended;
     place.fake.cluster.put_framework(ended);
     let ran = place.run(&["teardown", "d3f1-0000", "--yes"]);
@@ -108,8 +120,12 @@ fn commands_to_paste_are_quoted() {
     let mut evil = task(&place.fake.cluster, "cart.206");
     evil.id = "x$(touch y).1".into();
     place.fake.cluster.put_task(evil);
-    let framework = place.fake.cluster.framework("d3f1-0000");
-    let mut framework = framework.expect("it is there").clone();
+    let mut framework = place
+        .fake
+        .cluster
+        .framework("d3f1-0000")
+        .expect("it is there")
+        .clone();
     framework.name = "cart;touch y".into();
     place.fake.cluster.put_framework(framework);
     rename(&mut place, "d3f1-S1", "a`touch y`");

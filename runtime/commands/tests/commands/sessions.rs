@@ -93,8 +93,10 @@ fn replay(written: &str) -> String {
 #[test]
 fn commands_write_what_the_sessions_show() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/commands/sessions");
-    let files = fs::read_dir(directory).expect("the directory is there");
-    let mut files: Vec<_> = files.map(|file| file.expect("a file").path()).collect();
+    let mut files: Vec<_> = fs::read_dir(directory)
+        .expect("the directory is there")
+        .map(|file| file.expect("a file").path())
+        .collect();
     files.sort();
     assert!(!files.is_empty(), "there are no sessions");
     let mut changed = Vec::new();

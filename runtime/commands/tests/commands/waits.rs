@@ -6,8 +6,10 @@ use tepui_page::model::{AgentState, Cluster, TaskState};
 use tepui_page::sample::Size;
 
 fn first_agent(cluster: &Cluster) -> tepui_page::model::Agent {
-    let agents = cluster.agents().values();
-    let mut agents = agents.filter(|agent| agent.state == AgentState::InUse);
+    let mut agents = cluster
+        .agents()
+        .values()
+        .filter(|agent| agent.state == AgentState::InUse);
     agents.next().expect("an agent is in use").clone()
 }
 

@@ -75,7 +75,8 @@ impl Datagrams {
             false => (libc::IPPROTO_IPV6, libc::IPV6_RECVPKTINFO),
         };
         let on: c_int = 1;
-        let (value, bytes) = ((&raw const on).cast(), size_of::<c_int>() as socklen_t);
+        let value = (&raw const on).cast();
+        let bytes = size_of::<c_int>() as socklen_t;
         // SAFETY: `value` points to `bytes` readable bytes.
         match unsafe { libc::setsockopt(socket.as_raw_fd(), level, option, value, bytes) } {
             0 => Ok(Datagrams(socket)),

@@ -78,7 +78,8 @@ pub async fn run(flags: Flags) -> Result<(), String> {
     let (publisher, zones) = watch::channel(Arc::new(Zone::unloaded(settings.clone())));
     let update = async {
         loop {
-            let (snapshot, settings) = (source.next().await?, settings.clone());
+            let snapshot = source.next().await?;
+            let settings = settings.clone();
             let built = tokio::task::spawn_blocking(move || Zone::new(settings, &snapshot)).await;
             publisher.send_replace(Arc::new(built.map_err(|error| error.to_string())?));
         }

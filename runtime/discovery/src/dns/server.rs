@@ -107,7 +107,8 @@ async fn serve_udp(server: &Arc<Server>, socket: Arc<Datagrams>) {
                 server.failure(&query)
             }
             Some(Outcome::Forward(query)) => {
-                let (server, socket) = (Arc::clone(server), Arc::clone(&socket));
+                let server = Arc::clone(server);
+                let socket = Arc::clone(&socket);
                 let message = buffer[..length].to_vec();
                 forwards.spawn(async move {
                     let reply = server.forward(&query, &message, Transport::Udp).await;

@@ -237,7 +237,8 @@ impl<'a> Response<'a> {
             Data::Address(IpAddr::V4(address)) => self.bytes.extend(address.octets()),
             Data::Address(IpAddr::V6(address)) => self.bytes.extend(address.octets()),
             Data::Service(target, port) => {
-                let (priority, weight) = (0, 1);
+                let priority = 0;
+                let weight = 1;
                 [priority, weight, port]
                     .into_iter()
                     .for_each(|word| self.word(word));
@@ -247,7 +248,9 @@ impl<'a> Response<'a> {
             Data::Start(server, serial) => {
                 self.name(server);
                 self.name(&format!("root.{server}"));
-                let (refresh, retry, expire) = (60, 600, 86_400);
+                let refresh = 60;
+                let retry = 600;
+                let expire = 86_400;
                 for number in [serial, refresh, retry, expire, self.ttl] {
                     self.bytes.extend(number.to_be_bytes());
                 }

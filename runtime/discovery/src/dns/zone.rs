@@ -149,10 +149,8 @@ impl Zone {
                 self.add_addresses(&format!("{name}.{framework}"), addresses);
                 self.add_addresses(&format!("{name}.{framework}.slave"), &hosts);
             }
-            let (direct, on_agent) = (
-                format!("{own}.{framework}"),
-                format!("{own}.{framework}.slave"),
-            );
+            let direct = format!("{own}.{framework}");
+            let on_agent = format!("{own}.{framework}.slave");
             for (alias, port) in aliases
                 .iter()
                 .flat_map(|alias| task.ports.iter().map(move |port| (alias, port)))

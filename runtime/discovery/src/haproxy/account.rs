@@ -59,8 +59,9 @@ fn choose(is_child: bool, named: impl Fn(&str) -> Option<Account>) -> Option<Acc
     if !is_child {
         return usual;
     }
-    let found = usual.or_else(|| named("nobody"));
-    let found = found.filter(Account::can_be_assumed);
+    let found = usual
+        .or_else(|| named("nobody"))
+        .filter(Account::can_be_assumed);
     if found.is_none() {
         tracing::warn!(
             "HAProxy runs as root, because this process can become neither the user haproxy nor \

@@ -161,9 +161,11 @@ impl Balancer {
                 .map_err(|error| error.to_string()),
             false => Ok(()),
         };
-        let previous = self.loaded.clone();
-        let previous = previous.or_else(|| std::fs::read_to_string(&self.path).ok());
-        let previous = previous.unwrap_or_default();
+        let previous = self
+            .loaded
+            .clone()
+            .or_else(|| std::fs::read_to_string(&self.path).ok())
+            .unwrap_or_default();
         let model = Model::new(&self.settings, snapshot, &previous, &can_listen);
         self.lacks_port = lacks_port.get();
         model

@@ -104,8 +104,9 @@ impl Certificates {
             let last = self.served.get(host).map(|last| last.file.clone());
             // Another application must not inherit the key with the host name.
             let is_own = |last: &Served| last.app == *app || last.secret == secret;
-            let last = last.filter(|_| self.served.get(host).is_some_and(is_own));
-            let last = last.filter(|file| self.directory.join(file).is_file());
+            let last = last
+                .filter(|_| self.served.get(host).is_some_and(is_own))
+                .filter(|file| self.directory.join(file).is_file());
             let file = self.newest(claim, &secrets).await.unwrap_or_else(|why| {
                 let effect = match last {
                     Some(_) => "keeps its last good certificate",

@@ -29,8 +29,9 @@ pub async fn run(command: &mut Command) -> Result<(), String> {
     let program = command.as_std().get_program().display().to_string();
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
     let output = tokio::time::timeout(COMMAND_TIMEOUT, output).await;
-    let output = output.map_err(|_| format!("{program} did not end within {COMMAND_TIMEOUT:?}"))?;
-    let output = output.map_err(|error| format!("cannot run {program}: {error}"))?;
+    let output = output
+        .map_err(|_| format!("{program} did not end within {COMMAND_TIMEOUT:?}"))?
+        .map_err(|error| format!("cannot run {program}: {error}"))?;
     if output.status.success() {
         return Ok(());
     }

@@ -151,7 +151,8 @@ impl Workers {
 
     /// The traffic of each backend since the last call. `None` unless all of it was counted.
     pub(super) async fn sample(&mut self, socket: &Path) -> Option<BTreeMap<String, Traffic>> {
-        let (before, now) = (self.sampled_at, Instant::now());
+        let before = self.sampled_at;
+        let now = Instant::now();
         self.sampled_at = Some(now);
         self.connect(socket).await;
         let seconds = before.map_or(1.0, |before| (now - before).as_secs_f64());

@@ -173,8 +173,10 @@ impl Model {
             .filter_map(|line| line.strip_prefix("backend "));
         let ranks: BTreeMap<&str, usize> = backends.zip(0..).collect();
         ports.sort_by_cached_key(|(app, index, labels)| {
-            let rank = ranks.get(&*plain_name(app, *index));
-            let rank = rank.copied().unwrap_or(usize::MAX);
+            let rank = ranks
+                .get(&*plain_name(app, *index))
+                .copied()
+                .unwrap_or(usize::MAX);
             // A label must not take the service port of another application. Without a previous
             // configuration, a host name and its redirect go to the owner of its certificate.
             (labels.port.is_some(), rank, labels.secret.is_none())
@@ -193,7 +195,8 @@ impl Model {
 
     /// Serves the claims that name the secret of their host. `certificates` is a `crt-list`.
     pub fn serve_https(&mut self, ip: IpAddr, certificates: String, has: impl Fn(&Claim) -> bool) {
-        let (mut routes, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut routes = Vec::new();
+        let mut seen = BTreeSet::new();
         for claim in self.claims.iter().filter(|claim| has(claim)) {
             routes.extend(
                 (seen.insert((&claim.host, &claim.route.path))).then(|| claim.route.clone()),
@@ -269,8 +272,8 @@ impl Builder<'_> {
                 &format!("the label {key:?} is not supported: use --template"),
             );
         }
-        let labels = PortLabels::read(&app.labels, index);
-        let labels = labels.map_err(|why| self.warn(app, &format!("not served: {why}")));
+        let labels = PortLabels::read(&app.labels, index)
+            .map_err(|why| self.warn(app, &format!("not served: {why}")));
         Some((index, labels.ok().filter(|labels| labels.is_enabled)?))
     }
 

@@ -40,7 +40,8 @@ pub async fn follow(
     mut wanted: watch::Receiver<BTreeSet<String>>,
     secrets: watch::Sender<Secrets>,
 ) {
-    let (mut master, mut has_failed) = (None, false);
+    let mut master = None;
+    let mut has_failed = false;
     loop {
         let names = Vec::from_iter(wanted.borrow_and_update().iter().cloned());
         let mut all = secrets.borrow().clone();

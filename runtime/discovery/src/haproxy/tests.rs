@@ -170,8 +170,9 @@ fn a_new_application_takes_neither_port_nor_route_from_an_older_one() {
 fn no_two_sections_have_the_same_name() {
     let ids = ["/web", "/web_0.in", "/a/b", "/a_b", "/http", "/health"];
     let numbered = ids.iter().zip(10_000..);
-    let apps = numbered.map(|(id, port)| app(id, port, &[("0_PATH", id)], &[1]));
-    let apps: Vec<App> = apps.collect();
+    let apps: Vec<App> = numbered
+        .map(|(id, port)| app(id, port, &[("0_PATH", id)], &[1]))
+        .collect();
     let names = ["frontend ", "backend "].map(|word| lines(&settings(80, 9090), &apps, word).0);
     let names = BTreeSet::from_iter(names.concat());
     assert_eq!(names.len(), 2 * ids.len() + 3, "{names:?}");
@@ -235,7 +236,8 @@ async fn haproxy_is_reloaded_taken_over_and_kept_from_bad_configurations() {
     }
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("new/haproxy.cfg");
-    let (old, new) = (instance("old").await, instance("new").await);
+    let old = instance("old").await;
+    let new = instance("new").await;
     let (_occupied, occupied_port) = listener().await;
     let free = [listener().await, listener().await, listener().await];
     let [http_port, health_port, service_port] = free.map(|(_, port)| port);
@@ -301,7 +303,8 @@ async fn requests_are_counted_in_workers_that_were_replaced() {
         return tepui_check::skip("haproxy is not installed");
     }
     let directory = tempfile::tempdir().unwrap();
-    let (path, socket) = (directory.path().join("cfg"), directory.path().join("stats"));
+    let path = directory.path().join("cfg");
+    let socket = directory.path().join("stats");
     let [health_port, port] = [listener().await, listener().await].map(|(_, port)| port);
     let apps = snapshot(&[app("/web", port, &[], &[instance("web").await])]);
     let mut model = Model::new(&settings(80, health_port), &apps, "", &|_| Ok(()));
@@ -310,7 +313,8 @@ async fn requests_are_counted_in_workers_that_were_replaced() {
         uid: None,
     });
     std::fs::write(&path, default_template().render(&model).unwrap()).unwrap();
-    let (mut process, mut workers) = (Process::new(&haproxy, &path), meter::Workers::default());
+    let mut process = Process::new(&haproxy, &path);
+    let mut workers = meter::Workers::default();
     process.load().await.unwrap();
     get(port).await;
     assert_eq!(workers.sample(&socket).await, None);

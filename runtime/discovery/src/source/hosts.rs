@@ -82,7 +82,8 @@ impl Resolver {
                 continue;
             }
             self.requested.insert(host.to_owned());
-            let (host, permits) = (host.to_owned(), Arc::clone(&self.permits));
+            let host = host.to_owned();
+            let permits = Arc::clone(&self.permits);
             self.lookups.spawn(async move {
                 let _permit = permits.acquire().await;
                 let found = tokio::net::lookup_host((host.clone(), 0)).await;

@@ -46,7 +46,8 @@ impl Name {
     #[must_use]
     pub fn from_uri(uri: &str) -> Option<Name> {
         let mut parts = uri.strip_prefix("tepui://")?.split('/');
-        let (kind, number) = (parts.next()?, parts.next()?.parse().ok()?);
+        let kind = parts.next()?;
+        let number = parts.next()?.parse().ok()?;
         let name = match (kind, parts.next()) {
             ("master", Some(id)) => Name::Master {
                 host: number,

@@ -10,7 +10,9 @@ use rustls::pki_types::pem::PemObject;
 pub fn from_pem(text: &str) -> Result<Vec<Vec<u8>>, String> {
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     // The parser's errors quote the text, which may also contain a key.
-    let all = all.ok().filter(|all| !all.is_empty());
-    let all = all.ok_or("no valid certificate was found: one begins with 'BEGIN CERTIFICATE'")?;
+    let all = all
+        .ok()
+        .filter(|all| !all.is_empty())
+        .ok_or("no valid certificate was found: one begins with 'BEGIN CERTIFICATE'")?;
     Ok(all.iter().map(|der| der.to_vec()).collect())
 }

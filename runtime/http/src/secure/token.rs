@@ -27,7 +27,9 @@ impl TokenText {
     /// The whole text.
     #[must_use]
     pub fn reveal(&self) -> String {
-        let (purpose, pin, id) = (self.purpose, self.pin, self.id);
+        let purpose = self.purpose;
+        let pin = self.pin;
+        let id = self.id;
         let secret = u128::from_be_bytes(self.secret);
         format!("{PREFIX}{purpose}_{pin}_{id:016x}_{secret:032x}")
     }

@@ -123,14 +123,18 @@ impl Trust {
         chain: &[impl AsRef<[u8]>],
         now: u64,
     ) -> Result<(Name, Vec<Pin>), Unverified> {
-        let chain = chain.iter().take(CHAIN_MAX);
-        let chain: Vec<CertificateDer<'_>> = chain.map(|der| der.as_ref().into()).collect();
+        let chain: Vec<CertificateDer<'_>> = chain
+            .iter()
+            .take(CHAIN_MAX)
+            .map(|der| der.as_ref().into())
+            .collect();
         let invalid = |error| explain(&error, self.pin.is_some());
         let (own, rest) = chain.split_first().ok_or(invalid(webpki::Error::BadDer))?;
         let own = EndEntityCert::try_from(own).map_err(invalid)?;
 
         let mut anchors = self.authorities.clone();
-        let (mut between, mut subjects) = (Vec::new(), Vec::new());
+        let mut between = Vec::new();
+        let mut subjects = Vec::new();
         for certificate in rest {
             let anchor = anchor_from_trusted_cert(certificate).map_err(invalid)?;
             // Certificates with one subject could be tried in thousands of orders.
@@ -144,12 +148,16 @@ impl Trust {
         }
         let now = UnixTime::since_unix_epoch(Duration::from_secs(now));
         // Every certificate of the cluster is for servers and for clients.
-        let (all, usage) = (self.algorithms.all, KeyUsage::server_auth());
-        let path = own.verify_for_usage(all, &anchors, &between, now, usage, None, None);
-        let path = path.map_err(invalid)?;
-        let signers = path.intermediate_certificates();
-        let signers = signers.map(|one| Pin::of_key(&one.subject_public_key_info()));
-        let signers = signers.chain([Pin::of_anchor(path.anchor())]).collect();
+        let all = self.algorithms.all;
+        let usage = KeyUsage::server_auth();
+        let path = own
+            .verify_for_usage(all, &anchors, &between, now, usage, None, None)
+            .map_err(invalid)?;
+        let signers = path
+            .intermediate_certificates()
+            .map(|one| Pin::of_key(&one.subject_public_key_info()))
+            .chain([Pin::of_anchor(path.anchor())])
+            .collect();
         own.valid_uri_names()
             .find_map(Name::from_uri)
             .map(|name| (name, signers))

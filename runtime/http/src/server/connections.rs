@@ -289,10 +289,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let (before, room) = (
-            into.filled().len(),
-            self.connection.room(self.head_bytes_max),
-        );
+        let before = into.filled().len();
+        let room = self.connection.room(self.head_bytes_max);
         if room == 0 {
             (self.connection.0.head_is_too_large).store(true, Ordering::Relaxed);
             return Poll::Ready(Err(io::ErrorKind::InvalidData.into()));

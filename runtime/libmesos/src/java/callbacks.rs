@@ -60,7 +60,8 @@ impl Receiver {
             classes.insert(name, env.new_global_ref(&class)?);
             env.delete_local_ref(class);
         }
-        let (thread, signature) = (current_thread(env)?, jni_sig!("()Ljava/lang/ClassLoader;"));
+        let thread = current_thread(env)?;
+        let signature = jni_sig!("()Ljava/lang/ClassLoader;");
         let loader = env.call_method(thread, jni_str!("getContextClassLoader"), signature, &[])?;
         Ok(Receiver {
             interface,
@@ -73,10 +74,12 @@ impl Receiver {
 
     /// Makes the driver's callbacks on a new thread, as long as the driver runs.
     pub fn start(self, env: &mut Env<'_>, driver: &Arc<Driver>) -> Result<()> {
-        let (vm, own) = (env.get_java_vm()?, Arc::clone(driver));
+        let vm = env.get_java_vm()?;
+        let own = Arc::clone(driver);
         let run = move || {
             let ran = exports::as_daemon(&vm, |env| {
-                let (thread, loader) = (current_thread(env)?, JValue::Object(&self.loader));
+                let thread = current_thread(env)?;
+                let loader = JValue::Object(&self.loader);
                 let signature = jni_sig!("(Ljava/lang/ClassLoader;)V");
                 env.call_method(
                     thread,
@@ -153,7 +156,8 @@ impl Receiver {
     fn parse<'a>(&self, env: &mut Env<'a>, class: &str, bytes: &[u8]) -> Result<JObject<'a>> {
         let array = env.byte_array_from_slice(bytes)?;
         let signature = RuntimeMethodSignature::from_str(format!("([B){}", type_of(class)))?;
-        let (class, signature) = (&self.classes[class], signature.method_signature());
+        let class = &self.classes[class];
+        let signature = signature.method_signature();
         let parsed =
             env.call_static_method(class, jni_str!("parseFrom"), signature, &[(&array).into()]);
         env.delete_local_ref(array);

@@ -72,12 +72,14 @@ export! { "MesosSchedulerDriver", env, this, sent -> JObject<'a>;
     "requestResources"(requests) => calls::request(each(env, &requests, message)?);
     "launchTasks__Lorg_apache_mesos_Protos_00024OfferID_2Ljava_util_Collection_2\
         Lorg_apache_mesos_Protos_00024Filters_2"(offer, tasks, filters) => {
-        let (offer, tasks) = (message(env, &offer)?, each(env, &tasks, message)?);
+        let offer = message(env, &offer)?;
+        let tasks = each(env, &tasks, message)?;
         calls::launch(vec![offer], tasks, optional(env, &filters)?)
     };
     "launchTasks__Ljava_util_Collection_2Ljava_util_Collection_2\
         Lorg_apache_mesos_Protos_00024Filters_2"(offers, tasks, filters) => {
-        let (offers, tasks) = (each(env, &offers, message)?, each(env, &tasks, message)?);
+        let offers = each(env, &offers, message)?;
+        let tasks = each(env, &tasks, message)?;
         calls::launch(offers, tasks, optional(env, &filters)?)
     };
     "acceptOffers"(offers, operations, filters) => {
@@ -98,7 +100,8 @@ export! { "MesosSchedulerDriver", env, this, sent -> JObject<'a>;
         calls::update(message(env, &info)?, each(env, &suppressed, text)?, None)
     };
     "updateFrameworkWithConstraints"(info, suppressed, constraints) => {
-        let (info, suppressed) = (message(env, &info)?, each(env, &suppressed, text)?);
+        let info = message(env, &info)?;
+        let suppressed = each(env, &suppressed, text)?;
         calls::update(info, suppressed, optional(env, &constraints)?)
     };
 }
@@ -172,7 +175,8 @@ extern "system" fn JNI_OnLoad(vm: *mut sys::JavaVM, _reserved: *mut c_void) -> s
 /// Runs `work` on this thread as a daemon of the JVM, which the crate does not offer. As with
 /// libmesos, a running driver must not keep the JVM from ending.
 pub(super) fn as_daemon(vm: &JavaVM, work: impl FnOnce(&mut Env<'_>) -> Result<()>) -> Result<()> {
-    let (raw, mut env) = (vm.get_raw(), null_mut());
+    let raw = vm.get_raw();
+    let mut env = null_mut();
     let mut arguments = sys::JavaVMAttachArgs {
         version: sys::JNI_VERSION_1_6,
         name: c"libmesos".as_ptr().cast_mut(),
@@ -223,7 +227,8 @@ unsafe extern "C" fn _dl_find_object(address: usize, found: *mut Found) -> c_int
     if unsafe { dl_iterate_phdr(Some(visit), (&raw mut sought).cast()) } == 0 {
         return -1;
     }
-    let (unused, frames) = ([0; 4], sought);
+    let unused = [0; 4];
+    let frames = sought;
     // SAFETY: the unwinder passes room for the whole struct.
     unsafe { found.write(Found { unused, frames }) };
     0

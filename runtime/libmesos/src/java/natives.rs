@@ -150,7 +150,8 @@ fn start(
     interface: &'static str,
     session: std::result::Result<impl AsyncFnOnce(&Driver) -> Ended + Send + 'static, String>,
 ) -> Result<Status> {
-    let (driver, receiver) = (driver(env, this)?, Receiver::new(env, this, interface)?);
+    let driver = driver(env, this)?;
+    let receiver = Receiver::new(env, this, interface)?;
     if let Err(status) = driver.begin() {
         return Ok(status);
     }

@@ -81,7 +81,8 @@ impl Framework {
         });
         let mut first = Vec::new();
         if self.has_changed {
-            let (info, suppressed) = (self.info.clone(), self.suppressed.iter().cloned());
+            let info = self.info.clone();
+            let suppressed = self.suppressed.iter().cloned();
             first.push(calls::update(
                 info,
                 suppressed.collect(),

@@ -67,8 +67,9 @@ impl Session {
                 endpoint,
             } = subscription;
             let interval = subscribed.heartbeat_interval_seconds.unwrap_or(15.0);
-            let silence = Duration::try_from_secs_f64(interval * HEARTBEATS_MISSED_MAX);
-            let silence = silence.unwrap_or(Duration::MAX).max(ANSWER_TIMEOUT);
+            let silence = Duration::try_from_secs_f64(interval * HEARTBEATS_MISSED_MAX)
+                .unwrap_or(Duration::MAX)
+                .max(ANSWER_TIMEOUT);
             let first = framework.borrow_mut().subscribed(subscribed, driver);
             let mut client = Client::new(endpoint);
             let ended = tokio::select! {
@@ -103,7 +104,8 @@ impl Session {
 /// Follows the orders while there is no subscription, until one ends the session.
 async fn wait(driver: &Driver, framework: &RefCell<Framework>) {
     while let Order::Send(call) = driver.order().await {
-        let (call, mut framework) = (calls::read(&call), framework.borrow_mut());
+        let call = calls::read(&call);
+        let mut framework = framework.borrow_mut();
         match framework.note(&call) {
             Ok(()) => framework.unsent(&call, driver),
             Err(why) => driver.fail(why),

@@ -73,7 +73,8 @@ impl Search {
 
     /// Sends what `call` makes to the masters until one accepts it. An error is final.
     pub async fn subscribe(&mut self, call: impl Fn() -> Vec<u8>) -> Result<Subscription, String> {
-        let (start, mut reported) = (Instant::now(), None);
+        let start = Instant::now();
+        let mut reported = None;
         loop {
             // A slow master must get its turn in the end.
             let limit = (PROBE_TIMEOUT + start.elapsed() / 4).min(ANSWER_TIMEOUT);
@@ -112,7 +113,8 @@ impl Search {
     ) -> Result<Option<Subscription>, String> {
         let named = self.masters.addresses().iter();
         let mut waiting: VecDeque<String> = self.learnt.iter().chain(named).cloned().collect();
-        let (mut asked, asked_max) = (Vec::new(), waiting.len() + LEARNT_MAX);
+        let mut asked = Vec::new();
+        let asked_max = waiting.len() + LEARNT_MAX;
         while let Some(next) = waiting.pop_front().filter(|_| asked.len() < asked_max) {
             let address = match self.masters.target(next).find().await {
                 Ok(address) if asked.contains(&address) => continue,
@@ -170,7 +172,8 @@ impl Search {
 
     async fn answer(&self, mut client: Client, call: Bytes) -> io::Result<Answer> {
         let response = client.open(call).await?;
-        let (status, mut endpoint) = (response.status(), client.endpoint);
+        let status = response.status();
+        let mut endpoint = client.endpoint;
         let location = response.headers().get(LOCATION);
         let leader = location.and_then(|url| url.to_str().ok()?.split('/').nth(2));
         let stream_id = response.headers().get(STREAM_ID).cloned();

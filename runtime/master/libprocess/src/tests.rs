@@ -60,11 +60,13 @@ fn a_failure_is_a_lost_agent_or_an_executor_with_a_status() {
             failure: Some(failure),
             ..Event::default()
         };
-        let (id, master) = (FrameworkId { value: value("f") }, (SENDER, 5050).into());
+        let id = FrameworkId { value: value("f") };
+        let master = (SENDER, 5050).into();
         let message = ToDriver::of_event(event, &id, master, false).unwrap();
         String::from_utf8(message.request(master, &Pid::read("s@h:1", SENDER).unwrap())).unwrap()
     };
-    let (lost, exited) = (request(None), request(Some("e")));
+    let lost = request(None);
+    let exited = request(Some("e"));
     assert!(lost.starts_with("POST /s/mesos.internal.LostSlaveMessage "));
     assert!(lost.ends_with("\r\n\r\n\x0a\x03\x0a\x01a"));
     assert!(exited.starts_with("POST /s/mesos.internal.ExitedExecutorMessage "));

@@ -97,7 +97,8 @@ impl ToDriver {
     /// address that it has connected to.
     #[must_use]
     pub fn request(&self, master: SocketAddr, to: &Pid) -> Vec<u8> {
-        let (from, length) = (pid_of(master), self.body.len());
+        let from = pid_of(master);
+        let length = self.body.len();
         let head = format!(
             "POST /{}/mesos.internal.{}Message HTTP/1.1\r\nUser-Agent: libprocess/{from}\r\n\
              Libprocess-From: {from}\r\nConnection: Keep-Alive\r\nHost: {}\r\n\

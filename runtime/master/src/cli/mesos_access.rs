@@ -63,7 +63,8 @@ pub(super) async fn store(files: Option<Arc<MesosFiles>>, keeper: Keeper, leader
     let Some(files) = files else {
         return;
     };
-    let (mut leads, mut stored) = (leader.subscribe(), keeper.subscribe());
+    let mut leads = leader.subscribe();
+    let mut stored = keeper.subscribe();
     let mut is_reported = false;
     loop {
         // Neither fails, because `leader` and `keeper` own the senders. A new cluster is open until
@@ -81,7 +82,9 @@ pub(super) async fn store(files: Option<Arc<MesosFiles>>, keeper: Keeper, leader
         let mut is_complete = true;
         // One by one, so that an invalid name does not leave the former rights of all others.
         for (name, rights) in imported.rights {
-            let (files, access, own) = (Arc::clone(&files), keeper.access(), name.clone());
+            let files = Arc::clone(&files);
+            let access = keeper.access();
+            let own = name.clone();
             let hashing =
                 tokio::task::spawn_blocking(move || changes(&files, &access, own, rights));
             let Ok(changes) = hashing.await else { return };

@@ -207,8 +207,10 @@ impl Flags {
             return Ok(None);
         };
         let members = self.members()?;
-        let me = members.iter().find(|member| member.id == self.id);
-        let me = me.expect("the list was checked to have this master");
+        let me = members
+            .iter()
+            .find(|member| member.id == self.id)
+            .expect("the list was checked to have this master");
         Ok(Some(crate::zookeeper::Bridge {
             address: address.clone(),
             session_timeout: self.zk_session_timeout,
@@ -300,8 +302,10 @@ impl Flags {
     }
 
     fn marks(&self, rng: &Rng) -> Marks {
-        let state_dir = self.state_dir.clone();
-        let state_dir = state_dir.unwrap_or_else(process::default_state_dir);
+        let state_dir = self
+            .state_dir
+            .clone()
+            .unwrap_or_else(process::default_state_dir);
         // An agent may have its work directory in this directory, and its tasks must get through.
         // If the directory cannot be made, that is reported with the first mark.
         if std::fs::create_dir(&state_dir).is_ok() {

@@ -136,7 +136,8 @@ impl Flags {
         };
         // The address may have changed since the last start.
         roster.masters.insert(id, registrar.me);
-        let (list, majority) = (roster.list(), roster.masters.len() / 2 + 1);
+        let list = roster.list();
+        let majority = roster.masters.len() / 2 + 1;
         tracing::info!("this is master {id} of {list}");
         if self.quorum.is_some_and(|quorum| quorum != majority) {
             tracing::warn!("set --quorum={majority}: only 'tepui masters' changes the masters");
@@ -155,7 +156,8 @@ impl Flags {
     /// Keeps the roster up to date, on disk and in ZooKeeper, until the node ends. Fails if the
     /// path belongs to another cluster.
     pub(super) async fn keep_roster(self, node: Handle<MasterNode>) -> Result<(), Failure> {
-        let (has_roster, mut stored) = (self.has_roster(), None);
+        let has_roster = self.has_roster();
+        let mut stored = None;
         let mut registrar = Registrar::new(self);
         while let Some(own) = node.inspect(Roster::of).await {
             if !has_roster {
@@ -209,7 +211,8 @@ impl Registrar {
     }
 
     fn is_spare(&self, roster: &Roster) -> Failure {
-        let (me, list) = (&self.me, roster.list());
+        let me = &self.me;
+        let list = roster.list();
         Failure::usage(format!(
             "the cluster at {} has the masters {list}, and {me} is not among them. To add it, \
              choose a number N that no master had, start it with --id=N --masters={list},N={me} \
@@ -287,7 +290,8 @@ impl Registrar {
 
     /// Fails unless the node still has this version; `None` stands for a missing node.
     async fn write(&mut self, roster: &Roster, version: Option<i32>) -> Result<(), Error> {
-        let (client, node) = (self.client().await?, self.zk.child(ROSTER));
+        let client = self.client().await?;
+        let node = self.zk.child(ROSTER);
         let data = serde_json::to_vec(roster).expect("strings and numbers make JSON");
         let persistent = CreateMode::Persistent.with_acls(acls(&self.zk));
         match version {
@@ -382,12 +386,14 @@ impl Registrar {
         if let Some(stored) = stored {
             return self.write(stored, None).await.map(|()| None);
         }
-        let (client, directory) = (self.client().await?, self.zk.child(CANDIDATES));
+        let client = self.client().await?;
+        let directory = self.zk.child(CANDIDATES);
         let quorum = self
             .flags
             .quorum
             .expect("without a stored roster, it is given");
-        let (prefix, needed) = (format!("quorum{quorum}_"), 2 * quorum - 1);
+        let prefix = format!("quorum{quorum}_");
+        let needed = 2 * quorum - 1;
         let ephemeral = CreateMode::Ephemeral.with_acls(acls(&self.zk));
         let node = format!("{directory}/{prefix}{}", self.me);
         match client.create(&node, &[], &ephemeral).await {
@@ -396,8 +402,11 @@ impl Registrar {
             Err(error) => return Err(error),
         }
         let names = client.list_children(&directory).await?;
-        let all = names.iter().filter_map(|name| name.strip_prefix(&prefix));
-        let mut all: Vec<String> = all.map(String::from).collect();
+        let mut all: Vec<String> = names
+            .iter()
+            .filter_map(|name| name.strip_prefix(&prefix))
+            .map(String::from)
+            .collect();
         all.sort();
         all.truncate(needed);
         let leaders = client.list_children(&self.zk.path).await?;

@@ -26,7 +26,8 @@ pub(super) fn lifetime(text: &str) -> Result<Duration, String> {
 
 impl Flags {
     fn certified_names(&self) -> Result<Vec<String>, Failure> {
-        let (address, mut names) = (self.address()?, self.listen.certified_names());
+        let address = self.address()?;
+        let mut names = self.listen.certified_names();
         // Clients are redirected to the address in the list.
         names.extend(address.rsplit_once(':').map(|(host, _)| host.to_owned()));
         Ok(names)

@@ -60,7 +60,8 @@ async fn serve(
     signals: &mut Signals,
     serving: Runtime,
 ) -> Result<ExitCode, Failure> {
-    let (clock, config) = (Clock::start(), flags.config()?);
+    let clock = Clock::start();
+    let config = flags.config()?;
     owner::check(&flags.work_dir, flags.id)?;
     let security = flags.start_security()?;
     let files = flags.mesos_access.read()?.map(Arc::new);
@@ -71,8 +72,10 @@ async fn serve(
     let (node, inputs) = Handle::queue();
     super::whitelist::watch(flags.whitelist.as_deref(), &node).await?;
     let (broken, was_broken) = mpsc::channel(BROKEN_MAX);
-    let (wakers, names) = (Wakers::default(), InboundNames::default());
-    let (recovered, lanes) = (disk.recovered, (disk.journal, disk.snapshot));
+    let wakers = Wakers::default();
+    let names = InboundNames::default();
+    let recovered = disk.recovered;
+    let lanes = (disk.journal, disk.snapshot);
     let myself = flags.myself()?;
     let cluster = myself.cluster.clone();
     let links = MasterLinks::new(myself, broken);
@@ -102,7 +105,8 @@ async fn serve(
     tokio::spawn(forward_broken(was_broken, node.clone()));
     let frames = flags.limits.frames();
     let accepting = serving.spawn(accept_all((listener, frames), peers, served, names));
-    let (id, version) = (flags.id, env!("CARGO_PKG_VERSION"));
+    let id = flags.id;
+    let version = env!("CARGO_PKG_VERSION");
     tracing::info!(id, ip = %flags.listen.ip, port = flags.port, version, "master serves");
     tepui_node::cli::notify::ready();
     let mut running = Box::pin(node_loop.run(clock, inputs, progress));
@@ -195,7 +199,8 @@ fn served(
     (names, files): (&InboundNames, Option<Arc<MesosFiles>>),
     serving: &Runtime,
 ) -> Result<(Served, Arc<Translator>), Failure> {
-    let (node, bodies) = (&ports.node, flags.limits.bodies());
+    let node = &ports.node;
+    let bodies = flags.limits.bodies();
     let api = SchedulerHttp {
         node: node.clone(),
         leader: ports.leader.clone(),
@@ -222,7 +227,8 @@ fn served(
         bodies,
     };
     serving.spawn(absence::watch(pages.clone()));
-    let (drivers, listen) = (flags.drivers.clone(), flags.listen.clone());
+    let drivers = flags.drivers.clone();
+    let listen = flags.listen.clone();
     let translator = Translator::new(drivers, listen, api.clone(), &pages, files);
     let router = http::endpoints::of_master(&pages).merge(http::scheduler::router(api));
     let router = router.merge(tepui_recorder::http::router(
@@ -243,7 +249,9 @@ async fn accept_all(
     names: InboundNames,
 ) {
     accept(listener, frames, move |incoming| {
-        let (peers, served, peer) = (peers.clone(), served.clone(), names.next());
+        let peers = peers.clone();
+        let served = served.clone();
+        let peer = names.next();
         let translator = Arc::clone(&translator);
         async move {
             match incoming {

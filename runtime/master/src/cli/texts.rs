@@ -121,7 +121,8 @@ fn given(flags: &Flags) -> BTreeMap<String, String> {
 /// Mesos' flags whose values come from the master's configuration or the allocator's defaults, even
 /// if Tepui has no such flag.
 fn configured(config: &Config) -> Vec<(&'static str, String)> {
-    let (leading, registry) = (&config.leading, &config.registry);
+    let leading = &config.leading;
+    let registry = &config.registry;
     let time = duration::format;
     let percent = f64::from(leading.quota_recovery_agents_percent);
     let removal_limit = leading.recovery_agent_removal_limit_percent;
@@ -183,8 +184,9 @@ fn configured(config: &Config) -> Vec<(&'static str, String)> {
 fn min_allocatable() -> String {
     let options = Options::default();
     let choices = options.min_allocatable.iter().map(|least| {
-        let amounts = least.iter();
-        let amounts = amounts.map(|(name, milli)| format!("{name}:{}", milli as f64 / 1e3));
+        let amounts = least
+            .iter()
+            .map(|(name, milli)| format!("{name}:{}", milli as f64 / 1e3));
         amounts.collect::<Vec<_>>().join(";")
     });
     choices.collect::<Vec<_>>().join("|")

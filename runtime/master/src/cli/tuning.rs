@@ -143,8 +143,12 @@ fn set<T: Copy>(place: &mut T, flag: Option<T>) {
 fn rate_limit(text: &str) -> Result<RateLimit, String> {
     let wrong = || format!("'{text}' is no rate: write 1/10mins");
     let (permits, per) = text.split_once('/').ok_or_else(wrong)?;
-    let permits = permits.trim().parse::<u32>().ok();
-    let permits = permits.filter(|count| *count > 0).ok_or_else(wrong)?;
+    let permits = permits
+        .trim()
+        .parse::<u32>()
+        .ok()
+        .filter(|count| *count > 0)
+        .ok_or_else(wrong)?;
     let per = duration::parse(per.trim())?;
     if per.is_zero() {
         return Err(wrong());

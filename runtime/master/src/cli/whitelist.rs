@@ -33,7 +33,8 @@ pub(super) async fn watch(flag: Option<&OsStr>, node: &Handle<MasterNode>) -> Re
     if let Some(hosts) = report(&path, &first) {
         node.input(Input::Whitelist(hosts)).await;
     }
-    let (node, mut reads) = (node.clone(), Reads::new(first));
+    let node = node.clone();
+    let mut reads = Reads::new(first);
     let follow = move || {
         loop {
             std::thread::sleep(INTERVAL);
@@ -85,7 +86,8 @@ fn parse(text: &str) -> Whitelist {
 
 /// Logs new contents, and returns their list if there is one.
 fn report(path: &Path, contents: &Contents) -> Option<Whitelist> {
-    let (path, hosts) = (path.display(), contents.as_deref().map(parse));
+    let path = path.display();
+    let hosts = contents.as_deref().map(parse);
     match &hosts {
         Ok(hosts) if hosts.is_empty() => {
             tracing::warn!("--whitelist {path} is empty, so no agent is offered");
@@ -149,7 +151,8 @@ mod tests {
     #[test]
     fn only_a_small_regular_file_with_text_is_read() {
         let directory = tempfile::tempdir().unwrap();
-        let (file, pipe) = (directory.path().join("file"), directory.path().join("pipe"));
+        let file = directory.path().join("file");
+        let pipe = directory.path().join("pipe");
         rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, Mode::RUSR).unwrap();
         assert!(read(&pipe).unwrap_err().contains("regular"));
         std::fs::write(&file, b"\xff\xfea\0").unwrap();

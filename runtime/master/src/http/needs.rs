@@ -20,8 +20,9 @@ pub fn need(head: &Parts) -> Option<Need> {
 
 /// The routes that the page's one handler serves, for the gate's list.
 pub fn pages() -> impl Iterator<Item = String> {
-    let paths = routes::ROUTES.iter();
-    let paths = paths.map(|route| route.path.replace('*', "{name}"));
+    let paths = routes::ROUTES
+        .iter()
+        .map(|route| route.path.replace('*', "{name}"));
     paths.flat_map(|path| ["/ui", "/tepui/v1"].map(|prefix| format!("{prefix}/{path}")))
 }
 
@@ -41,8 +42,8 @@ fn of_page(path: &str) -> Option<Need> {
 fn of_mesos(method: &Method, path: &str) -> Option<Need> {
     let bare = path
         .strip_prefix("/master")
-        .filter(|rest| rest.starts_with('/'));
-    let bare = bare.unwrap_or(path);
+        .filter(|rest| rest.starts_with('/'))
+        .unwrap_or(path);
     let is_read = matches!(*method, Method::GET | Method::HEAD);
     // The handlers of changes check each object.
     let change = |action| match is_read {

@@ -76,12 +76,15 @@ fn filter_info(rights: &Rights, info: &mut Arc<AgentInfo>) {
 #[must_use]
 pub fn filtered(rights: &Rights, whole: Cluster) -> Cluster {
     let mut sums = roles::all(&whole);
-    let (mut snapshot, mut settings) = (whole.snapshot, whole.settings);
+    let mut snapshot = whole.snapshot;
+    let mut settings = whole.settings;
     filter_frameworks(rights, &mut snapshot);
     filter_settings(rights, &mut settings);
-    let living = snapshot.frameworks.iter();
-    let living = living.filter_map(|part| Some((part.info.id.clone()?, Arc::clone(&part.info))));
-    let living: HashMap<_, _> = living.collect();
+    let living: HashMap<_, _> = snapshot
+        .frameworks
+        .iter()
+        .filter_map(|part| Some((part.info.id.clone()?, Arc::clone(&part.info))))
+        .collect();
     for agent in &mut snapshot.agents {
         filter_agent(rights, agent);
         agent.executors.retain(|executor| {

@@ -61,8 +61,13 @@ pub(super) fn behind(access: &Access) -> impl Iterator<Item = (access::HostId, &
 /// The nodes that would be refused in the secure mode.
 async fn without_identity(asked: &Asked) -> Done<Vec<String>> {
     let agents = asked.master.node.inspect(|node: &MasterNode| {
-        let agents = node.registry().admitted().values().map(|one| &one.info);
-        let agents = agents.filter(|info| info.host.is_none()).cloned();
+        let agents = node
+            .registry()
+            .admitted()
+            .values()
+            .map(|one| &one.info)
+            .filter(|info| info.host.is_none())
+            .cloned();
         agents.collect::<Vec<_>>()
     });
     let mut nodes = Vec::new();
@@ -129,7 +134,8 @@ fn wanted(asked: &Asked) -> Done<Authority> {
 /// While the cluster is being secured, a repeated call only makes another token, since the first
 /// answer may have been lost.
 pub(super) async fn enable(asked: &Asked) -> Done<Issued> {
-    let (keeper, access) = (&asked.master.security, &asked.access);
+    let keeper = &asked.master.security;
+    let access = &asked.access;
     let (pin, mut changes) = match access.mode {
         Mode::Secure => return Err(conflict("This cluster is secure already.")),
         Mode::Securing if asked.read::<api::NewAuthority>()?.own.is_some() => {
@@ -193,8 +199,10 @@ pub(super) async fn set_networks(asked: &Asked) -> Done {
 
 /// The cluster key is replaced too: a master that was stolen has the former one.
 pub(super) async fn rotate(asked: &Asked) -> Done {
-    let (keeper, access) = (&asked.master.security, &asked.access);
-    let (former, new) = (signer(keeper, access)?, wanted(asked)?);
+    let keeper = &asked.master.security;
+    let access = &asked.access;
+    let former = signer(keeper, access)?;
+    let new = wanted(asked)?;
     let is_same = |one: &access::Authority| Pin::of(&one.certificate.0) == Some(new.pin());
     if access.authorities.iter().any(is_same) {
         let why = "The cluster has or had an authority with this key: use a new key.";

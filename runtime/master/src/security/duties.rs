@@ -37,8 +37,10 @@ const RENEWALS_MAX: usize = 4_096;
 
 /// Runs for as long as the master does.
 pub async fn perform_duties(keeper: Keeper) {
-    let (mut access, mut leader) = (keeper.subscribe(), keeper.parts.leader.subscribe());
-    let (mut nudging, mut logged) = (None, String::new());
+    let mut access = keeper.subscribe();
+    let mut leader = keeper.parts.leader.subscribe();
+    let mut nudging = None;
+    let mut logged = String::new();
     loop {
         let now = access.borrow_and_update().clone();
         let view = leader.borrow_and_update().clone();
@@ -127,10 +129,11 @@ async fn enrol(keeper: &Keeper, leader: &str) -> Result<(), Refusal> {
         };
         let request = serde_json::to_vec(&request).expect("plain data");
         let answer = client::post(leader, api::JOIN, &request).await?;
-        let joined = serde_json::from_slice::<Joined>(&answer.body);
-        let joined = joined.map_err(|_| match answer.status.is_success() {
-            true => String::from("the answer is invalid"),
-            false => answer.excerpt(),
+        let joined = serde_json::from_slice::<Joined>(&answer.body).map_err(|_| {
+            match answer.status.is_success() {
+                true => String::from("the answer is invalid"),
+                false => answer.excerpt(),
+            }
         })?;
         parts.directory.replace(None, &joined.identity)?;
         security::nudge();
@@ -202,7 +205,8 @@ async fn store_renewals(keeper: &Keeper) -> Result<(), Refusal> {
 
 /// Seals the secrets with the key in use that still have a former one.
 async fn reseal(keeper: &Keeper, access: &Access) -> Result<(), Refusal> {
-    let (mut changes, mut bytes) = (Vec::new(), 0);
+    let mut changes = Vec::new();
+    let mut bytes = 0;
     let values = access.secrets.iter().flat_map(|(name, secret)| {
         let values = secret.values();
         values.map(move |(version, sealed)| (name, version, sealed))

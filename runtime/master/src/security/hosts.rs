@@ -61,15 +61,19 @@ fn masters_names(keeper: &Keeper, access: &Access) -> Vec<String> {
 /// The `wanted` names that the caller may have. curl and browsers trust a server by these alone,
 /// so only a caller that comes from a master's address gets that master's name.
 async fn names(asked: &Asked, wanted: &[String], is_master: bool) -> Done<Vec<String>> {
-    let (from, mut names) = (asked.caller.address(), Vec::new());
+    let from = asked.caller.address();
+    let mut names = Vec::new();
     let members = asked.master.security.members().await?;
     let members = members
         .iter()
         .filter_map(|one| one.address.rsplit_once(':'));
     let of_hosts = masters_names(&asked.master.security, &asked.access);
-    let taken = of_hosts.iter().map(String::as_str);
-    let taken = taken.chain(members.map(|(host, _)| host));
-    let taken: Vec<String> = taken.map(canonical).collect();
+    let taken: Vec<String> = of_hosts
+        .iter()
+        .map(String::as_str)
+        .chain(members.map(|(host, _)| host))
+        .map(canonical)
+        .collect();
     for name in wanted.iter().take(PATTERNS_MAX).map(|one| canonical(one)) {
         let is_text = name.bytes().all(|byte| byte.is_ascii_graphic());
         if !is_text || !(1..=NAME_BYTES_MAX).contains(&name.len()) || names.contains(&name) {
@@ -108,11 +112,15 @@ async fn identity(
         name,
         hosts: &names,
     };
-    let (signer, lifetime) = (authority::signer(keeper, access)?, keeper.parts.lifetime);
-    let own = signer.issue(&subject, certificates::now(), lifetime);
-    let own = own.map_err(Refusal::Invalid)?;
-    let all = access.authorities.iter();
-    let all = all.map(|one| (&one.certificate.0, one.cross.as_ref().map(|cross| &cross.0)));
+    let signer = authority::signer(keeper, access)?;
+    let lifetime = keeper.parts.lifetime;
+    let own = signer
+        .issue(&subject, certificates::now(), lifetime)
+        .map_err(Refusal::Invalid)?;
+    let all = access
+        .authorities
+        .iter()
+        .map(|one| (&one.certificate.0, one.cross.as_ref().map(|cross| &cross.0)));
     let members = keeper.members().await?.into_iter();
     let sealed = latest(access)?.key.clone().filter(|_| is_master);
     Ok(Identity {
@@ -131,7 +139,8 @@ async fn identity(
 /// Gives a leader without an identity a new one, and revokes the lost one. That happens after a
 /// rescue, when only the registry and the cluster key are left. Both together can sign anyway.
 pub(super) async fn certify_leader(keeper: &Keeper) -> Result<(), Refusal> {
-    let (access, parts) = (keeper.access(), &keeper.parts);
+    let access = keeper.access();
+    let parts = &keeper.parts;
     // A mistyped directory has no cluster key, and must change nothing.
     authority::signer(keeper, &access)?;
     let key = parts
@@ -139,8 +148,11 @@ pub(super) async fn certify_leader(keeper: &Keeper) -> Result<(), Refusal> {
         .ensure_key()
         .map_err(Refusal::Conflict)?
         .public();
-    let (digest, master, at) = (key_digest(&key), Some(parts.me.id), token::now());
-    let (id, names) = (host_id(&digest), parts.names.clone());
+    let digest = key_digest(&key);
+    let master = Some(parts.me.id);
+    let at = token::now();
+    let id = host_id(&digest);
+    let names = parts.names.clone();
     let lost = access
         .hosts
         .iter()
@@ -202,8 +214,12 @@ async fn admit<'a>(
     join: &api::Join,
     digest: &[u8; 32],
 ) -> Done<(Host, Option<Token>, Option<MutexGuard<'a, ()>>)> {
-    let token = join.token.as_deref().map(str::parse::<Token>).transpose();
-    let token = token.map_err(|why| asked.forbid(why))?;
+    let token = join
+        .token
+        .as_deref()
+        .map(str::parse::<Token>)
+        .transpose()
+        .map_err(|why| asked.forbid(why))?;
     let stored = token.as_ref().map(|one| check_token(&asked.access, one));
     let stored = stored.transpose().map_err(|why| asked.forbid(why))?;
     let mut numbering = None;
@@ -247,19 +263,19 @@ pub(super) async fn join(asked: &Asked) -> Done<Joined> {
         let why = "a join needs a token, and TLS with the host's key: use `tepui join`";
         return Err(asked.forbid(why.into()));
     }
-    let (id, repeated) = (host_id(&digest), known(asked, &digest)?);
+    let id = host_id(&digest);
+    let repeated = known(asked, &digest)?;
     let (host, token, _numbering) = match repeated {
         Some(host) => (host.clone(), None, None),
         None => admit(asked, &join, &digest).await?,
     };
     // The certificate is first, so that no token is used for a key that cannot be certified.
-    let (master, name) = (host.master, name_of(id, host.master));
+    let master = host.master;
+    let name = name_of(id, host.master);
     let mut identity = issue(asked, &name, &key, &host.names).await?;
     if repeated.is_none() {
-        let (done, token) = (
-            format!("Joined {}", shown(id, &host)),
-            token.map(|one| one.id),
-        );
+        let done = format!("Joined {}", shown(id, &host));
+        let token = token.map(|one| one.id);
         let changes = vec![Change::Join { token, id, host }];
         asked.change(changes, &done).await?;
         asked.caller.record(&done);
@@ -281,7 +297,8 @@ pub(super) async fn renew(asked: &Asked) -> Done<Identity> {
     if !has_key(asked, &digest) {
         return Err(asked.forbid("only a host can renew, by TLS with its certificate".into()));
     }
-    let (id, host) = (host_id(&digest), known(asked, &digest)?);
+    let id = host_id(&digest);
+    let host = known(asked, &digest)?;
     // A master that has missed a rotation may be needed to elect a leader.
     let peer = asked.arrival.peer.as_ref();
     let is_locked_out = peer.is_some_and(|peer| peer.name.is_err())
@@ -311,10 +328,8 @@ pub(super) async fn renew(asked: &Asked) -> Done<Identity> {
 
 pub(super) async fn certify(asked: &Asked) -> Done<Identity> {
     let (instance, caller): (api::Instance, _) = (asked.read()?, &asked.caller);
-    let (action, object) = (
-        Action::LeadSchedulers,
-        Object::scheduler(&instance.scheduler),
-    );
+    let action = Action::LeadSchedulers;
+    let object = Object::scheduler(&instance.scheduler);
     // An instance asks every few seconds, so only a refusal is audited.
     if !caller.may(action, &object) {
         let decided = caller.decide(action, &object);
@@ -351,7 +366,8 @@ pub(super) fn list(access: &Access) -> Vec<ListedHost> {
 }
 
 pub(super) async fn revoke(asked: &Asked) -> Done {
-    let (wanted, hosts) = (canonical(&asked.read::<api::Id>()?.id), &asked.access.hosts);
+    let wanted = canonical(&asked.read::<api::Id>()?.id);
+    let hosts = &asked.access.hosts;
     let by_id = wanted.parse().ok().and_then(|id| hosts.get_key_value(&id));
     let is_named = |host: &Host| host.revoked.is_none() && host.names.contains(&wanted);
     let mut named = hosts.iter().filter(|(_, host)| is_named(host));
@@ -374,6 +390,7 @@ pub(super) async fn revoke(asked: &Asked) -> Done {
              remove this one with `tepui masters remove`.",
         ));
     }
-    let (at, done) = (token::now(), format!("Revoked {}", shown(id, host)));
+    let at = token::now();
+    let done = format!("Revoked {}", shown(id, host));
     asked.change(vec![Change::Revoke { id, at }], &done).await
 }

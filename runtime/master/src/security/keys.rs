@@ -69,8 +69,11 @@ impl Keyring {
 
     /// The keys that `access` needs, as far as this master has them.
     pub(super) fn reveal(&self, access: &Access) -> Keys {
-        let keys = needed(access).into_iter().flat_map(|id| self.get(id));
-        let keys = keys.map(|key| key.reveal()).collect();
+        let keys = needed(access)
+            .into_iter()
+            .flat_map(|id| self.get(id))
+            .map(|key| key.reveal())
+            .collect();
         Keys { keys }
     }
 
@@ -120,7 +123,8 @@ impl Keeper {
         let mut others = self.members().await?;
         others.retain(|member| member.id != self.parts.me.id);
         let one = |member: MasterInfo| {
-            let (access, body) = (self.access(), body.clone());
+            let access = self.access();
+            let body = body.clone();
             async move {
                 let status = tokio::time::timeout(PATIENCE, post(&member, &access, path, body));
                 let status = status.await.ok().flatten();
@@ -147,7 +151,8 @@ impl Keeper {
                 Some(_) => "runs a former release, which cannot store this. Upgrade all masters",
                 None => "does not answer, and may run a former release. Start or remove it",
             };
-            let (id, address) = (master.id.0, master.address);
+            let id = master.id.0;
+            let address = master.address;
             let why = format!("Master {id} at {address} {why} first.");
             return Err(Refusal::Conflict(why));
         }
@@ -183,10 +188,8 @@ impl Keeper {
         self.keyring.store(keys.clone()).await?;
         let others = self.post_to_others(api::KEYS, &keys).await?;
         let is_stored = |(_, status): &&(_, _)| *status == Some(StatusCode::OK);
-        let (holders, all) = (
-            others.iter().filter(is_stored).count() + 1,
-            others.len() + 1,
-        );
+        let holders = others.iter().filter(is_stored).count() + 1;
+        let all = others.len() + 1;
         if holders <= all / 2 {
             return Err(Refusal::Busy(format!(
                 "Only {holders} of {all} masters have stored the new cluster key: check the \

@@ -165,7 +165,8 @@ impl Keeper {
         let KeeperParts { node, requests, .. } = &*self.parts;
         let busy = || Refusal::Busy(String::from("Too many requests wait. Try again."));
         let mut expected = requests.expect_answer().ok_or_else(busy)?;
-        let (id, request) = (expected.id, Request::ChangeAccess(changes));
+        let id = expected.id;
+        let request = Request::ChangeAccess(changes);
         if !node.input(Input::Operator { id, request }).await {
             return Err(ending());
         }

@@ -83,9 +83,8 @@ pub(super) fn check_token<'a>(
     access: &'a Access,
     token: &Token,
 ) -> Result<&'a Arc<access::Token>, String> {
-    let (id, is_own) = (token.id, |one: &access::Authority| {
-        Pin::of(&one.certificate.0) == Some(token.pin)
-    });
+    let id = token.id;
+    let is_own = |one: &access::Authority| Pin::of(&one.certificate.0) == Some(token.pin);
     match access.tokens.get(&id) {
         Some(stored) if !token.matches(stored) => Err(format!(
             "token {id} has a wrong secret. Copy it again, or make a new one with `tepui token \
@@ -100,8 +99,10 @@ pub(super) fn check_token<'a>(
 }
 
 fn principal(access: &Access, name: &str, token: Option<TokenId>) -> Result<Known, Denied> {
-    let found = access.principals.get(name);
-    let found = found.ok_or_else(|| refused(format!("The principal {name} was deleted.")))?;
+    let found = access
+        .principals
+        .get(name)
+        .ok_or_else(|| refused(format!("The principal {name} was deleted.")))?;
     Ok(Known {
         name: name.to_owned(),
         how: token.map_or(How::Password, |_| How::Token),
@@ -222,10 +223,14 @@ impl Registered {
     fn of_ticket(&self, text: &str, server: Option<&Name>) -> Result<Known, Denied> {
         let access = self.access();
         // Only the key in use counts: a revoked master may have the former ones.
-        let key = access.key.map(|id| self.keyring.get(id)).transpose();
-        let key = key.map_err(|why| Denied::Unavailable(why.to_string()))?;
-        let ticket = key.zip(server);
-        let ticket = ticket.and_then(|(key, server)| Ticket::open(text, &key, server));
+        let key = access
+            .key
+            .map(|id| self.keyring.get(id))
+            .transpose()
+            .map_err(|why| Denied::Unavailable(why.to_string()))?;
+        let ticket = key
+            .zip(server)
+            .and_then(|(key, server)| Ticket::open(text, &key, server));
         let ticket = ticket.filter(|ticket| certificates::now() < ticket.expires);
         match ticket {
             Some(ticket) => of_token(&access, ticket.token),
@@ -265,7 +270,8 @@ impl Registered {
         if let Some(verdict) = recall() {
             return Ok(verdict);
         }
-        let (password, verdicts) = (password.to_owned(), Arc::clone(&self.verdicts));
+        let password = password.to_owned();
+        let verdicts = Arc::clone(&self.verdicts);
         // The thread keeps the turn and stores the result, since the client may leave before.
         let hashing = move || {
             let (_turn, verdict) = (turn, token::is_password(&password, &stored));

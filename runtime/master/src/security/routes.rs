@@ -116,7 +116,8 @@ impl Asked {
     pub(super) fn read<T: DeserializeOwned>(&self) -> Done<T> {
         // The parser's own text may repeat a secret.
         serde_json::from_slice(&self.body).map_err(|error| {
-            let (line, column) = (error.line(), error.column());
+            let line = error.line();
+            let column = error.column();
             invalid(format!(
                 "The body is not the JSON of this route: see line {line}, column {column}."
             ))

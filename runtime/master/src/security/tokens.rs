@@ -63,12 +63,14 @@ impl Keeper {
     /// # Errors
     /// If the code is wrong, expired or used, or this master does not lead.
     pub async fn redeem(&self, code: &str) -> Result<Issued, Refusal> {
-        let (code, access) = (code.parse().map_err(Refusal::Invalid)?, self.access());
+        let code = code.parse().map_err(Refusal::Invalid)?;
+        let access = self.access();
         let stored = check_token(&access, &code).map_err(Refusal::Invalid)?;
         let Grant::Login(name) = &stored.grant else {
             return Err(Refusal::Invalid("That is not the code of a link.".into()));
         };
-        let (id, at) = (code.id, token::now());
+        let id = code.id;
+        let at = token::now();
         let session = (Grant::Principal(name.clone()), SESSION_LIFETIME);
         let used = vec![Change::UseLogin { id, at }];
         self.add_for_page(session, stored.parent, used).await

@@ -164,7 +164,8 @@ mod tests {
     #[test]
     fn a_record_that_is_too_long_is_refused_before_it_is_kept() {
         let mut decoder = Decoder::new(300);
-        let (length, limit) = (301, 300);
+        let length = 301;
+        let limit = 300;
         let long = RecordError::Long { length, limit };
         assert_eq!(decoder.decode(b"301\n"), Err(long));
         assert!(Decoder::new(300).decode(b"99999999999999999999\n").is_err());

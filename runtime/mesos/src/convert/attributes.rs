@@ -16,7 +16,8 @@ pub fn to_core(list: &[v1::Attribute]) -> Result<Attributes, ConvertError> {
         .iter()
         .map(|attribute| {
             let name = attribute.name.as_deref().unwrap_or_default();
-            let (scalar, ranges) = (&attribute.scalar, &attribute.ranges);
+            let scalar = &attribute.scalar;
+            let ranges = &attribute.ranges;
             let value = match (attribute.r#type, scalar, ranges, &attribute.text) {
                 (Some(value::Type::Scalar), Some(scalar), ..) => {
                     AttributeValue::Scalar(scalar_to_core(scalar)?)

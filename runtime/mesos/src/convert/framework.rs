@@ -68,8 +68,11 @@ fn roles_to_core(
 
 fn roles(texts: &[String]) -> Result<Vec<Role>, ConvertError> {
     let mut seen = BTreeSet::new();
-    let twice = texts.iter().filter(|text| !seen.insert(text.as_str()));
-    let twice: BTreeSet<&str> = twice.map(String::as_str).collect();
+    let twice: BTreeSet<&str> = texts
+        .iter()
+        .filter(|text| !seen.insert(text.as_str()))
+        .map(String::as_str)
+        .collect();
     if !twice.is_empty() {
         let twice: Vec<&str> = twice.into_iter().collect();
         return Err(ConvertError(format!(

@@ -19,8 +19,9 @@ pub fn list_to_core(list: &[Operation], framework_id: &FrameworkId) -> Vec<Offer
         match operation.r#type {
             Some(Type::Launch) => {
                 let launch = operation.launch.as_ref();
-                let infos = launch.map(|launch| launch.task_infos.as_slice());
-                let infos = infos.unwrap_or_default();
+                let infos = launch
+                    .map(|launch| launch.task_infos.as_slice())
+                    .unwrap_or_default();
                 match checks::unnamed(operation, "LAUNCH") {
                     Ok(()) => launch_to_core(infos, framework_id, &mut operations),
                     Err(error) => operations.push(malformed(infos, &error, false)),
@@ -46,7 +47,8 @@ fn launch_to_core(
     framework_id: &FrameworkId,
     operations: &mut Vec<OfferOperation>,
 ) {
-    let (mut tasks, mut malformed) = (Vec::with_capacity(infos.len()), Vec::new());
+    let mut tasks = Vec::with_capacity(infos.len());
+    let mut malformed = Vec::new();
     let mut launched = task::Launched::default();
     for info in infos {
         let checked = checks::launched(info).map_err(|error| task::malformed(info, &error));
@@ -75,14 +77,20 @@ fn members(group: &operation::LaunchGroup) -> &[v1::TaskInfo] {
 /// Converts a `LAUNCH_GROUP`. If one of its tasks is invalid, none is launched.
 fn group_to_core(group: &operation::LaunchGroup, framework_id: &FrameworkId) -> OfferOperation {
     let infos = members(group);
-    let tasks = infos.iter().map(|info| {
-        let task = task::to_core(info, framework_id).map_err(|task| ConvertError::new(task.why));
-        let task = task.and_then(|task| checks::grouped(info).map(|()| Arc::new(task)));
-        let id = info.task_id.as_ref().and_then(|id| id.value.as_deref());
-        let id = id.unwrap_or_default();
-        task.map_err(|why| ConvertError::new(format!("Task '{id}' is invalid: {why}")))
-    });
-    let tasks: Result<Vec<_>, ConvertError> = tasks.collect();
+    let tasks: Result<Vec<_>, ConvertError> = infos
+        .iter()
+        .map(|info| {
+            let task =
+                task::to_core(info, framework_id).map_err(|task| ConvertError::new(task.why));
+            let task = task.and_then(|task| checks::grouped(info).map(|()| Arc::new(task)));
+            let id = info
+                .task_id
+                .as_ref()
+                .and_then(|id| id.value.as_deref())
+                .unwrap_or_default();
+            task.map_err(|why| ConvertError::new(format!("Task '{id}' is invalid: {why}")))
+        })
+        .collect();
     let launch = tasks.and_then(|tasks| {
         let executor = group.executor.as_ref();
         let executor = executor.ok_or_else(|| ConvertError::missing("executor"))?;
@@ -95,8 +103,10 @@ fn group_to_core(group: &operation::LaunchGroup, framework_id: &FrameworkId) -> 
 }
 
 fn malformed(infos: &[v1::TaskInfo], why: &ConvertError, group: bool) -> OfferOperation {
-    let tasks = infos.iter().map(|info| task::malformed(info, why));
-    let tasks = tasks.collect();
+    let tasks = infos
+        .iter()
+        .map(|info| task::malformed(info, why))
+        .collect();
     OfferOperation::Malformed { tasks, group }
 }
 
@@ -198,12 +208,14 @@ pub fn resource_operation_to_v1(change: &ResourceOperation, form: Form) -> Opera
             out.destroy = Some(operation::Destroy { volumes });
         }
         ResourceOperation::Grow { volume, addition } => {
-            let (volume, addition) = (one(volume), one(addition));
+            let volume = one(volume);
+            let addition = one(addition);
             out.r#type = Some(Type::GrowVolume);
             out.grow_volume = Some(Box::new(operation::GrowVolume { volume, addition }));
         }
         ResourceOperation::Shrink { volume, subtract } => {
-            let (volume, subtract) = (one(volume), Some(resources::scalar_to_v1(*subtract)));
+            let volume = one(volume);
+            let subtract = Some(resources::scalar_to_v1(*subtract));
             out.r#type = Some(Type::ShrinkVolume);
             out.shrink_volume = Some(Box::new(operation::ShrinkVolume { volume, subtract }));
         }

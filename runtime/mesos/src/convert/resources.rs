@@ -74,10 +74,14 @@ pub fn resource_to_core(resource: &v1::Resource) -> Result<Resource, ConvertErro
         return Err(ConvertError::new("Empty resource name"));
     }
     let value = value_to_core(resource)?;
-    let allocation = resource.allocation_info.as_ref();
-    let allocation = allocation.and_then(|info| info.role.as_deref());
-    let provider = resource.provider_id.as_ref();
-    let provider = provider.and_then(|id| id.value.as_deref());
+    let allocation = resource
+        .allocation_info
+        .as_ref()
+        .and_then(|info| info.role.as_deref());
+    let provider = resource
+        .provider_id
+        .as_ref()
+        .and_then(|id| id.value.as_deref());
     let kind = ResourceKind {
         name: Arc::from(name),
         allocation: allocation.map(role_to_core).transpose()?,
@@ -99,7 +103,9 @@ pub fn role_to_core(text: &str) -> Result<Role, ConvertError> {
 }
 
 fn value_to_core(resource: &v1::Resource) -> Result<Value, ConvertError> {
-    let (scalar, ranges, set) = (&resource.scalar, &resource.ranges, &resource.set);
+    let scalar = &resource.scalar;
+    let ranges = &resource.ranges;
+    let set = &resource.set;
     match (resource.r#type, scalar, ranges, set) {
         (Some(value::Type::Scalar), Some(scalar), None, None) => {
             Ok(Value::Scalar(scalar_to_core(scalar)?))
@@ -404,8 +410,10 @@ fn disk_to_v1(disk: &Disk) -> DiskInfo {
         container_path: Some(volume.container_path.as_ref().to_owned()),
         ..Default::default()
     };
-    let mounted = disk.volume.as_ref();
-    let mounted = mounted.filter(|volume| !volume.container_path.is_empty());
+    let mounted = disk
+        .volume
+        .as_ref()
+        .filter(|volume| !volume.container_path.is_empty());
     DiskInfo {
         persistence,
         volume: mounted.map(mount),

@@ -70,8 +70,10 @@ fn subscribe(
         .subscribe
         .as_ref()
         .ok_or_else(|| missing("subscribe"))?;
-    let info = subscribe.framework_info.as_ref();
-    let info = info.ok_or_else(|| missing("framework_info"))?;
+    let info = subscribe
+        .framework_info
+        .as_ref()
+        .ok_or_else(|| missing("framework_info"))?;
     check_same_id(call, info, "subscribe")?;
     let refused = |error: ConvertError| Reject::Refused(error.to_string());
     let mut framework = framework::to_core(info).map_err(refused)?;
@@ -98,10 +100,14 @@ fn check_same_id(call: &V1Call, info: &v1::FrameworkInfo, part: &str) -> Result<
 }
 
 fn update_framework(call: &V1Call) -> Result<Call, Reject> {
-    let update = call.update_framework.as_ref();
-    let update = update.ok_or_else(|| missing("update_framework"))?;
-    let info = update.framework_info.as_ref();
-    let info = info.ok_or_else(|| missing("framework_info"))?;
+    let update = call
+        .update_framework
+        .as_ref()
+        .ok_or_else(|| missing("update_framework"))?;
+    let info = update
+        .framework_info
+        .as_ref()
+        .ok_or_else(|| missing("framework_info"))?;
     check_same_id(call, info, "update_framework")?;
     let mut framework = framework::to_core(info).map_err(|error| {
         Reject::Invalid(format!("Supplied FrameworkInfo is not valid: {error}"))
@@ -130,8 +136,10 @@ fn suppressed(texts: &[String], framework: &FrameworkInfo) -> Result<Vec<Role>, 
             "Suppressed roles {{ {strange} }} are not contained in the set of roles"
         )));
     }
-    let roles = framework.roles.iter();
-    let roles = roles.filter(|role| texts.contains(role.as_str()));
+    let roles = framework
+        .roles
+        .iter()
+        .filter(|role| texts.contains(role.as_str()));
     Ok(roles.cloned().collect())
 }
 
@@ -153,8 +161,10 @@ fn offer_ids(list: &[v1::OfferId]) -> Result<Vec<OfferId>, Reject> {
 /// The roles of a REVIVE or SUPPRESS call. As in Mesos, a call with an invalid role is accepted and
 /// ignored.
 fn roles(texts: &[String]) -> Result<Vec<Role>, Reject> {
-    let roles = texts.iter().map(|text| role_to_core(text));
-    let roles = roles.collect::<Result<_, _>>();
+    let roles = texts
+        .iter()
+        .map(|text| role_to_core(text))
+        .collect::<Result<_, _>>();
     roles.map_err(|error: ConvertError| Reject::Dropped(error.to_string()))
 }
 
@@ -206,16 +216,20 @@ fn rest(call: &V1Call, r#type: call::Type) -> Result<Call, Reject> {
             Call::Request
         }
         call::Type::AcceptInverseOffers => {
-            let accept = call.accept_inverse_offers.as_ref();
-            let accept = accept.ok_or_else(no("accept_inverse_offers"))?;
+            let accept = call
+                .accept_inverse_offers
+                .as_ref()
+                .ok_or_else(no("accept_inverse_offers"))?;
             Call::AcceptInverseOffers {
                 offer_ids: offer_ids(&accept.inverse_offer_ids)?,
                 filters: offer::filters_to_core(accept.filters.as_ref()),
             }
         }
         call::Type::DeclineInverseOffers => {
-            let decline = call.decline_inverse_offers.as_ref();
-            let decline = decline.ok_or_else(no("decline_inverse_offers"))?;
+            let decline = call
+                .decline_inverse_offers
+                .as_ref()
+                .ok_or_else(no("decline_inverse_offers"))?;
             Call::DeclineInverseOffers {
                 offer_ids: offer_ids(&decline.inverse_offer_ids)?,
                 filters: offer::filters_to_core(decline.filters.as_ref()),
@@ -240,10 +254,12 @@ fn words(call: &V1Call, r#type: call::Type) -> Result<Call, Reject> {
             }
         }
         call::Type::AcknowledgeOperationStatus => {
-            let acknowledge = call.acknowledge_operation_status.as_ref();
-            let acknowledge = acknowledge.ok_or_else(no("acknowledge_operation_status"))?;
-            let update_id = ids::update_id(acknowledge.uuid.as_deref());
-            let update_id = update_id.map_err(|error| invalid(&error))?;
+            let acknowledge = call
+                .acknowledge_operation_status
+                .as_ref()
+                .ok_or_else(no("acknowledge_operation_status"))?;
+            let update_id =
+                ids::update_id(acknowledge.uuid.as_deref()).map_err(|error| invalid(&error))?;
             let agent_id = acknowledge.agent_id.as_ref().ok_or_else(no("agent_id"))?;
             let operation_id = ids::operation_id(acknowledge.operation_id.as_ref());
             Call::AcknowledgeOperationStatus {
@@ -254,26 +270,34 @@ fn words(call: &V1Call, r#type: call::Type) -> Result<Call, Reject> {
         }
         call::Type::Reconcile => {
             let reconcile = call.reconcile.as_ref().ok_or_else(no("reconcile"))?;
-            let tasks = reconcile.tasks.iter().map(|task| {
-                let agent_id = ids::optional_agent_id(task.agent_id.as_ref())?;
-                Ok((ids::task_id(task.task_id.as_ref())?, agent_id))
-            });
-            let tasks = tasks.collect::<Result<_, _>>();
+            let tasks = reconcile
+                .tasks
+                .iter()
+                .map(|task| {
+                    let agent_id = ids::optional_agent_id(task.agent_id.as_ref())?;
+                    Ok((ids::task_id(task.task_id.as_ref())?, agent_id))
+                })
+                .collect::<Result<_, _>>();
             Call::Reconcile {
                 tasks: tasks.map_err(|error| invalid(&error))?,
             }
         }
         call::Type::ReconcileOperations => {
-            let reconcile = call.reconcile_operations.as_ref();
-            let reconcile = reconcile.ok_or_else(no("reconcile_operations"))?;
-            let operations = reconcile.operations.iter().map(|operation| {
-                let agent_id = ids::optional_agent_id(operation.agent_id.as_ref())?;
-                Ok((
-                    ids::operation_id(operation.operation_id.as_ref())?,
-                    agent_id,
-                ))
-            });
-            let operations = operations.collect::<Result<_, _>>();
+            let reconcile = call
+                .reconcile_operations
+                .as_ref()
+                .ok_or_else(no("reconcile_operations"))?;
+            let operations = reconcile
+                .operations
+                .iter()
+                .map(|operation| {
+                    let agent_id = ids::optional_agent_id(operation.agent_id.as_ref())?;
+                    Ok((
+                        ids::operation_id(operation.operation_id.as_ref())?,
+                        agent_id,
+                    ))
+                })
+                .collect::<Result<_, _>>();
             Call::ReconcileOperations {
                 operations: operations.map_err(|error| invalid(&error))?,
             }

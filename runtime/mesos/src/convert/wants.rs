@@ -25,8 +25,11 @@ pub fn add(info: &mut FrameworkInfo, given: &OfferConstraints) -> Result<(), Con
         let Some(least) = &filters.min_allocatable_resources else {
             continue;
         };
-        let least = least.quantities.iter().map(quantities);
-        let least = least.collect::<Result<Vec<_>, _>>()?;
+        let least = least
+            .quantities
+            .iter()
+            .map(quantities)
+            .collect::<Result<Vec<_>, _>>()?;
         // As in Mesos, filters have no effect for roles that the framework does not have.
         if let Ok(role) = Role::new(role) {
             info.wants.entry(role).or_default().least = Some(least);
@@ -80,8 +83,11 @@ fn groups(role: &str, given: &RoleConstraints) -> Result<Vec<Vec<AgentRule>>, St
                  RoleConstraints::Group"
             ));
         }
-        let rules = group.attribute_constraints.iter().map(rule);
-        let rules = rules.collect::<Result<_, String>>();
+        let rules = group
+            .attribute_constraints
+            .iter()
+            .map(rule)
+            .collect::<Result<_, String>>();
         rules.map_err(|why| format!("A role {role} has an invalid 'AttributeConstraint': {why}"))
     };
     given.groups.iter().map(group).collect()
@@ -149,10 +155,13 @@ pub fn to_v1(info: &FrameworkInfo) -> OfferConstraints {
     let roles = info.wants.iter();
     let constrained = roles.filter(|(_, wanted)| !wanted.agents.is_empty());
     let role_constraints = constrained.map(|(role, wanted)| {
-        let groups = wanted.agents.iter().map(|rules| Group {
-            attribute_constraints: rules.iter().map(rule_to_v1).collect(),
-        });
-        let groups = groups.collect();
+        let groups = wanted
+            .agents
+            .iter()
+            .map(|rules| Group {
+                attribute_constraints: rules.iter().map(rule_to_v1).collect(),
+            })
+            .collect();
         (role.as_str().to_owned(), RoleConstraints { groups })
     });
     OfferConstraints {

@@ -54,7 +54,8 @@ pub fn decode_list<M: Message>(bytes: &[u8]) -> Result<Vec<M>, JsonError> {
 
 // These two are not generic, so that the parser is compiled once and not for each type and package.
 fn read_one(message: &mut dyn Reflect, bytes: &[u8]) -> Result<(), JsonError> {
-    let (context, name) = (&Context::default(), message.name());
+    let context = &Context::default();
+    let name = message.name();
     read(Root { message, context }, context, bytes, name)?;
     check_missing(message)
 }
@@ -137,7 +138,8 @@ fn read<'a>(
 }
 
 fn syntax(error: &serde_json::Error, bytes: &[u8]) -> JsonError {
-    let (line, column) = (error.line().max(1), error.column().max(1));
+    let line = error.line().max(1);
+    let column = error.column().max(1);
     let text = bytes.split(|byte| *byte == b'\n').nth(line - 1);
     let near = match (error.is_eof(), text) {
         (false, Some(text)) => text.get(column - 1..).unwrap_or_default(),

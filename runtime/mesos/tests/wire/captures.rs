@@ -41,7 +41,8 @@ fn is_of_the_codec(text: &str) -> bool {
 #[test]
 fn requests_are_read_or_refused_as_mesos_does() {
     let Some(golden) = Golden::find() else { return };
-    let (mut read, mut no) = (0, 0);
+    let mut read = 0;
+    let mut no = 0;
     for name in golden.exchanges("") {
         let exchange = golden.exchange(&name);
         let of_agents = name.starts_with("agent.") || name.contains(".agent.");
@@ -136,7 +137,8 @@ fn assert_same<M: Message>(name: &str, theirs: &[u8]) {
 /// about one case of a thousand it is not the decimal nearest to it, nor the shortest.
 fn with_nearest_decimals(text: &[u8]) -> Vec<u8> {
     let mut written = Vec::with_capacity(text.len());
-    let (mut rest, mut quoted) = (text, false);
+    let mut rest = text;
+    let mut quoted = false;
     while let Some(&byte) = rest.first() {
         let is_number = |byte: &&u8| byte.is_ascii_digit() || b"+-.eE".contains(*byte);
         let number = if quoted {

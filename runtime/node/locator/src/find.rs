@@ -157,7 +157,8 @@ impl Target {
 
     /// Logs an error of [`Target::find`], unless the last attempt had the same one.
     pub fn warn(&self, error: &io::Error) {
-        let (error, mut last) = (error.to_string(), self.last.lock());
+        let error = error.to_string();
+        let mut last = self.last.lock();
         if error != last.logged {
             tracing::warn!("{error}");
             last.logged = error;

@@ -50,7 +50,8 @@ pub(super) struct Decision {
 
 impl Caller {
     pub(super) fn new(known: Known, address: IpAddr, node: Option<Name>, refuse: Refuse) -> Caller {
-        let (address, decisions) = (address.to_canonical(), Mutex::default());
+        let address = address.to_canonical();
+        let decisions = Mutex::default();
         Caller(Arc::new(Asking {
             known,
             address,

@@ -71,7 +71,8 @@ impl Credential {
             let basic = Some(rest.trim()).filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
             let pair = String::from_utf8(STANDARD.decode(basic).ok()?).ok()?;
             let (name, password) = pair.split_once(':')?;
-            let (name, password) = (name.to_owned(), password.to_owned());
+            let name = name.to_owned();
+            let password = password.to_owned();
             Some(Credential::Password { name, password })
         });
         found.ok_or_else(|| {

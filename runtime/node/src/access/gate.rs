@@ -133,7 +133,8 @@ impl Gate {
         arrival: &Arrival,
         credential: Option<&Credential>,
     ) -> Result<Caller, Denied> {
-        let (mode, address) = (self.mode(), arrival.from.ip());
+        let mode = self.mode();
+        let address = arrival.from.ip();
         let has_proof = arrival.is_tls && (credential.is_some() || arrival.peer.is_some());
         if mode == Mode::Open || mode == Mode::Securing && !has_proof {
             return Ok(Caller::new(Known::open(), address, None, self.refuse));
@@ -271,8 +272,8 @@ impl Gate {
         }
         let unknown = self
             .places
-            .take(Client::Address(arrival.from.ip().to_canonical()));
-        let unknown = unknown.ok_or_else(|| too_many(nobody()))?;
+            .take(Client::Address(arrival.from.ip().to_canonical()))
+            .ok_or_else(|| too_many(nobody()))?;
         let port = arrival.is_tls.then(|| arrival.to.port());
         let identified = match Credential::in_headers(&head.headers, port) {
             Ok(credential) => {
@@ -409,7 +410,8 @@ fn check(caller: &Caller, need: Need, path: &str) -> Result<(), String> {
         Need::Whole(action) => caller.decide(action, &Object::endpoint(path)),
         // To name the cluster here would advise a wider right than is needed.
         Need::Partly(action) => {
-            let (name, verb) = (action.name(), action.verbs()[0].name());
+            let name = action.name();
+            let verb = action.verbs()[0].name();
             let what = format!("{name} anywhere: that needs the verb '{verb}' on what it concerns");
             Err(caller.forbid(action, &Object::endpoint(path), &what))
         }

@@ -84,7 +84,8 @@ impl<'a> Owner<'a> {
     /// One of the framework's executors. Its tasks are more exact, if they are known.
     #[must_use]
     pub fn executor(self, executor: &'a ExecutorInfo) -> Work<'a> {
-        let (id, user) = (executor.executor_id.as_str(), &executor.command.user);
+        let id = executor.executor_id.as_str();
+        let user = &executor.command.user;
         self.sandbox(id, role_of(&executor.resources), user.as_deref())
     }
 

@@ -86,12 +86,11 @@ impl Remote {
     async fn ask(&self, whois: &Whois) -> Result<Known, Denied> {
         let body = serde_json::to_vec(whois).expect("plain data");
         let addresses = self.masters.addresses();
-        let (first, mut failure) = (self.latest.load(Ordering::Relaxed), String::new());
+        let first = self.latest.load(Ordering::Relaxed);
+        let mut failure = String::new();
         for step in 0..addresses.len() {
-            let (index, is_last) = (
-                (first + step) % addresses.len(),
-                step + 1 == addresses.len(),
-            );
+            let index = (first + step) % addresses.len();
+            let is_last = step + 1 == addresses.len();
             let patience = if is_last { LAST_PATIENCE } else { PATIENCE };
             let target = self.masters.target(addresses[index].clone());
             let asking = async {

@@ -160,7 +160,8 @@ impl WireVersion {
 fn wire_format(text: &str) -> Result<Format, String> {
     let format = text.parse().ok().and_then(Format::of_version);
     format.ok_or_else(|| {
-        let (oldest, present) = (Format::oldest().version(), wire::VERSION);
+        let oldest = Format::oldest().version();
+        let present = wire::VERSION;
         format!("'{text}' must be a version from {oldest} to {present}")
     })
 }

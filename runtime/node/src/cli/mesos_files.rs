@@ -125,12 +125,14 @@ fn secrets(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
     let first = bytes.iter().find(|byte| byte.is_ascii_graphic());
     if matches!(first, Some(b'{' | b'[')) {
         let file = json_file::parse(bytes)?;
-        let list = file.get("credentials");
-        let list = list.ok_or(r#"it needs "credentials": [{"principal": .., "secret": ..}]"#)?;
+        let list = file
+            .get("credentials")
+            .ok_or(r#"it needs "credentials": [{"principal": .., "secret": ..}]"#)?;
         let pair = |(entry, number): (&Value, u32)| {
             let text = |key| entry[key].as_str().filter(|text: &&str| !text.is_empty());
-            let pair = text("principal").zip(text("secret"));
-            let pair = pair.map(|(name, secret)| (name.to_owned(), secret.to_owned()));
+            let pair = text("principal")
+                .zip(text("secret"))
+                .map(|(name, secret)| (name.to_owned(), secret.to_owned()));
             pair.ok_or_else(|| format!(r#"entry {number} needs a "principal" and a "secret""#))
         };
         return repeated(list).iter().zip(1..).map(pair).collect();

@@ -174,9 +174,10 @@ impl UnlessIgnored {
     /// When the host refuses.
     pub fn listen(kind: SignalKind) -> Result<UnlessIgnored, Failure> {
         let is_ignored = ignored_signals() >> (kind.as_raw_value() - 1) & 1 == 1;
-        let listening = (!is_ignored).then(|| signal(kind)).transpose();
-        let listening =
-            listening.map_err(|error| Failure::run(format!("cannot receive signals: {error}")))?;
+        let listening = (!is_ignored)
+            .then(|| signal(kind))
+            .transpose()
+            .map_err(|error| Failure::run(format!("cannot receive signals: {error}")))?;
         Ok(UnlessIgnored(listening))
     }
 

@@ -48,7 +48,8 @@ impl SavedMasters {
             return;
         }
         self.epoch = Some(epoch);
-        let (path, text) = (self.path.clone(), masters() + "\n");
+        let path = self.path.clone();
+        let text = masters() + "\n";
         // Write on another thread, because a slow disk must not block the node. An error does not
         // stop the node either: the list is only a safeguard.
         let earlier = self.writing.take();

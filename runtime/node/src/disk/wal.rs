@@ -428,7 +428,8 @@ impl Writer {
     }
 
     fn append(&mut self, group: &mut [u8]) -> Result<(), DiskError> {
-        let (mut at, durable) = (0, self.number);
+        let mut at = 0;
+        let durable = self.number;
         while at < group.len() {
             self.number += 1;
             at = journal::seal(group, at, self.generation, self.number, durable);
@@ -460,7 +461,8 @@ impl Writer {
     }
 
     fn prepare_spare(&mut self) {
-        let (directory, bytes) = (self.directory.clone(), self.initial_bytes);
+        let directory = self.directory.clone();
+        let bytes = self.initial_bytes;
         let thread = thread::Builder::new().name(String::from("journal-spare"));
         // If no thread can be started, the next file is created when it is needed.
         self.spare = thread.spawn(move || prepare(&directory, bytes)).ok();

@@ -177,8 +177,10 @@ pub fn by_role(resources: &Resources) -> Vec<(Role, Resources)> {
 #[must_use]
 pub fn user_of(info: &TaskInfo) -> Option<&String> {
     let executor = info.executor.as_ref();
-    let command = info.command.as_ref();
-    let command = command.or(executor.map(|executor| &executor.command));
+    let command = info
+        .command
+        .as_ref()
+        .or(executor.map(|executor| &executor.command));
     command?.user.as_ref()
 }
 

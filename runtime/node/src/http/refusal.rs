@@ -14,8 +14,7 @@ pub trait IntoAnswer {
 
 impl IntoAnswer for Refusal {
     fn into_answer(self) -> Response {
-        let status = StatusCode::from_u16(self.status);
-        let status = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         match self.allow {
             Some(allow) => (status, [(header::ALLOW, allow)], self.text).into_response(),
             None => (status, self.text).into_response(),

@@ -105,7 +105,8 @@ async fn speak<Out: Serialize>(
 ) -> Result<(), FrameError> {
     loop {
         // Idle connections keep no buffers: there may be ten thousand.
-        let (mut batch, mut bytes) = (Vec::new(), Vec::new());
+        let mut batch = Vec::new();
+        let mut bytes = Vec::new();
         if queue.recv_many(&mut batch, WRITE_BATCH_MAX).await == 0 {
             break;
         }

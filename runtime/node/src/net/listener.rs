@@ -96,7 +96,8 @@ where
     loop {
         match listener.accept().await {
             Ok((stream, from)) => {
-                let (serve, room) = (serve.clone(), room.clone());
+                let serve = serve.clone();
+                let room = room.clone();
                 tokio::spawn(async move {
                     match introduce(stream, room).await {
                         Ok(incoming) => serve(incoming).await,

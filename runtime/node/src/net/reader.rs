@@ -191,7 +191,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let word = |at: usize| {
             u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]])
         };
-        let (length, checksum) = (word(0) as usize, word(4));
+        let length = word(0) as usize;
+        let checksum = word(4);
         if word(0) == refusal::MARK {
             let length = (word(4) as usize).min(refusal::BYTES_MAX);
             return match rest.get(..length) {

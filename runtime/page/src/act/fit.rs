@@ -139,7 +139,8 @@ impl RoomQuestion {
                 id,
                 change,
             } => {
-                let (scheduler, id) = (FrameworkId::new(framework_id)?, PathId::parse(id)?);
+                let scheduler = FrameworkId::new(framework_id)?;
+                let id = PathId::parse(id)?;
                 of_app(capacity, &scheduler, &id, change)
             }
             RoomQuestion::Group {
@@ -148,8 +149,10 @@ impl RoomQuestion {
                 replaced,
             } => {
                 let scheduler = FrameworkId::new(framework_id)?;
-                let replaced = replaced.iter().map(|id| PathId::parse(id));
-                let replaced = replaced.collect::<Result<Vec<_>, _>>()?;
+                let replaced = replaced
+                    .iter()
+                    .map(|id| PathId::parse(id))
+                    .collect::<Result<Vec<_>, _>>()?;
                 let mut change = read_change(definition)?;
                 capacity.keep_programs(&scheduler, &mut change, &replaced);
                 of_change(capacity, &scheduler, &change, lacks_room_for_member)
@@ -347,8 +350,10 @@ fn of_drain(
     export: &Export,
     ids: &[String],
 ) -> Result<RoomAnswer, Failure> {
-    let agents = ids.iter().map(|id| AgentId::new(id));
-    let agents = agents.collect::<Result<Vec<_>, _>>()?;
+    let agents = ids
+        .iter()
+        .map(|id| AgentId::new(id))
+        .collect::<Result<Vec<_>, _>>()?;
     let others = export.frameworks.iter().filter(|one| one.apps().is_none());
     let mut tasks = others.flat_map(|one| &one.tasks);
     let fits = if tasks.any(|task| agents.contains(&task.agent_id)) {
@@ -358,7 +363,8 @@ fn of_drain(
     };
     let waits = |all: &[Shortfall]| {
         let missing = counted(all.iter().map(|one| one.missing).sum::<usize>(), "task");
-        let (name, why) = (&all[0].name, &all[0].why);
+        let name = &all[0].name;
+        let why = &all[0].why;
         format!("Does not fit: no place was found for {missing}, such as {name}. {why}")
     };
     let verdict = capacity.outage_of_all_tasks(&agents, Outage::Drain);

@@ -52,7 +52,8 @@ pub fn read(form: &Parameters, cluster: &Cluster) -> Result<Act, String> {
         }
         "schedule" => schedule(form, cluster)?,
         "cancel" => {
-            let (from, machines) = (one("from")?, machines(form)?);
+            let from = one("from")?;
+            let machines = machines(form)?;
             let mut windows = planned(cluster);
             let is_meant =
                 |window: &Planned| window.from.to_string() == from && window.machines == machines;
@@ -76,16 +77,18 @@ pub fn read(form: &Parameters, cluster: &Cluster) -> Result<Act, String> {
 
 fn tasks(form: &Parameters) -> Result<Vec<TaskName>, String> {
     // Ids of frameworks have no slash, ids of tasks may.
-    let tasks = form.all("task").map(|name| {
-        let (framework, task) = name
-            .split_once('/')
-            .ok_or("A task is named FRAMEWORK/TASK.")?;
-        Ok(TaskName {
-            framework: framework.to_string(),
-            task: task.to_string(),
+    let tasks = form
+        .all("task")
+        .map(|name| {
+            let (framework, task) = name
+                .split_once('/')
+                .ok_or("A task is named FRAMEWORK/TASK.")?;
+            Ok(TaskName {
+                framework: framework.to_string(),
+                task: task.to_string(),
+            })
         })
-    });
-    let tasks = tasks.collect::<Result<Vec<_>, String>>()?;
+        .collect::<Result<Vec<_>, String>>()?;
     if tasks.is_empty() {
         Err("No task is chosen.".to_string())
     } else {
@@ -145,14 +148,15 @@ fn machines(form: &Parameters) -> Result<Vec<MachineName>, String> {
     let names = form
         .all("machine")
         .flat_map(|names| names.split_whitespace());
-    let machines = names.map(|name| {
-        let (hostname, ip) = name.split_once(',').unwrap_or((name, ""));
-        MachineName {
-            hostname: hostname.to_string(),
-            ip: ip.to_string(),
-        }
-    });
-    let machines: Vec<_> = machines.collect();
+    let machines: Vec<_> = names
+        .map(|name| {
+            let (hostname, ip) = name.split_once(',').unwrap_or((name, ""));
+            MachineName {
+                hostname: hostname.to_string(),
+                ip: ip.to_string(),
+            }
+        })
+        .collect();
     if machines.is_empty() {
         Err("No machine is named.".to_string())
     } else {

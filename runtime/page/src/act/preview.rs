@@ -236,10 +236,12 @@ fn load(agents: &[&Agent], cluster: &Cluster) -> (usize, String, Amounts) {
 
 /// The warning about tasks that cannot start elsewhere.
 fn bound(agents: &[&Agent], cluster: &Cluster, is_meant: fn(&Framework) -> bool) -> Option<String> {
-    let tasks = cluster.tasks().iter();
-    let tasks = tasks.filter(|task| cluster.framework(&task.framework_id).is_none_or(is_meant));
-    let tasks = tasks.filter(|task| task.has_volume && task.state.is_live());
-    let tasks = tasks.filter(|task| agents.iter().any(|agent| agent.id == task.agent_id));
+    let tasks = cluster
+        .tasks()
+        .iter()
+        .filter(|task| cluster.framework(&task.framework_id).is_none_or(is_meant))
+        .filter(|task| task.has_volume && task.state.is_live())
+        .filter(|task| agents.iter().any(|agent| agent.id == task.agent_id));
     let mut ids: Vec<&str> = tasks.map(|task| &*task.id).collect();
     ids.sort_unstable();
     (!ids.is_empty()).then(|| {
@@ -374,7 +376,8 @@ fn teardown(framework: &Framework, cluster: &Cluster) -> Preview {
 fn forget_scheduler(name: &str, cluster: &Cluster) -> Result<Preview, String> {
     if !cluster.schedulers.iter().any(|stored| stored == name) {
         let stored: Vec<&str> = cluster.schedulers.iter().map(|name| short(name)).collect();
-        let (name, stored) = (short(name), stored.join(", "));
+        let name = short(name);
+        let stored = stored.join(", ");
         return Err(format!(
             "There is no scheduler {name}. The masters store: [{stored}]."
         ));

@@ -283,7 +283,8 @@ fn app_fails(cluster: &Cluster, now: Moment, found: &mut Finder) {
     for app in failing.iter().take(LISTED) {
         let message = app.newest.map_or("", |status| &status.message);
         let text = |name: &str| {
-            let (name, message) = (start(name, 100), shortened(message, MESSAGE_BYTES_MAX));
+            let name = start(name, 100);
+            let message = shortened(message, MESSAGE_BYTES_MAX);
             let text = format!("{name} failed {} times in 10 min: {message}", app.count);
             text.trim_end_matches([':', ' ']).to_string()
         };
@@ -405,8 +406,10 @@ fn updates_unacknowledged(cluster: &Cluster, now: Moment, found: &mut Finder) {
 fn disk(cluster: &Cluster, _: Moment, found: &mut Finder) {
     let full = cluster.count_agents(|state| state == AgentState::DiskFull) as usize;
     if full > 0 {
-        let agents = cluster.agents().values();
-        let agents = agents.filter(|agent| agent.state == AgentState::DiskFull);
+        let agents = cluster
+            .agents()
+            .values()
+            .filter(|agent| agent.state == AgentState::DiskFull);
         let text = format!(
             "{} without disk space for new tasks: {}",
             counted(full, "agent"),

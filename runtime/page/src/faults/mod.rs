@@ -68,8 +68,10 @@ pub(crate) const VOLUMES_ANCHOR: &str = "#volumes";
 /// Leaves one fault for each app or job that both a master and its scheduler report, and for each
 /// app that is short because it waits for its data.
 pub fn merge(faults: &mut Vec<Fault>) {
-    let waiting = faults.iter().filter(|fault| fault.id == DATA_UNAVAILABLE);
-    let waiting = waiting.filter_map(|fault| fault.page.strip_suffix(VOLUMES_ANCHOR));
+    let waiting = faults
+        .iter()
+        .filter(|fault| fault.id == DATA_UNAVAILABLE)
+        .filter_map(|fault| fault.page.strip_suffix(VOLUMES_ANCHOR));
     let pages: Vec<String> = waiting.map(String::from).collect();
     faults.retain(|fault| fault.id != APP_SHORT || !pages.contains(&fault.page));
     let failing = faults.iter().filter(|fault| fault.id == APP_FAILS);

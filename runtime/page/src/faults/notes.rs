@@ -65,8 +65,7 @@ const NAMED: usize = 3;
 /// The notes for which the masters need no scheduler.
 #[must_use]
 pub fn find(cluster: &Cluster) -> Vec<Fault> {
-    let refused = cluster.refused_drivers.iter();
-    let refused = refused.map(|text| Fault {
+    let refused = cluster.refused_drivers.iter().map(|text| Fault {
         page: link::to(&["timeline"]).0,
         ..Fault::warning(LIBPROCESS_REFUSED, text, &["events"])
     });
@@ -90,10 +89,12 @@ fn unauthenticated(cluster: &Cluster) -> Option<Fault> {
         let socket = || address.parse::<SocketAddr>();
         reported.unwrap_or_else(|| socket().is_ok_and(|own| !own.ip().is_loopback()))
     };
-    let masters = cluster.masters.iter();
-    let masters = masters.filter(|one| is_exposed(&one.address)).count();
-    let agents = cluster.agents().values();
-    let agents = agents.filter(|one| {
+    let masters = cluster
+        .masters
+        .iter()
+        .filter(|one| is_exposed(&one.address))
+        .count();
+    let agents = cluster.agents().values().filter(|one| {
         !one.state.is_away() && one.state != AgentState::Gone && is_exposed(&one.address)
     });
     let nodes = [(masters, "master"), (agents.count(), "agent")];

@@ -145,10 +145,8 @@ fn the_tasks_of_a_silent_agent_are_unknown_and_the_wait_is_named() {
     let is_running = |task: &&Task| task.state == TaskState::Running;
     let task = cluster.tasks().iter().find(is_running).cloned().unwrap();
     let mut agent = cluster.agent(&task.agent_id).cloned().unwrap();
-    let (live, before) = (
-        cluster.tasks().tally_of_agent(&agent.id),
-        cluster.task_counts(),
-    );
+    let live = cluster.tasks().tally_of_agent(&agent.id);
+    let before = cluster.task_counts();
     agent.state = AgentState::Disconnected;
     cluster.put_agent(agent);
     cluster.agent_wait = Some(AgentWait {

@@ -22,7 +22,8 @@ pub fn ago(at: impl Plain<Moment>, now: impl Plain<Moment>) -> Safe<When> {
 
 /// As in `for 4 min` or `since 9 Dec 14:06`.
 pub fn since(at: impl Plain<Moment>, now: impl Plain<Moment>) -> Safe<String> {
-    let (at, now) = (at.plain(), now.plain());
+    let at = at.plain();
+    let now = now.plain();
     let word = if at <= now && now.since(at) < DAY {
         "for"
     } else {
@@ -72,7 +73,8 @@ pub fn exact(at: impl Plain<Moment>) -> Safe<String> {
 
 /// How long ago something happened, or how soon it will, in words: `4 min ago`, `in 6 days`.
 pub fn away(at: impl Plain<Moment>, now: impl Plain<Moment>) -> String {
-    let (at, now) = (at.plain(), now.plain());
+    let at = at.plain();
+    let now = now.plain();
     if at > now {
         format!("in {}", span(at.since(now)))
     } else {

@@ -92,10 +92,12 @@ impl Cluster {
             reason: None,
             message,
         };
-        let status = sandbox.state.filter(|state| !state.is_live());
-        let status = status.map(|state| plain(state, sandbox.message.clone()));
-        let status = status.or_else(|| self.failure_in_timeline(&sandbox));
-        let status = status.unwrap_or_else(|| plain(TaskState::Unknown, Arc::from(NO_RECORD)));
+        let status = sandbox
+            .state
+            .filter(|state| !state.is_live())
+            .map(|state| plain(state, sandbox.message.clone()))
+            .or_else(|| self.failure_in_timeline(&sandbox))
+            .unwrap_or_else(|| plain(TaskState::Unknown, Arc::from(NO_RECORD)));
         Task {
             name: sandbox.name.unwrap_or_else(|| name_of(&sandbox.task_id)),
             id: sandbox.task_id,

@@ -17,7 +17,9 @@ fn check(cluster: &Cluster) {
     let occupying = cluster.tasks().iter().filter(|task| task.occupies);
     occupying.for_each(|task| used += task.resources);
     assert_eq!(tally.used, used);
-    let (mut total, mut free, mut offered) = (Amounts::ZERO, Amounts::ZERO, Amounts::ZERO);
+    let mut total = Amounts::ZERO;
+    let mut free = Amounts::ZERO;
+    let mut offered = Amounts::ZERO;
     for agent in cluster
         .agents()
         .values()

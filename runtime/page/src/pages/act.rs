@@ -145,7 +145,8 @@ fn from_json(body: &str) -> Result<(Act, Sent), String> {
         Some(Value::String(text)) => Ok(Some(text)),
         Some(_) => Err(format!("The field {name} is not a text.")),
     };
-    let (expect, typed) = (text("expect")?.unwrap_or_default(), text("typed")?);
+    let expect = text("expect")?.unwrap_or_default();
+    let typed = text("typed")?;
     let is_dry = match fields.remove("dry_run") {
         None => false,
         Some(Value::Bool(is_dry)) => is_dry,
@@ -217,8 +218,9 @@ fn done(context: &Context<'_>, text: &str, act: &Act) -> Response {
     if context.is_json {
         return json(200, &serde_json::json!({ "done": text }));
     }
-    let page = act::preview(act, context.cluster).map(|preview| preview.page);
-    let page = page.unwrap_or_else(|_| h::link::to(&["overview"]).0);
+    let page = act::preview(act, context.cluster)
+        .map(|preview| preview.page)
+        .unwrap_or_else(|_| h::link::to(&["overview"]).0);
     html(
         200,
         &Done {

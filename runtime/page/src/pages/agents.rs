@@ -42,8 +42,11 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
     let found = view::agents(cluster, context.asked(), context.request.now);
     listed(context, found, ("agents", "agent"), |status, view, list| {
         let map = view::map_in_page(cluster, context.parameters.get("group"));
-        let states = AgentState::ALL.map(|state| (state, cluster.count_agents(|s| s == state)));
-        let states = states.into_iter().filter(|(_, count)| *count > 0).collect();
+        let states = AgentState::ALL
+            .map(|state| (state, cluster.count_agents(|s| s == state)))
+            .into_iter()
+            .filter(|(_, count)| *count > 0)
+            .collect();
         let frame = context.frame("agents", "Agents");
         html(
             status,

@@ -65,9 +65,10 @@ impl FilesPage<'_> {
 
 /// The task of the path, and the place in its sandbox that the request names.
 fn place(context: &Context<'_>) -> Result<(TaskDetail, Place), Refusal> {
-    let (framework_id, task_id) = (context.name(0), context.name(1));
-    let task = view::task(context.cluster, framework_id, task_id);
-    let task = task.ok_or_else(|| unknown(framework_id, task_id))?;
+    let framework_id = context.name(0);
+    let task_id = context.name(1);
+    let task = view::task(context.cluster, framework_id, task_id)
+        .ok_or_else(|| unknown(framework_id, task_id))?;
     let path = context.parameters.get("path").trim_matches('/').to_string();
     // The agent checks it as well. This keeps other paths of the agent out of reach in any case.
     if path.split('/').any(|part| part == "..") || path.contains('\0') {

@@ -7,7 +7,8 @@ pub const ID_BYTES_MAX: usize = 255;
 
 /// The search for the task of the path, if it is needed and was not made yet.
 pub fn search_first(context: &Context<'_>) -> Option<Answer> {
-    let (framework_id, task_id) = (context.name(0), context.name(1));
+    let framework_id = context.name(0);
+    let task_id = context.name(1);
     let is_needed = context.request.given.is_none()
         && framework_id.len().max(task_id.len()) <= ID_BYTES_MAX
         && !context.cluster.has_sandbox(framework_id, task_id);

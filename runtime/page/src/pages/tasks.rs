@@ -76,7 +76,8 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
     if let Some(search) = super::sandboxes::search_first(context) {
         return Ok(search);
     }
-    let (framework_id, task_id) = (context.name(0), context.name(1));
+    let framework_id = context.name(0);
+    let task_id = context.name(1);
     let Some(view) = view::task(context.cluster, framework_id, task_id) else {
         return Err(unknown(framework_id, task_id));
     };

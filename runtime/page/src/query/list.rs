@@ -104,8 +104,10 @@ impl Order {
     /// Reads a field's name, with `-` before it for the largest first.
     fn parse<R: Row>(text: &str) -> Result<Order, Problem> {
         let name = text.trim_start_matches('-');
-        let field = R::FIELDS.iter().find(|field| field.name == name);
-        let field = field.ok_or_else(|| wrong(text, unknown(start(name, 40), R::FIELDS)))?;
+        let field = R::FIELDS
+            .iter()
+            .find(|field| field.name == name)
+            .ok_or_else(|| wrong(text, unknown(start(name, 40), R::FIELDS)))?;
         Ok(Order {
             field: field.name,
             is_reversed: text.starts_with('-'),
@@ -226,8 +228,9 @@ pub fn find<R: Row>(
     let has_more = kept.len() > limit;
     kept.truncate(limit);
     let last = kept.last().filter(|_| has_more);
-    let next = last.map(|last| order.place(last));
-    let next = next.and_then(|place| serde_json::to_string(&place).ok());
+    let next = last
+        .map(|last| order.place(last))
+        .and_then(|place| serde_json::to_string(&place).ok());
     Ok(Found {
         rows: kept,
         total,

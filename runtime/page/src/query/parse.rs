@@ -90,8 +90,8 @@ impl Query {
         for (from, to) in words(filter) {
             let word = &filter[from..to];
             let is_negated = word.len() > 1 && word.starts_with('-');
-            let test = test(&word[usize::from(is_negated)..], R::FIELDS, now);
-            let test = test.map_err(|message| problem(from, to, message))?;
+            let test = test(&word[usize::from(is_negated)..], R::FIELDS, now)
+                .map_err(|message| problem(from, to, message))?;
             terms.push(Term { is_negated, test });
             if terms.len() > TERMS_MAX {
                 return Err(problem(
@@ -143,8 +143,11 @@ fn test(word: &str, fields: &'static [Field], now: Moment) -> Result<Test, Strin
         .find([':', '=', '<', '>'])
         .filter(|at| !word[..*at].contains('"'));
     let Some(at) = operator else {
-        let searched = fields.iter().filter(|field| field.searched);
-        let searched = searched.map(|field| field.name).collect();
+        let searched = fields
+            .iter()
+            .filter(|field| field.searched)
+            .map(|field| field.name)
+            .collect();
         return Ok(Test::Word(word.replace('"', "").to_lowercase(), searched));
     };
     let (name, rest) = word.split_at(at);
@@ -156,8 +159,10 @@ fn test(word: &str, fields: &'static [Field], now: Moment) -> Result<Test, Strin
         return Err(format!("a value is missing after `{sign}`"));
     }
     if name == "since" || name == "until" {
-        let field = fields.iter().find(|field| field.kind == Kind::Time);
-        let field = field.ok_or("this list has no times")?;
+        let field = fields
+            .iter()
+            .find(|field| field.kind == Kind::Time)
+            .ok_or("this list has no times")?;
         let at =
             moment(&value, now).ok_or("write a time as `1h`, `14:05` or `2026-12-17T14:05Z`")?;
         return Ok(match &*name {

@@ -33,9 +33,11 @@ pub fn contains(text: &str, part: &str) -> bool {
 /// Compares texts as people sort them: `cart.9` before `cart.10`, without regard to case.
 #[must_use]
 pub fn natural(left: &str, right: &str) -> Ordering {
-    let (mut left, mut right) = (left.as_bytes(), right.as_bytes());
+    let mut left = left.as_bytes();
+    let mut right = right.as_bytes();
     loop {
-        let (digits_left, digits_right) = (digits(left), digits(right));
+        let digits_left = digits(left);
+        let digits_right = digits(right);
         if digits_left > 0 && digits_right > 0 {
             let numbers = (
                 trimmed(&left[..digits_left]),

@@ -181,11 +181,13 @@ fn of_unchecked(cluster: &Cluster) -> Option<Fault> {
         (unread.count(), "scheduler"),
     ];
     let count = parts.iter().map(|(count, _)| count).sum();
-    let named = parts.iter().filter(|(count, _)| *count > 0);
-    let named = named.map(|(count, thing)| match *thing {
-        "scheduler" => format!("the apps of {}", counted(count, thing)),
-        _ => counted(count, thing),
-    });
+    let named = parts
+        .iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, thing)| match *thing {
+            "scheduler" => format!("the apps of {}", counted(count, thing)),
+            _ => counted(count, thing),
+        });
     let text = format!(
         "Room for losses and upgrades was not checked{} for {}",
         if reserve.is_pending { " yet" } else { "" },

@@ -106,7 +106,8 @@ fn lose_each(
     groups.sort_by_cached_key(|(_, ids)| {
         Reverse(ids.iter().filter_map(|id| cpus.get(id)).sum::<i64>())
     });
-    let (mut losses, mut unchecked) = (Vec::new(), 0);
+    let mut losses = Vec::new();
+    let mut unchecked = 0;
     for (name, ids) in groups {
         match capacity.outage_of_movable(&ids, Outage::Loss) {
             Verdict::Fits => {}

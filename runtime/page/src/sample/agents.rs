@@ -19,8 +19,10 @@ pub fn add(cluster: &mut Cluster, random: &mut Random, count: usize, has_trouble
         .map(|rack| format!("r{rack}").into())
         .collect();
     let zones = ["a", "b", "c"].map(Arc::<str>::from);
-    let (rack_key, model_key) = (Arc::<str>::from("rack"), Arc::<str>::from("gpu"));
-    let (version, region) = (Arc::<str>::from("1.11.0"), Arc::<str>::from("eu-1"));
+    let rack_key = Arc::<str>::from("rack");
+    let model_key = Arc::<str>::from("gpu");
+    let version = Arc::<str>::from("1.11.0");
+    let region = Arc::<str>::from("eu-1");
     let others = Arc::<str>::from("ports:[31000-32000]");
     for number in 1..=count {
         let (cpus, mem, disk, gpus) = *random.one_of(MACHINES);
@@ -40,7 +42,8 @@ pub fn add(cluster: &mut Cluster, random: &mut Random, count: usize, has_trouble
             AgentState::Drained | AgentState::Down => ago(3 * HOUR),
             _ => ago(4 * MINUTE + random.below(MINUTE)),
         };
-        let (high, low) = (number / 250, number % 250);
+        let high = number / 250;
+        let low = number % 250;
         cluster.put_agent(Agent {
             id: format!("d3f1-S{number}").into(),
             hostname: format!("agent-{number:04}").into(),

@@ -43,10 +43,8 @@ pub fn add_masters(cluster: &mut Cluster, size: Size) {
         commit: commit.into(),
         is_exposed: Some(false),
     };
-    let (old, new) = (
-        release("0.1.0", ""),
-        release("0.2.0", "5d1c0a9e47b2f3860c1de5a4b7f9023c6e8a1b4d"),
-    );
+    let old = release("0.1.0", "");
+    let new = release("0.2.0", "5d1c0a9e47b2f3860c1de5a4b7f9023c6e8a1b4d");
     let masters = cluster
         .masters
         .iter()
@@ -79,8 +77,10 @@ pub fn add_roles(cluster: &mut Cluster) {
     .enumerate()
     {
         let frameworks = cluster.frameworks().values();
-        let theirs = frameworks.filter(|framework| framework.roles.iter().any(|r| &**r == name));
-        let theirs: Arc<[Arc<str>]> = theirs.map(|framework| framework.id.clone()).collect();
+        let theirs: Arc<[Arc<str>]> = frameworks
+            .filter(|framework| framework.roles.iter().any(|r| &**r == name))
+            .map(|framework| framework.id.clone())
+            .collect();
         let mut allocated = Amounts::ZERO;
         for id in theirs.iter() {
             allocated += cluster.tally(id).used;

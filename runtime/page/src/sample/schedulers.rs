@@ -181,7 +181,8 @@ fn plain_app(name: &str) -> Option<Value> {
     };
     let serving = 1 + u32::from(why.is_none());
     let task = |number: u32| {
-        let (healthy, host) = (number < serving, format!("agent-000{number}"));
+        let healthy = number < serving;
+        let host = format!("agent-000{number}");
         json!({
             "id": format!("shop_{name}.{number}"), "host": host, "state": "TASK_RUNNING",
             "stagedAt": VERSION, "version": VERSION,

@@ -470,10 +470,8 @@ mod tests {
     fn every_field_is_read_from_a_key_that_the_scheduler_writes() {
         let text = include_str!("../../../schedulers/src/marathon/tests/readers.json");
         let json: Value = serde_json::from_str(text).unwrap();
-        let (app, own) = (
-            App::deserialize(&json).unwrap(),
-            Own::deserialize(&json).unwrap(),
-        );
+        let app = App::deserialize(&json).unwrap();
+        let own = Own::deserialize(&json).unwrap();
         let read = serde_json::json!({ "app": app, "tasks": own.tasks, "last": own.last_failure });
         assert_filled("", &read);
     }

@@ -51,8 +51,9 @@ impl CalendarRow {
     #[must_use]
     pub fn summary(&self) -> String {
         let kinds = ["failed", "missed", "skipped", "succeeded", "open"].into_iter();
-        let counts = kinds.map(|kind| (self.times(kind).len(), kind));
-        let counts = counts.filter(|(count, _)| *count > 0);
+        let counts = kinds
+            .map(|kind| (self.times(kind).len(), kind))
+            .filter(|(count, _)| *count > 0);
         let mut parts: Vec<_> = counts.map(|(n, kind)| format!("{n} {kind}")).collect();
         if !self.due.is_empty() {
             let over = if self.more { "over " } else { "" };

@@ -220,14 +220,19 @@ pub(crate) struct Connection<'a> {
 impl<'a> Connection<'a> {
     /// `selector` is a framework's id or name, or empty. `None` if there is no such scheduler.
     pub fn open(context: &Context<'a>, api: Api, selector: &str) -> Option<Connection<'a>> {
-        let all = context.cluster.frameworks().values();
-        let all = all.filter(|one| one.api == Some(api) && one.state != FrameworkState::Ended);
-        let mut all: Vec<&Framework> = all.collect();
+        let mut all: Vec<&Framework> = context
+            .cluster
+            .frameworks()
+            .values()
+            .filter(|one| one.api == Some(api) && one.state != FrameworkState::Ended)
+            .collect();
         all.sort_by_key(|one| (&*one.name != api.name(), one.registered_at, &one.id));
         let is_selected = |one: &&Framework| [&*one.id, &*one.name, ""].contains(&selector);
         let framework = all.remove(all.iter().position(is_selected)?);
-        let others = all.iter().take(OTHERS_MAX);
-        let others = others.map(|one| (one.id.to_string(), one.name.to_string()));
+        let others = all
+            .iter()
+            .take(OTHERS_MAX)
+            .map(|one| (one.id.to_string(), one.name.to_string()));
         Some(Connection {
             scheduler: Scheduler {
                 framework_id: framework.id.to_string(),

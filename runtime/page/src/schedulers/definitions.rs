@@ -22,7 +22,8 @@ pub(crate) fn definitions(
         Api::Chronos => "/scheduler/jobs/search?",
     };
     // One more than is asked for shows whether there is a next page.
-    let (offset, limit) = (wanted.offset, wanted.limit + 1);
+    let offset = wanted.offset;
+    let limit = wanted.limit + 1;
     let [reply] = to.ask([Call::get(format!("{list}offset={offset}&limit={limit}"))])?;
     let listed = match reply.read()? {
         Value::Object(mut keys) => keys.remove("apps").unwrap_or_default(),

@@ -20,7 +20,8 @@ impl Difference<'_> {
     pub fn of_image(&self) -> Option<String> {
         let is_image = ["container.docker.image", "container.image"].contains(&&*self.path);
         let is_image = is_image || self.path.ends_with("].image.id");
-        let (old, new) = (self.old.as_str()?, self.new.as_str()?);
+        let old = self.old.as_str()?;
+        let new = self.new.as_str()?;
         is_image.then(|| format!("image {} to {}", start(old, 200), start(new, 200)))
     }
 
@@ -61,7 +62,9 @@ pub(super) fn below<'a>(
 
 /// The JSON reader limits the depth.
 fn descend<'a>(whole: Difference<'a>, is_complete: bool, found: &mut Vec<Difference<'a>>) {
-    let (path, old, new) = (start(&whole.path, 200), whole.old, whole.new);
+    let path = start(&whole.path, 200);
+    let old = whole.old;
+    let new = whole.new;
     let parts: Vec<(String, &Value, &Value)> = match (old, new) {
         (Value::Object(_), Value::Object(given)) => (different_keys(old, new).into_iter())
             .filter(|key| is_complete || given.contains_key(*key))

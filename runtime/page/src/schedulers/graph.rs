@@ -88,11 +88,12 @@ impl Graph {
             }
             let index = |name| indices.get(name).copied().filter(|index| *index >= start);
             let members = indices.iter().filter(|(_, index)| **index >= start);
-            let own = members.flat_map(|(&name, _)| {
-                let from = links.range((name, "")..);
-                from.take_while(move |(parent, _)| *parent == name)
-            });
-            let own = own.filter_map(|&(parent, child)| index(parent).zip(index(child)));
+            let own = members
+                .flat_map(|(&name, _)| {
+                    let from = links.range((name, "")..);
+                    from.take_while(move |(parent, _)| *parent == name)
+                })
+                .filter_map(|&(parent, child)| index(parent).zip(index(child)));
             let own: Vec<_> = own.take(LINKS_MAX - graph.links.len()).collect();
             graph.arrange(start, &own);
             graph.links.extend(own);
@@ -106,7 +107,8 @@ impl Graph {
 
     /// Places the nodes from `start` on below all earlier ones.
     fn arrange(&mut self, start: usize, links: &[(usize, usize)]) {
-        let (earlier, count) = (&self.nodes[..start], self.nodes.len() - start);
+        let earlier = &self.nodes[..start];
+        let count = self.nodes.len() - start;
         let top = earlier.iter().map(|node| node.row + 1).max().unwrap_or(0);
         // No path is longer than `count`. The bound also ends the loop if there is a cycle.
         for _ in 0..count {
@@ -138,7 +140,8 @@ fn family<'a>(
     neighbours: &BTreeMap<&'a str, Vec<&'a str>>,
     most: usize,
 ) -> (Vec<&'a str>, bool) {
-    let (mut found, mut known) = (vec![first], BTreeSet::from([first]));
+    let mut found = vec![first];
+    let mut known = BTreeSet::from([first]);
     let mut next = 0;
     while next < found.len() && found.len() <= most {
         let near = neighbours.get(found[next]).into_iter().flatten().copied();

@@ -273,7 +273,8 @@ pub fn instant(text: &str) -> Option<Moment> {
         return Moment::parse(text);
     }
     let (local, offset) = text.split_at(text.rfind(['+', '-'])?);
-    let (local, millis) = (Moment::parse(local)?.0, clock_millis(&offset[1..])?);
+    let local = Moment::parse(local)?.0;
+    let millis = clock_millis(&offset[1..])?;
     match offset.starts_with('+') {
         true => local.checked_sub(millis).map(Moment),
         false => Some(Moment(local + millis)),
@@ -331,8 +332,10 @@ pub(super) fn found(to: &Connection<'_>, reply: &super::Reply) -> Result<Option<
             attempts.drain(..attempts.len().saturating_sub(ATTEMPTS_MAX));
         }
     }
-    let keys = job.definition.as_object_mut();
-    let keys = keys.ok_or_else(super::connection::unreadable)?;
+    let keys = job
+        .definition
+        .as_object_mut()
+        .ok_or_else(super::connection::unreadable)?;
     // Programs read `runAsUser`, which is empty if the agent chooses the user.
     let is_shown = |key: &str, value: &_| key == "runAsUser" || !super::editor::is_empty(value);
     keys.retain(|key, value| !JOB_STATUS_KEYS.contains(&&**key) && is_shown(key, value));

@@ -83,8 +83,10 @@ impl<T> Rows<T> {
     /// How many have this status; all of them if it is empty.
     #[must_use]
     pub fn count(&self, status: &str) -> u64 {
-        let counts = self.counts.iter();
-        let counts = counts.filter(|(own, _)| status.is_empty() || *own == status);
+        let counts = self
+            .counts
+            .iter()
+            .filter(|(own, _)| status.is_empty() || *own == status);
         counts.map(|(_, count)| u64::from(*count)).sum()
     }
 }

@@ -63,8 +63,11 @@ fn member(one: &Value) -> String {
 
 /// As in `canaries 1, deadlineSeconds 120`.
 fn keys(settings: &Value) -> String {
-    let all = settings.as_object().into_iter().flatten();
-    let all = all.filter(|(_, value)| !value.is_null());
+    let all = settings
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(_, value)| !value.is_null());
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), Into::into);
     joined(
         all.map(|(key, value)| format!("{key} {}", text(value))),
@@ -86,7 +89,8 @@ impl AppDetail {
     /// The settings that it has. The values of its environment can be secrets, and are left out.
     #[must_use]
     pub fn settings(&self) -> Vec<Setting> {
-        let (app, container) = (&self.definition, &self.definition["container"]);
+        let app = &self.definition;
+        let container = &self.definition["container"];
         let ports = [
             each(&app["portDefinitions"], |port| word(&port["port"])),
             each(&container["portMappings"], |port| {

@@ -146,7 +146,8 @@ impl Rows<App> {
                 .retain(|fault| fault.id != APP_FAILS || !is_over(fault));
         }
         let found = self.items.iter().filter_map(|app| {
-            let (id, status) = (start(&app.id, 100), start(&app.progress.status, 20));
+            let id = start(&app.id, 100);
+            let status = start(&app.progress.status, 20);
             let since = instant(&app.version).filter(|_| status == "deploying");
             // One that runs or is suspended is only listed for its setback.
             let is_settled = ["running", "suspended"].contains(&status);
@@ -178,14 +179,17 @@ impl Rows<App> {
         let rest = (APP_SETBACK, "apps", "whose last deployment failed");
         view.faults.extend(listed(setbacks.collect(), 0, rest));
         // Canaries wait for a user from the start. Later they are a fault, as any long deployment.
-        let held = self.items.iter().filter(|app| {
-            let is_new = instant(&app.version).is_some_and(|at| now.since(at) < DEPLOYING_MAX);
-            is_new && app.progress.rollout.iter().any(Rollout::needs_promotion)
-        });
-        let held = held.map(|app| {
-            let text = format!("The canaries of {} await promotion", start(&app.id, 100));
-            warning(APP_HINT, &text, &app.id)
-        });
+        let held = self
+            .items
+            .iter()
+            .filter(|app| {
+                let is_new = instant(&app.version).is_some_and(|at| now.since(at) < DEPLOYING_MAX);
+                is_new && app.progress.rollout.iter().any(Rollout::needs_promotion)
+            })
+            .map(|app| {
+                let text = format!("The canaries of {} await promotion", start(&app.id, 100));
+                warning(APP_HINT, &text, &app.id)
+            });
         let hints = self.hints.iter();
         let hints = held.chain(hints.map(|hint| warning(APP_HINT, &hint.text, &hint.app)));
         view.notes.extend(listed(
@@ -226,8 +230,9 @@ impl Rows<App> {
             (VOLUME_MISSING, Severity::Critical, "with a missing volume"),
             (VOLUME_FULL, Severity::Warning, "with a nearly full volume"),
         ] {
-            let alerts = alerts.iter();
-            let alerts = alerts.filter(|alert| alert.missing == (id == VOLUME_MISSING));
+            let alerts = alerts
+                .iter()
+                .filter(|alert| alert.missing == (id == VOLUME_MISSING));
             let found = alerts.map(|alert| {
                 let fault = Fault::warning(id, alert.text.trim_end_matches('.'), &["apps"]);
                 let mut fault = fault.about(Api::Marathon, &self.scheduler.name, &alert.app);
@@ -249,7 +254,8 @@ impl Rows<Job> {
     pub fn report(&self, view: &mut Overview) {
         let enabled = self.items.iter().filter(|job| !job.disabled);
         let found = enabled.filter_map(|job| {
-            let (name, last) = (start(&job.name, 100), job.last_run.as_ref()?);
+            let name = start(&job.name, 100);
+            let last = job.last_run.as_ref()?;
             let what = match last.status.as_str() {
                 "missed" => "has missed its last run",
                 "skipped" => "has failed, and then skipped a run",

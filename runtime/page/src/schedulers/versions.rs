@@ -16,8 +16,11 @@ pub(crate) fn describe_versions(to: &mut Connection<'_>, view: &mut AppDetail) -
     if view.versions.len() < 2 {
         return Ok(());
     }
-    let calls = view.versions.iter().take(READ_MAX);
-    let calls = calls.map(|version| pods::version(&view.app.id, version, view.app.progress.pod));
+    let calls = view
+        .versions
+        .iter()
+        .take(READ_MAX)
+        .map(|version| pods::version(&view.app.id, version, view.app.progress.pod));
     let replies = to.ask_all(calls.collect())?;
     // The scheduler may have removed the oldest version meanwhile.
     let read = replies.iter().map_while(|reply| reply.read().ok());

@@ -64,7 +64,8 @@ pub struct VolumePath {
 
 impl VolumePath {
     fn text(&self) -> String {
-        let (path, size) = (&self.container_path, self.size_mib);
+        let path = &self.container_path;
+        let size = self.size_mib;
         match (&self.missing, self.used_mib) {
             (Some(_), _) => format!("{path} ({size} MiB, its data is missing)"),
             (None, Some(used)) => format!("{path} ({used} of {size} MiB used)"),
@@ -185,7 +186,10 @@ impl Volumes {
 /// The settings of the persistent volumes in the definition of an app or a pod.
 pub(crate) fn persistent(definition: &Value) -> Vec<&Value> {
     let lists = [&definition["container"]["volumes"], &definition["volumes"]];
-    let all = lists.into_iter().filter_map(Value::as_array).flatten();
-    let all = all.map(|volume| &volume["persistent"]);
+    let all = lists
+        .into_iter()
+        .filter_map(Value::as_array)
+        .flatten()
+        .map(|volume| &volume["persistent"]);
     all.filter(|settings| settings.is_object()).collect()
 }

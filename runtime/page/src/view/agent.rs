@@ -144,16 +144,18 @@ pub fn agents(cluster: &Cluster, asked: Asked<'_>, now: Moment) -> Result<List<A
 #[must_use]
 pub fn agent(cluster: &Cluster, id: &str) -> Option<AgentDetail> {
     let agent = cluster.agent(id)?;
-    let here = cluster
+    let mut here: Vec<_> = cluster
         .tasks()
         .iter()
-        .filter(|task| *task.agent_id == *id && task.state.is_live());
-    let mut here: Vec<_> = here.collect();
+        .filter(|task| *task.agent_id == *id && task.state.is_live())
+        .collect();
     here.sort_unstable_by_key(|task| (std::cmp::Reverse(task.changed_at), &task.id));
-    let events = cluster.timeline().iter().rev();
-    let events = events.filter(|event| event.agent_id.as_deref() == Some(id));
-    let windows = cluster.maintenance.iter();
-    let mut windows = windows.filter(|window| {
+    let events = cluster
+        .timeline()
+        .iter()
+        .rev()
+        .filter(|event| event.agent_id.as_deref() == Some(id));
+    let mut windows = cluster.maintenance.iter().filter(|window| {
         window
             .machines
             .iter()

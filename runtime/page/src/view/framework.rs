@@ -143,8 +143,11 @@ pub fn framework(cluster: &Cluster, id: &str) -> Option<FrameworkDetail> {
     let framework = cluster.framework(id)?;
     let tally = cluster.tally(id);
     let states = TaskState::ALL.map(|state| (state, tally.of(state)));
-    let events = cluster.timeline().iter().rev();
-    let events = events.filter(|event| event.framework_id.as_deref() == Some(id));
+    let events = cluster
+        .timeline()
+        .iter()
+        .rev()
+        .filter(|event| event.framework_id.as_deref() == Some(id));
     Some(FrameworkDetail {
         row: FrameworkRow::new(framework, cluster),
         user: framework.user.clone(),

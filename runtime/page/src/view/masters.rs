@@ -43,9 +43,13 @@ impl Masters {
     /// How many masters answer, and which do not. It continues the words "no master leads:".
     #[must_use]
     pub fn absence(&self) -> String {
-        let silent = self.voting().filter(|master| !master.answers);
-        let silent: Vec<&str> = silent.map(|master| &*master.address).collect();
-        let (total, quorum) = (self.voting().count().max(1), self.quorum as usize);
+        let silent: Vec<&str> = self
+            .voting()
+            .filter(|master| !master.answers)
+            .map(|master| &*master.address)
+            .collect();
+        let total = self.voting().count().max(1);
+        let quorum = self.quorum as usize;
         // One has answered, or there would be no list of them.
         let answering = (total - silent.len()).max(1);
         let verb = if answering == 1 { "answers" } else { "answer" };

@@ -74,10 +74,16 @@ impl Search {
     }
 
     pub(crate) fn add(&mut self, survey: &Survey) {
-        let apps = survey.apps.iter().flat_map(|rows| &rows.items);
-        let apps = apps.map(|app| ("app", &app.id, app.progress.status.as_str()));
-        let jobs = survey.jobs.iter().flat_map(|rows| &rows.items);
-        let jobs = jobs.map(|job| ("job", &job.name, job.word()));
+        let apps = survey
+            .apps
+            .iter()
+            .flat_map(|rows| &rows.items)
+            .map(|app| ("app", &app.id, app.progress.status.as_str()));
+        let jobs = survey
+            .jobs
+            .iter()
+            .flat_map(|rows| &rows.items)
+            .map(|job| ("job", &job.name, job.word()));
         let all = apps.chain(jobs).map(|(kind, name, status)| Scheduled {
             kind: kind.to_string(),
             name: name.clone(),
@@ -105,7 +111,8 @@ pub fn search(cluster: &Cluster, q: &str, now: Moment) -> Result<Search, Problem
             ..Search::default()
         });
     }
-    let (tasks, agents) = (tasks(cluster, asked, now), agents(cluster, asked, now));
+    let tasks = tasks(cluster, asked, now);
+    let agents = agents(cluster, asked, now);
     let frameworks = frameworks(cluster, asked, now);
     if let (Err(problem), Err(_), Err(_)) = (&tasks, &agents, &frameworks) {
         return Err(problem.clone());

@@ -250,8 +250,9 @@ pub fn task(cluster: &Cluster, framework_id: &str, task_id: &str) -> Option<Task
     let task = cluster.tasks().get(framework_id, task_id)?;
     let agent = cluster.agent(&task.agent_id);
     let app = task.app();
-    let others = cluster.tasks().of_framework(framework_id);
-    let mut others: Vec<&Task> = others
+    let mut others: Vec<&Task> = cluster
+        .tasks()
+        .of_framework(framework_id)
         .filter(|other| other.id != task.id && other.app() == app)
         .collect();
     others.sort_unstable_by_key(|other| (std::cmp::Reverse(other.changed_at), &other.id));

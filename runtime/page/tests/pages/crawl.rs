@@ -111,8 +111,9 @@ pub fn check(address: &str, response: &Response) -> Vec<String> {
     }
     let readable = tags.iter().filter(|tag| tag.get("method") != "post");
     let links = readable.flat_map(|tag| [tag.get("href"), tag.get("action")]);
-    let ours = links.filter(|link| link.starts_with("/ui/") && !link.contains("/assets/"));
-    let ours = ours.map(|link| link.split('#').next().unwrap_or_default().to_string());
+    let ours = links
+        .filter(|link| link.starts_with("/ui/") && !link.contains("/assets/"))
+        .map(|link| link.split('#').next().unwrap_or_default().to_string());
     // A browser takes these for the directory above. Mesos allows no such names.
     let ours = ours.filter(|link| link.len() < ADDRESS_MAX);
     ours.filter(|link| !link.to_lowercase().ends_with("/%2e%2e"))

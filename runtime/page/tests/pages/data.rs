@@ -222,7 +222,8 @@ fn offers_that_come_and_go_are_not_shown_as_used() {
     let mut cluster = sample::cluster(Size::Small);
     let offer = cluster.offers().values().next().unwrap().clone();
     let agent = cluster.agent(&offer.agent_id).unwrap().clone();
-    let (used, offered) = (cluster.used_on(&agent), cluster.offered_on(&agent.id));
+    let used = cluster.used_on(&agent);
+    let offered = cluster.offered_on(&agent.id);
     let used_now = |cluster: &Cluster| cluster.used_on(cluster.agent(&agent.id).unwrap());
 
     // The offer was declined after the offers were read.

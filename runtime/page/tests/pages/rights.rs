@@ -129,8 +129,11 @@ fn no_page_of_a_filtered_cluster_names_what_is_hidden() {
     assert_eq!(own.tally("d3f1-0001"), whole.tally("d3f1-0001"));
     assert!(!own.tasks().is_empty() && own.tasks().len() < whole.tasks().len());
     assert_eq!(own.totals(), whole.totals());
-    let hidden = whole.frameworks().keys().filter(|id| &***id != "d3f1-0001");
-    let hidden: Vec<_> = hidden.collect();
+    let hidden: Vec<_> = whole
+        .frameworks()
+        .keys()
+        .filter(|id| &***id != "d3f1-0001")
+        .collect();
     let lists = ROUTES.iter().filter(|route| !route.path.contains('*'));
     let agents = whole.agents().keys().map(|id| format!("agents/{id}"));
     let paths: Vec<_> = lists.map(|one| one.path.into()).chain(agents).collect();

@@ -39,7 +39,8 @@ pub fn exchange(
     cluster: &Cluster,
     reply: impl Fn(&Call) -> Reply,
 ) -> (Response, Vec<Call>) {
-    let (mut replies, mut changes) = (Vec::new(), Vec::new());
+    let mut replies = Vec::new();
+    let mut changes = Vec::new();
     // A master answers four times at most.
     for _ in 0..4 {
         match asked.send(cluster, Some(&Given::Replies(replies.clone()))) {
@@ -67,8 +68,10 @@ pub fn encoded(text: &str) -> String {
 /// What a browser sends for the hidden fields of a page.
 pub fn hidden(page: &Response) -> String {
     let tags = read(&text(page));
-    let fields = tags.iter().filter(|tag| tag.get("type") == "hidden");
-    let fields = fields.map(|tag| format!("{}={}&", tag.get("name"), encoded(tag.get("value"))));
+    let fields = tags
+        .iter()
+        .filter(|tag| tag.get("type") == "hidden")
+        .map(|tag| format!("{}={}&", tag.get("name"), encoded(tag.get("value"))));
     fields.collect()
 }
 
@@ -160,7 +163,8 @@ fn hostile_answers_stay_texts() {
         check(address, &page);
         assert!(!text(&page).contains("<script>alert"), "{address}");
         for body in ["", "7", "{\"app\":7,\"jobs\":\"secret\"}", "<html>secret"] {
-            let (status, body) = (200, body.as_bytes());
+            let status = 200;
+            let body = body.as_bytes();
             let strange = |_: &Call| Reply {
                 status,
                 total: None,
@@ -325,10 +329,8 @@ fn the_editor_merges_the_fields_that_changed_into_the_json() {
             "not a schedule",
         ),
     ] {
-        let (address, form) = (
-            format!("/ui/define/{address}"),
-            format!("{form}&step=review"),
-        );
+        let address = format!("/ui/define/{address}");
+        let form = format!("{form}&step=review");
         let page = text(&send(Asked::post(&address, &form)).0);
         assert!(page.contains(problem) && page.contains("value=\"kept\""));
     }

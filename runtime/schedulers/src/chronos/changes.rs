@@ -100,8 +100,11 @@ pub async fn answer(
 
 /// Warns of missing secrets, and refuses those that an instance of the former release would drop.
 async fn check_secrets(api: &Api, posts: &[Post], hints: &Hints) -> Result<(), Refusal> {
-    let jobs = posts.iter().map(|post| Arc::clone(&post.job));
-    let jobs: Vec<_> = jobs.filter(|job| !job.secrets.is_empty()).collect();
+    let jobs: Vec<_> = posts
+        .iter()
+        .map(|post| Arc::clone(&post.job))
+        .filter(|job| !job.secrets.is_empty())
+        .collect();
     if jobs.is_empty() {
         return Ok(());
     }
@@ -158,7 +161,8 @@ async fn number<T: TryFrom<i64> + Send + 'static>(
 }
 
 async fn one(api: &Api, body: Bytes, hints: &Hints) -> Result<Post, Refusal> {
-    let (settings, hints) = (Arc::clone(&api.settings), hints.clone());
+    let settings = Arc::clone(&api.settings);
+    let hints = hints.clone();
     aside(effort(&body), move || {
         let job = parse(&body)?;
         let post = read::post(&job, &settings.defaults, now())?;
@@ -191,8 +195,8 @@ async fn post_many(api: &Api, body: Bytes, hints: Hints) -> Result<Request, Refu
         ))?;
         let now = now();
         let read = |(index, job)| {
-            let post = read::post(job, &settings.defaults, now);
-            let post = post.map_err(|why| format!("entry {index} of the list: {why}"))?;
+            let post = read::post(job, &settings.defaults, now)
+                .map_err(|why| format!("entry {index} of the list: {why}"))?;
             hints.collect(|hints| read::add_hints(job, &post.job, hints));
             Ok(post)
         };

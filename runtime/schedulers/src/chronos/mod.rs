@@ -112,8 +112,8 @@ pub fn start(instance: &Instance<Jobs>, settings: Settings) -> Router {
 /// # Errors
 /// The message with which the API would reject the job.
 pub fn check(job: &Value) -> Result<(), String> {
-    let post = read::post(job, &Defaults::default(), changes::now());
-    let post = post.map_err(|error| error.to_string())?;
+    let post =
+        read::post(job, &Defaults::default(), changes::now()).map_err(|error| error.to_string())?;
     post.job.validate().map_err(|error| error.to_string())
 }
 

@@ -157,7 +157,8 @@ impl Note<'_> {
             Output::Ended { job, record } => match &record.outcome {
                 Outcome::Failed => (job, "failed", failure(record)),
                 Outcome::Missed(why) => {
-                    let (count, due) = (record.count, format_utc(record.due));
+                    let count = record.count;
+                    let due = format_utc(record.due);
                     (
                         job,
                         "was missed",

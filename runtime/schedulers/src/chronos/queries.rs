@@ -128,8 +128,11 @@ async fn statuses(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
                 chosen.push(one);
             }
         }
-        let page = chosen.iter().skip(offset).take(limit);
-        let page = page.map(|one| (Arc::clone(one), jobs.why_waiting(one.job().name.as_str())));
+        let page = chosen
+            .iter()
+            .skip(offset)
+            .take(limit)
+            .map(|one| (Arc::clone(one), jobs.why_waiting(one.job().name.as_str())));
         (
             now.wall,
             chosen.len(),
@@ -193,9 +196,10 @@ fn preview(asked: &Parameters) -> Result<Response, Refusal> {
     let schedule = Schedule::parse(text("schedule"), text("zone"));
     let now = changes::now();
     let calendar = Calendar::new(&schedule.map_err(|error| error.to_string())?, now);
-    let times = calendar
+    let times: Vec<String> = calendar
         .due_times(now)
-        .take(parameter(asked, "next", 10, 100)?);
-    let times: Vec<String> = times.map(|due| calendar.format(due)).collect();
+        .take(parameter(asked, "next", 10, 100)?)
+        .map(|due| calendar.format(due))
+        .collect();
     Ok(write::json(&json!({ "nextRuns": times })))
 }

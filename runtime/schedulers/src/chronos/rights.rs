@@ -92,14 +92,16 @@ impl Api {
                 .iter()
                 .try_for_each(|parent| self.require(Action::ViewJobs, parent))?;
         }
-        let (object, default) = (Object::job(job.name.as_str()), &self.settings.default_user);
+        let object = Object::job(job.name.as_str());
+        let default = &self.settings.default_user;
         may_launch(&self.caller, &object, &job.outline(), default).map_err(forbidden)
     }
 
     /// A deletion changes the job's children too: they lose a parent, or take over its schedule.
     async fn check_delete(&self, name: &JobName) -> Result<(), Refusal> {
         self.require(Action::UpdateJobs, name)?;
-        let (caller, parent) = (self.caller.clone(), name.clone());
+        let caller = self.caller.clone();
+        let parent = name.clone();
         let has_others = move |jobs: &Jobs, _| {
             let may =
                 |child: &JobName| caller.may(Action::UpdateJobs, &Object::job(child.as_str()));

@@ -52,11 +52,16 @@ const METHODS: [&str; 4] = ["GET", "POST", "PUT", "DELETE"];
 
 impl Route {
     pub fn of(method: &Method, path: &str) -> Result<Route, Refusal> {
-        let below = PREFIXES.iter().find_map(|prefix| path.strip_prefix(prefix));
-        let below = below.filter(|rest| rest.starts_with('/'));
-        let below = below.or(path.starts_with("/metrics").then_some(path));
-        let parts = below.unwrap_or_default().split('/');
-        let parts: Vec<&str> = parts.filter(|part| !part.is_empty()).collect();
+        let below = PREFIXES
+            .iter()
+            .find_map(|prefix| path.strip_prefix(prefix))
+            .filter(|rest| rest.starts_with('/'))
+            .or(path.starts_with("/metrics").then_some(path));
+        let parts: Vec<&str> = below
+            .unwrap_or_default()
+            .split('/')
+            .filter(|part| !part.is_empty())
+            .collect();
         let name = match *method {
             Method::HEAD => "GET",
             _ => method.as_str(),
@@ -64,8 +69,11 @@ impl Route {
         if let Some(route) = find(name, &parts) {
             return Ok(route);
         }
-        let allowed = METHODS.into_iter().filter(|m| find(m, &parts).is_some());
-        let allowed = allowed.collect::<Vec<_>>().join(" or ");
+        let allowed = METHODS
+            .into_iter()
+            .filter(|m| find(m, &parts).is_some())
+            .collect::<Vec<_>>()
+            .join(" or ");
         Err(match allowed.is_empty() {
             true => Refusal(
                 StatusCode::NOT_FOUND,

@@ -23,7 +23,8 @@ impl Client {
             mono: Time::ZERO,
             wall: changes::now(),
         };
-        let (config, rng) = (tepui_jobs::Config::default(), Rng::from_seed(1, "jobs"));
+        let config = tepui_jobs::Config::default();
+        let rng = Rng::from_seed(1, "jobs");
         let jobs = Jobs::restore(&config, now, 1, rng, &Entries::new()).unwrap();
         start(
             &crate::instance::alone("here:4400", jobs),
@@ -62,7 +63,8 @@ impl Client {
 
 #[test]
 fn a_job_without_a_schedule_is_a_request_to_run_at_once() {
-    let (job, now) = (json!({ "name": "a", "command": "x" }), changes::now());
+    let job = json!({ "name": "a", "command": "x" });
+    let now = changes::now();
     let post = read::post(&job, &Defaults::default(), now).unwrap();
     let once = tepui_jobs::Schedule::once(now).unwrap();
     assert_eq!(post.job.trigger.schedule(), Some(&once));
@@ -316,10 +318,8 @@ async fn what_chronos_reads_is_accepted_and_shown_as_it_was_given() {
 #[tokio::test]
 async fn a_setting_without_its_effect_gets_a_hint() {
     let client = Client::new();
-    let (pid, volume) = (
-        json!({ "key": "pid", "value": "host" }),
-        json!({ "containerPath": "/d" }),
-    );
+    let pid = json!({ "key": "pid", "value": "host" });
+    let volume = json!({ "containerPath": "/d" });
     for (key, value, expected) in [
         ("parents", json!(["b"]), "schedule is ignored"),
         (
@@ -414,7 +414,8 @@ fn teams() -> [Client; 3] {
     use tepui_core::access::{Rights, Verb};
     let router = Client::router();
     let of = |may| {
-        let (jobs, users) = (vec!["shop-%".into()], vec!["www".into()]);
+        let jobs = vec!["shop-%".into()];
+        let users = vec!["www".into()];
         let rights = Arc::new(Rights {
             may: vec![may],
             jobs,

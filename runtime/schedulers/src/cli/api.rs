@@ -63,7 +63,8 @@ pub(super) fn served<L: Hosted>(
     (api, gate, recorded): (Router, Gate, Option<std::path::PathBuf>),
     refuse: Refuse,
 ) -> Served {
-    let (reading, first) = (instance.clone(), flags.master.addresses()[0].clone());
+    let reading = instance.clone();
+    let first = flags.master.addresses()[0].clone();
     let page = get(move |headers: HeaderMap| async move {
         let master = reading.status().master.unwrap_or(first);
         to_page(&master, kind.page, &headers)
@@ -131,8 +132,8 @@ fn need_of_service(head: &Parts) -> Option<Need> {
 fn to_page(master: &str, page: &str, headers: &HeaderMap) -> Response {
     let asked = headers
         .get(header::HOST)
-        .and_then(|host| host.to_str().ok());
-    let asked = asked.and_then(|host| host.rsplit_once(':'));
+        .and_then(|host| host.to_str().ok())
+        .and_then(|host| host.rsplit_once(':'));
     let scheme = tepui_http::secure::scheme();
     let location = match (master.parse::<SocketAddr>(), asked) {
         // The master runs on this host, but the browser may not.

@@ -148,7 +148,8 @@ impl InstanceFlags {
     /// `host:port` under which others reach this instance, which listens on `port`.
     pub(super) fn advertised(&self, port: u16) -> String {
         let advertised = self.advertise_port.or_else(|| mapped_port(port));
-        let (host, port) = (self.host(), advertised.unwrap_or(port));
+        let host = self.host();
+        let port = advertised.unwrap_or(port);
         match host.parse() {
             Ok(IpAddr::V6(_)) => format!("[{host}]:{port}"),
             _ => format!("{host}:{port}"),
@@ -220,8 +221,8 @@ impl InstanceFlags {
                 "--framework_name, --mesos_role or --mesos_user: {why}"
             ))
         };
-        let info = tepui_mesos::json::decode(info.to_string().as_bytes());
-        let info = info.map_err(|error| invalid(error.to_string()))?;
+        let info = tepui_mesos::json::decode(info.to_string().as_bytes())
+            .map_err(|error| invalid(error.to_string()))?;
         framework::to_core(&info).map_err(|error| invalid(error.to_string()))
     }
 }

@@ -94,7 +94,8 @@ fn run<L: HostedRecordable>(
             let listener = TcpListener::from_std(listener).map_err(failed)?;
             serving.spawn(api::accept(listener, served));
         }
-        let (clock, masters) = (Clock::start(), flags.master.addresses().to_vec());
+        let clock = Clock::start();
+        let masters = flags.master.addresses().to_vec();
         let machine = ReplicatedNode::<L>::new(node, config, info, &rng, masters, clock.now());
         let node = InstanceLoop::new(machine, clock, flags.master.clone(), owner, recording);
         tepui_node::cli::notify::ready();

@@ -58,10 +58,11 @@ impl Credentials {
     }
 
     fn are_in(&self, headers: &HeaderMap) -> bool {
-        let sent = headers.get(header::AUTHORIZATION);
-        let sent = sent.and_then(|value| value.to_str().ok()?.split_once(' '));
-        let sent = sent.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));
-        let sent = sent.and_then(|(_, encoded)| STANDARD.decode(encoded.trim()).ok());
+        let sent = headers
+            .get(header::AUTHORIZATION)
+            .and_then(|value| value.to_str().ok()?.split_once(' '))
+            .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))
+            .and_then(|(_, encoded)| STANDARD.decode(encoded.trim()).ok());
         // The time of a comparison of hashes reveals nothing about the password.
         sent.is_some_and(|sent| digest(&SHA256, &sent).as_ref() == self.0.as_ref())
     }

@@ -110,7 +110,8 @@ fn echo() -> Router {
 
 #[tokio::test]
 async fn a_change_waits_for_a_leader_that_can_handle_it() {
-    let (first, second) = (Served::start(echo()).await, Served::start(echo()).await);
+    let first = Served::start(echo()).await;
+    let second = Served::start(echo()).await;
     // Each assumes that the other one leads.
     first.follow(&second.address);
     second.follow(&first.address);
@@ -147,7 +148,8 @@ async fn after_a_silent_leader_only_reads_are_sent_again() {
             counted.fetch_add(1, Ordering::Relaxed);
             std::future::pending::<()>()
         });
-        let (leader, follower) = (Served::start(silent).await, Served::start(echo()).await);
+        let leader = Served::start(silent).await;
+        let follower = Served::start(echo()).await;
         leader.lead();
         follower.follow(&leader.address);
         let answer = tokio::spawn(send(follower.router.clone(), method, ""));

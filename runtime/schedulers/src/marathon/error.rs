@@ -73,10 +73,10 @@ impl Error {
                 None => by_path.push((path, vec![error])),
             }
         }
-        let details = by_path
+        let details: Vec<Value> = by_path
             .iter()
-            .map(|(path, errors)| json!({ "path": path, "errors": errors }));
-        let details: Vec<Value> = details.collect();
+            .map(|(path, errors)| json!({ "path": path, "errors": errors }))
+            .collect();
         Error {
             status,
             body: json!({ "message": message, "details": details }),

@@ -42,7 +42,9 @@ type Samples = BTreeMap<TaskId, Sample>;
 pub fn start(instance: &Instance<Services>) {
     let instance = instance.clone();
     tokio::spawn(async move {
-        let (mut turns, mut before, mut logged) = (interval(INTERVAL), Samples::new(), false);
+        let mut turns = interval(INTERVAL);
+        let mut before = Samples::new();
+        let mut logged = false;
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while instance.statuses().has_changed().is_ok() {
             turns.tick().await;
@@ -51,9 +53,9 @@ pub fn start(instance: &Instance<Services>) {
                 tracing::warn!("the CPU use of some tasks is not measured: {why}");
             }
             logged = failure.is_some();
-            let used = (samples.iter())
-                .filter_map(|(id, now)| Some((id.clone(), between(before.get(id)?, now)?)));
-            let used: Vec<_> = used.collect();
+            let used: Vec<_> = (samples.iter())
+                .filter_map(|(id, now)| Some((id.clone(), between(before.get(id)?, now)?)))
+                .collect();
             if !used.is_empty() {
                 // The next leader makes its own measurements.
                 let _ = instance.ask(Request::CpuUse(used)).await;
@@ -97,9 +99,11 @@ async fn sample(address: String, framework: &str, tasks: Vec<TaskId>) -> Result<
     let answer = answer.map_err(|_| format!("{address} does not answer"))??;
     let executors: Vec<Executor> = serde_json::from_slice(&answer.body)
         .map_err(|_| format!("{address} answers {}: {}", answer.status, answer.excerpt()))?;
-    let own = executors.iter().filter(|one| one.framework_id == framework);
-    let own = own.filter_map(|one| Some((one.executor_id.as_str(), one.statistics?)));
-    let own: BTreeMap<&str, Sample> = own.collect();
+    let own: BTreeMap<&str, Sample> = executors
+        .iter()
+        .filter(|one| one.framework_id == framework)
+        .filter_map(|one| Some((one.executor_id.as_str(), one.statistics?)))
+        .collect();
     let found = tasks.into_iter().filter_map(|id| {
         // An app's own executor has the longer id.
         let sample = (own.get(id.as_str())).or_else(|| own.get(&*format!("marathon-{id}")));
@@ -117,10 +121,8 @@ async fn sample(address: String, framework: &str, tasks: Vec<TaskId>) -> Result<
 /// Thousandths of a CPU. `None` if the samples do not tell, because a zero would scale down.
 fn between(before: &Sample, now: &Sample) -> Option<u64> {
     let seconds = |of: &Sample| Some(of.cpus_user_time_secs? + of.cpus_system_time_secs?);
-    let (used, span) = (
-        seconds(now)? - seconds(before)?,
-        now.timestamp? - before.timestamp?,
-    );
+    let used = seconds(now)? - seconds(before)?;
+    let span = now.timestamp? - before.timestamp?;
     // Without cgroups, the time falls when a process of the task ends.
     let is_valid = used >= 0.0 && (1.0..=SPAN_SECONDS_MAX).contains(&span);
     // An agent's numbers are not trusted, and their sum must not overflow.

@@ -124,7 +124,8 @@ fn alert(name: &str, status: &Status) -> Option<Alert> {
     if percent < FULL_PERCENT {
         return None;
     }
-    let (used, size) = (status.used_mib()?, status.size_bytes >> 20);
+    let used = status.used_mib()?;
+    let size = status.size_bytes >> 20;
     Some(Alert {
         is_missing: false,
         text: format!(

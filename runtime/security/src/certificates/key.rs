@@ -38,8 +38,8 @@ impl Key {
     /// # Errors
     /// If the host has no random numbers.
     pub fn generate() -> Result<Key, String> {
-        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256);
-        let pair = pair.map_err(|error| format!("cannot make a key: {error}"))?;
+        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+            .map_err(|error| format!("cannot make a key: {error}"))?;
         Key::from_der(pair.serialized_der())
     }
 

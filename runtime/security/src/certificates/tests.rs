@@ -61,7 +61,8 @@ fn clocks_may_differ_by_minutes_and_errors_have_both_times() {
 
 #[test]
 fn names_and_keys_are_read_as_they_were_written() {
-    let (authority, key) = (Authority::new(ISSUED).unwrap(), Key::generate().unwrap());
+    let authority = Authority::new(ISSUED).unwrap();
+    let key = Key::generate().unwrap();
     let key = Key::from_pem(&key.to_pem()).unwrap();
     let scheduler = String::from("service/d\u{e9}v 100%");
     for wanted in [
@@ -110,7 +111,8 @@ fn another_cluster_is_rejected_also_if_it_sends_the_pinned_authority() {
 
 #[test]
 fn an_agent_cannot_issue_a_certificate_of_a_master() {
-    let (authority, key) = (Authority::new(ISSUED).unwrap(), Key::generate().unwrap());
+    let authority = Authority::new(ISSUED).unwrap();
+    let key = Key::generate().unwrap();
     let agent = issued(&authority, &Name::Agent { host: 9 }, &key, ISSUED);
     let forged = of_master(&Authority::of(&agent, key).unwrap(), ISSUED);
     let sent = [forged, agent, authority.certificate.clone()];
@@ -155,8 +157,8 @@ fn openssl(directory: &Path, line: &str) {
     let output = Command::new("openssl")
         .args(line.split(' '))
         .current_dir(directory)
-        .output();
-    let output = output.expect("openssl is installed");
+        .output()
+        .expect("openssl is installed");
     assert!(
         output.status.success(),
         "{line}: {}",

@@ -100,12 +100,17 @@ pub fn found(
         return token.ok_or_else(|| format!("{path} belongs to a cluster already"));
     }
     let authority = new_authority(own)?;
-    let (public_key, cluster_key) = (directory.ensure_key()?.public(), ClusterKey::generate());
+    let public_key = directory.ensure_key()?.public();
+    let cluster_key = ClusterKey::generate();
     directory.add_cluster_key(&cluster_key)?;
-    let (digest, sealed) = (key_digest(&public_key), authority.key().to_der());
-    let (id, sealed) = (host_id(&digest), cluster_key.seal(seal::AUTHORITY, &sealed));
+    let digest = key_digest(&public_key);
+    let sealed = authority.key().to_der();
+    let id = host_id(&digest);
+    let sealed = cluster_key.seal(seal::AUTHORITY, &sealed);
     let host = new_host(names.to_vec(), Some(MasterId(1)), &digest, 1);
-    let (former, key, token) = (None, cluster_key.id(), None);
+    let former = None;
+    let key = cluster_key.id();
+    let token = None;
     let mut changes = vec![
         Change::UseKey { former, key },
         Change::AddAuthority(access::Authority {
@@ -139,7 +144,8 @@ pub fn found(
             lifetime_seconds: lifetime.as_secs(),
         }),
     };
-    let (founding, writer) = (Founding { changes, token }, directory.writer()?);
+    let founding = Founding { changes, token };
+    let writer = directory.writer()?;
     writer.write(FOUNDING, &json(&founding))?;
     // The identity is last: without it, another call begins anew.
     writer.identity(&identity)?;

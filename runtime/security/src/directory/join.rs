@@ -46,7 +46,8 @@ impl From<String> for Refused {
 }
 
 fn for_now(why: impl std::fmt::Display) -> Refused {
-    let (why, is_final) = (why.to_string(), false);
+    let why = why.to_string();
+    let is_final = false;
     Refused { why, is_final }
 }
 
@@ -63,7 +64,8 @@ pub async fn ask<T: DeserializeOwned>(
     (path, request): (&str, &impl Serialize),
     token: Option<&Token>,
 ) -> Result<T, Refused> {
-    let (context, body) = (Context::new(setup)?, Bytes::from(json(request)));
+    let context = Context::new(setup)?;
+    let body = Bytes::from(json(request));
     let mut failure: Option<Refused> = None;
     for first in masters {
         let mut address = first.clone();
@@ -193,7 +195,8 @@ pub async fn join(
     }
     let key = directory.ensure_key()?;
     // The handshake proves that this host has the key. For that, any signer will do.
-    let (now, public) = (certificates::now(), key.public());
+    let now = certificates::now();
+    let public = key.public();
     let host = host_id(&key_digest(&public)).0;
     let subject = Subject {
         public_key: &public,

@@ -117,7 +117,8 @@ impl NodeConfig {
     /// The error follows the name of the file.
     fn parse(text: &str) -> Result<NodeConfig, String> {
         let written: Written = from_toml(text)?;
-        let (ip, mut parts) = (written.ip, BTreeMap::new());
+        let ip = written.ip;
+        let mut parts = BTreeMap::new();
         for (role, table) in written.tables() {
             let Some(table) = table else { continue };
             parts.insert(role, checked(text, &role.command(), table)?);
@@ -309,9 +310,11 @@ pub(super) fn check(command: &clap::Command, key: &str, value: &str) -> Result<(
         Some(error) => {
             let text = error.to_string();
             // The first paragraph also has the possible values.
-            let why = text.split("\n\n").next();
-            let why = why.filter(|_| !flag.is_hide_env_values_set());
-            let why = why.unwrap_or("the value is invalid");
+            let why = text
+                .split("\n\n")
+                .next()
+                .filter(|_| !flag.is_hide_env_values_set())
+                .unwrap_or("the value is invalid");
             let why = why.trim_start_matches("error: ").replace("\n  ", " ");
             Err(format!("{key}: {why}; see 'tepui {part} --help'"))
         }
@@ -354,9 +357,10 @@ http_port = 4400
                     attributes = ['a:1', 'b:2']\nkill_on_exit = true";
         let config = NodeConfig::parse(text).unwrap();
         let command = Role::Agent.command();
-        let flags = config.parts[&Role::Agent].iter();
-        let flags = flags.filter_map(|(key, value)| argument(&command, key, value));
-        let flags: Vec<String> = flags.collect();
+        let flags: Vec<String> = config.parts[&Role::Agent]
+            .iter()
+            .filter_map(|(key, value)| argument(&command, key, value))
+            .collect();
         assert_eq!(
             flags,
             [

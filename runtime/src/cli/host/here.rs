@@ -14,10 +14,8 @@ const HAPROXY_OUTPUT: &str = "/var/lib/tepui/haproxy/haproxy.cfg";
 
 /// Runs a master that may not be a member yet, with a thread that adds it to the others.
 pub(super) fn new_master(host: Host) -> Result<ExitCode, Failure> {
-    let (settings, file) = (
-        host.settings(Role::Master),
-        host.directory.join(config::FILE),
-    );
+    let settings = host.settings(Role::Master);
+    let file = host.directory.join(config::FILE);
     std::thread::spawn(move || {
         process::block_on(1, async {
             running::until_member(&host).await;
@@ -31,8 +29,9 @@ pub(super) fn new_master(host: Host) -> Result<ExitCode, Failure> {
 pub(super) fn discovery(name: &str) -> Result<ExitCode, Failure> {
     let path = format!("/etc/tepui/{name}.toml");
     let bytes = std::fs::read(&path).map_err(|error| format!(": {error}"));
-    let settings = bytes.and_then(|bytes| parse(name, config::decoded(&bytes)?));
-    let settings = settings.map_err(|why| Failure::usage(format!("{path}{why}")))?;
+    let settings = bytes
+        .and_then(|bytes| parse(name, config::decoded(&bytes)?))
+        .map_err(|why| Failure::usage(format!("{path}{why}")))?;
     run(name, &settings, Path::new(&path))
 }
 
@@ -53,12 +52,14 @@ fn parse(name: &str, text: &str) -> Result<Settings, String> {
 
 fn run(name: &str, settings: &Settings, file: &Path) -> Result<ExitCode, Failure> {
     let command = config::subcommand(name);
-    let flags = settings.iter();
-    let flags = flags.filter_map(|(key, value)| config::argument(&command, key, value));
+    let flags = settings
+        .iter()
+        .filter_map(|(key, value)| config::argument(&command, key, value));
     let words = ["tepui", name].map(String::from).into_iter().chain(flags);
     let matches = cli::with_variables().try_get_matches_from(words);
-    let arguments = matches.and_then(|matches| Arguments::from_arg_matches(&matches));
-    let arguments = arguments.map_err(|error| Failure::usage(error.to_string()))?;
+    let arguments = matches
+        .and_then(|matches| Arguments::from_arg_matches(&matches))
+        .map_err(|error| Failure::usage(error.to_string()))?;
     let result = match arguments.command {
         cli::Command::Master(flags) => tepui_master::cli::run(&flags),
         cli::Command::Dns(flags) => cli::discovery::dns(*flags),

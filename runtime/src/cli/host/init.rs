@@ -38,7 +38,8 @@ pub struct Flags {
 /// # Errors
 /// When a flag is wrong, the directory belongs to another cluster, or a part cannot start.
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
-    let (directory, start) = (flags.setup.place.directory()?, flags.setup.start_command());
+    let directory = flags.setup.place.directory()?;
+    let start = flags.setup.start_command();
     let (_lock, stored) = setup::open(&directory)?;
     if stored.is_none() {
         found(flags, &directory)?;
@@ -82,24 +83,29 @@ fn found(flags: &Flags, directory: &Path) -> Result<(), Failure> {
     })?;
     let mut config = flags.setup.config(ip, &Role::ALL)?;
     flags.setup.adopt(shared::of_new_cluster(), &mut config)?;
-    let own = flags.ca_file.as_ref().zip(flags.ca_key_file.as_ref());
-    let own = own.map(|(certificate, key)| {
-        Ok::<_, Failure>(OwnAuthority {
-            certificate: setup::read("ca_file", certificate)?,
-            key: setup::read("ca_key_file", key)?,
-        })
-    });
-    let lifetime = config.parts[&Role::Master].get("certificate_lifetime");
-    let lifetime = lifetime.and_then(|text| tepui_mesos::duration::parse(text).ok());
-    let (security, address) = (Directory::new(directory.join(SECURITY)), address(&config));
+    let own = flags
+        .ca_file
+        .as_ref()
+        .zip(flags.ca_key_file.as_ref())
+        .map(|(certificate, key)| {
+            Ok::<_, Failure>(OwnAuthority {
+                certificate: setup::read("ca_file", certificate)?,
+                key: setup::read("ca_key_file", key)?,
+            })
+        });
+    let lifetime = config.parts[&Role::Master]
+        .get("certificate_lifetime")
+        .and_then(|text| tepui_mesos::duration::parse(text).ok());
+    let security = Directory::new(directory.join(SECURITY));
+    let address = address(&config);
     let token = directory::found(
         &security,
         &address,
         &flags.setup.names(&config),
         own.transpose()?.as_ref(),
         lifetime.unwrap_or(LIFETIME),
-    );
-    let token = token.map_err(Failure::usage)?;
+    )
+    .map_err(Failure::usage)?;
     let saved = tepui_commands::credentials::save(&token, &address, &directory.join(MASTERS));
     if let Err(Failure { message, .. }) = saved {
         report(format_args!(
@@ -127,7 +133,9 @@ async fn greeting(host: &Host, start: &str) -> Result<String, String> {
     let (leader, _) = running::leader(host).await?;
     let join: Issued = post(&leader, api::TOKENS, &for_agents).await?;
     let login: Issued = post(&leader, api::LOGIN, &Login::default()).await?;
-    let (address, join, login) = (address(&host.config), join.token, login.token);
+    let address = address(&host.config);
+    let join = join.token;
+    let login = login.token;
     Ok(format!(
         "This host runs a secure cluster: see 'tepui status'.
 After a stop, '{start}' runs it again.

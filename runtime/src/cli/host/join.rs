@@ -88,7 +88,8 @@ impl Flags {
 /// # Errors
 /// When a flag is wrong, the masters refuse, or the directory belongs to another cluster.
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
-    let (master, token) = (flags.master()?, flags.token()?);
+    let master = flags.master()?;
+    let token = flags.token()?;
     let directory = flags.setup.place.directory()?;
     let (lock, stored) = setup::open(&directory)?;
     let security = Directory::new(directory.join(SECURITY));
@@ -112,7 +113,8 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
             };
             let mut config = flags.setup.config(ip, roles)?;
             let own = config.advertised(roles[0]).unwrap_or_default();
-            let (masters, names) = ([master], flags.setup.names(&config));
+            let masters = [master];
+            let names = flags.setup.names(&config);
             wait(directory::join(&security, &masters, &token, &own, &names))?;
             if is_master {
                 copy_settings(flags, &security, &masters[0], &mut config)?;

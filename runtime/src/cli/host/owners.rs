@@ -27,7 +27,8 @@ pub(super) fn prepare(directory: &Path, role: Role) -> ExitCode {
     let roles = match NodeConfig::read(directory) {
         Ok(Some(config)) if config.parts.contains_key(&role) => config.parts.into_keys().collect(),
         Ok(_) => {
-            let (name, file) = (role.name(), directory.join(config::FILE));
+            let name = role.name();
+            let file = directory.join(config::FILE);
             report(format_args!(
                 "not started: there is no [{name}] in {}, which 'tepui init' or 'join' writes",
                 file.display()
@@ -85,10 +86,8 @@ fn give(directory: &Path, user: &User) -> io::Result<()> {
     let mut builder = DirBuilder::new();
     builder.recursive(true).mode(0o700).create(directory)?;
     // Root may have linked the directory to another disk. Links within it are not followed.
-    let (owner, directory) = (
-        format!("{}:{}", user.uid, user.gid),
-        directory.canonicalize()?,
-    );
+    let owner = format!("{}:{}", user.uid, user.gid);
+    let directory = directory.canonicalize()?;
     let changed = units::call(
         Command::new("chown")
             .args(["-R", "-P", &owner])

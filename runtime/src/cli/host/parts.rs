@@ -116,7 +116,8 @@ impl Host {
     /// The flags that follow from the host's files. The configuration can replace some of them.
     fn usual(&self, role: Role) -> Settings {
         let path = |path: &Path| path.display().to_string();
-        let (ip, own) = (self.config.ip.to_string(), self.directory.join(role.name()));
+        let ip = self.config.ip.to_string();
+        let own = self.directory.join(role.name());
         let mut flags = vec![
             ("security_dir", path(self.security.path())),
             ("work_dir", path(&own)),
@@ -126,8 +127,11 @@ impl Host {
             Role::Service | Role::Cron => flags.push(("http_address", ip)),
         }
         if role == Role::Master {
-            let members = self.members().into_iter();
-            let members: Vec<String> = members.map(|(id, at)| format!("{id}={at}")).collect();
+            let members: Vec<String> = self
+                .members()
+                .into_iter()
+                .map(|(id, at)| format!("{id}={at}"))
+                .collect();
             flags.extend(self.id.map(|id| ("id", id.to_string())));
             flags.push(("masters", members.join(",")));
             flags.push(("fail_if_removed", String::from("true")));

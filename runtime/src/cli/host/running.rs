@@ -34,7 +34,8 @@ pub(super) async fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCo
         let last = supervisor::last_line(&log);
         format!("{} ends with: {last}", log.display())
     };
-    let (was_written, is_ready) = (written(host), Cell::new(false));
+    let was_written = written(host);
+    let is_ready = Cell::new(false);
     let announce = async {
         until_ready(host, was_written, log).await;
         is_ready.set(true);
@@ -145,12 +146,14 @@ pub(super) async fn until_ready(
     was_written: Option<SystemTime>,
     log: impl Fn(Role) -> String,
 ) {
-    let (began, mut reported) = (Instant::now(), String::new());
+    let began = Instant::now();
+    let mut reported = String::new();
     for role in host.config.parts.keys() {
         while let Err(why) = check(host, *role, was_written).await {
             let is_late = began.elapsed() > PATIENCE;
             if is_late && why != reported {
-                let (name, log) = (role.name(), log(*role));
+                let name = role.name();
+                let log = log(*role);
                 report(format_args!("waiting for the {name}: {why}\n  {log}"));
                 reported = why;
             }

@@ -186,8 +186,10 @@ impl SetupFlags {
     /// The addresses and DNS names for the host's certificate.
     pub(super) fn names(&self, config: &NodeConfig) -> Vec<String> {
         let mut names = vec![config.ip.to_string()];
-        let of_parts = config.parts.values();
-        let of_parts = of_parts.flat_map(|all| [all.get("advertise_ip"), all.get("hostname")]);
+        let of_parts = config
+            .parts
+            .values()
+            .flat_map(|all| [all.get("advertise_ip"), all.get("hostname")]);
         // People open the page by the name of a master's host.
         let is_valid = |name: &String| {
             let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-".contains(&byte);
@@ -260,8 +262,11 @@ fn choose_port(ip: IpAddr, role: Role, settings: &mut Settings) -> Result<TcpLis
 /// Locks the work directory, and reads its configuration if the host is set up.
 pub(super) fn open(directory: &Path) -> Result<(WorkDirLock, Option<NodeConfig>), Failure> {
     let shown = directory.display();
-    let names = fs::read_dir(directory).into_iter().flatten().flatten();
-    let mut names = names.map(|entry| entry.file_name());
+    let mut names = fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.file_name());
     if !directory.join(config::FILE).exists()
         && let Some(name) = names.find(|name| !EARLY_FILES.iter().any(|early| name == early))
     {

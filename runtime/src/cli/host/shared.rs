@@ -62,9 +62,11 @@ pub(super) struct MasterFlags {
 impl MasterFlags {
     /// The settings of this master's cluster.
     pub(super) fn shared(&self) -> Shared {
-        let described = self.flags.get(FLAG);
-        let described = described.and_then(|text| serde_json::from_str(text).ok());
-        let described: BTreeMap<String, String> = described.unwrap_or_default();
+        let described: BTreeMap<String, String> = self
+            .flags
+            .get(FLAG)
+            .and_then(|text| serde_json::from_str(text).ok())
+            .unwrap_or_default();
         let mut shared = Shared::new();
         for (role, key) in keys() {
             let value = match described.get(&format!("{}.{key}", role.name())) {

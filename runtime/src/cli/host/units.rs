@@ -45,8 +45,9 @@ fn unit(role: Role) -> String {
 pub(super) fn call(command: &mut Command) -> Result<String, Failure> {
     let program = command.get_program().display().to_string();
     let failed = |why: &str| Failure::run(format!("{program} has failed: {}", why.trim()));
-    let output = command.output();
-    let output = output.map_err(|error| failed(&error.to_string()))?;
+    let output = command
+        .output()
+        .map_err(|error| failed(&error.to_string()))?;
     match output.status.success() {
         true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
         false => Err(failed(&String::from_utf8_lossy(&output.stderr))),
@@ -72,7 +73,8 @@ fn check_running(host: &Host, since: SystemTime) -> Result<(), Failure> {
     let Some(role) = host.config.parts.keys().find(|role| !is_active(**role)) else {
         return Ok(());
     };
-    let (unit, since) = (unit(*role), since.duration_since(SystemTime::UNIX_EPOCH));
+    let unit = unit(*role);
+    let since = since.duration_since(SystemTime::UNIX_EPOCH);
     let since = format!("--since=@{}", since.unwrap_or_default().as_secs());
     // Without this, the last lines may be missing.
     let _ = call(Command::new("journalctl").arg("--sync"));

@@ -37,7 +37,8 @@ impl Cluster<'_> {
             let all: Vec<String> = ports.masters.iter().enumerate().map(one).collect();
             all.join(",")
         };
-        let (members, masters) = (list(true), list(false));
+        let members = list(true);
+        let masters = list(false);
         for (n, port) in ports.masters.iter().enumerate() {
             let mut arguments = vec![
                 String::from("master"),
@@ -97,9 +98,10 @@ impl Cluster<'_> {
     ) -> Result<(), Failure> {
         let mut arguments = arguments.to_vec();
         let api = ports.apis.iter().find(|api| api.kind.command == name);
-        let listener = api.map(|api| api.listener.try_clone()).transpose();
-        let listener =
-            listener.map_err(|error| Failure::run(format!("cannot start {name}: {error}")))?;
+        let listener = api
+            .map(|api| api.listener.try_clone())
+            .transpose()
+            .map_err(|error| Failure::run(format!("cannot start {name}: {error}")))?;
         if api.is_none() {
             arguments.push(format!("--work_dir={}", directory.join(&name).display()));
         }

@@ -27,8 +27,9 @@ pub(super) fn announce(ip: IpAddr, port: u16) {
 /// In the kernel's table of routes, each address of this host is followed by `/32 host LOCAL`.
 fn own_addresses(routes: &str) -> BTreeSet<Ipv4Addr> {
     let pairs = routes.lines().zip(routes.lines().skip(1));
-    let own = pairs.filter(|(_, next)| next.trim() == "/32 host LOCAL");
-    let own = own.filter_map(|(line, _)| line.rsplit(' ').next()?.parse::<Ipv4Addr>().ok());
+    let own = pairs
+        .filter(|(_, next)| next.trim() == "/32 host LOCAL")
+        .filter_map(|(line, _)| line.rsplit(' ').next()?.parse::<Ipv4Addr>().ok());
     own.filter(|ip| !ip.is_loopback()).collect()
 }
 

@@ -95,7 +95,8 @@ impl Api {
             })
         });
         api.map_err(|error| {
-            let (command, port) = (kind.command, given.unwrap_or(kind.port));
+            let command = kind.command;
+            let port = given.unwrap_or(kind.port);
             Failure::run(format!(
                 "port {port} for 'tepui {command}' cannot be used: {error}; choose another \
                  --{command}_port"

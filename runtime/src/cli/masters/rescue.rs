@@ -99,7 +99,8 @@ pub(super) fn rescue(from: &Path, to: &Path, master: &Member) -> Result<ExitCode
         id: MasterId(master.id),
         address: master.address.clone(),
     };
-    let (history, incarnation) = (rng.next_u64().max(1), Incarnation(rng.next_u64().max(1)));
+    let history = rng.next_u64().max(1);
+    let incarnation = Incarnation(rng.next_u64().max(1));
     let at = (rescued.through, rescued.ballot);
     let now = Clock::start().now().wall;
     rescued.registry.mark_rescued(now);
@@ -128,7 +129,8 @@ pub(super) fn rescue(from: &Path, to: &Path, master: &Member) -> Result<ExitCode
 }
 
 fn say_how_to_start(master: &Member, to: &Path, rescued: &Rescued) {
-    let (id, address) = (master.id, &master.address);
+    let id = master.id;
+    let address = &master.address;
     let (host, port) = address.rsplit_once(':').unwrap_or_default();
     let ip = host.trim_start_matches('[').trim_end_matches(']');
     let ip = match ip.parse::<IpAddr>() {

@@ -35,7 +35,8 @@ pub(super) async fn show(masters: &Masters, is_json: bool) {
             (false, false) => "does not answer",
         };
         let release = release(&master.address).map_or_else(String::new, ToString::to_string);
-        let (id, address) = (master.id, &master.address);
+        let id = master.id;
+        let address = &master.address;
         let line = format!("{id:>4}  {address:<24} {state:<8} {release}");
         say::line(format_args!("{}", line.trim_end()));
     }

@@ -39,7 +39,8 @@ fn test(request: &Request) -> Result<bool, String> {
     }
     let built = began.elapsed();
 
-    let (mut tests, mut ignored) = (Vec::new(), 0);
+    let mut tests = Vec::new();
+    let mut ignored = 0;
     for program in &programs {
         if request.includes(program.kind) {
             ignored += program.list(&request.filter, &mut tests)?;

@@ -109,11 +109,13 @@ impl Started {
     fn outcome(self, status: ExitStatus) -> io::Result<Outcome> {
         let time = self.began.elapsed();
         let output = String::from_utf8_lossy(&fs::read(&self.log)?).into_owned();
-        let skips = output.lines().filter_map(|line| {
-            let (_, reason) = line.split_once(tepui_check::SKIPPED)?.1.split_once(": ")?;
-            Some(reason.to_owned())
-        });
-        let skips = skips.collect();
+        let skips = output
+            .lines()
+            .filter_map(|line| {
+                let (_, reason) = line.split_once(tepui_check::SKIPPED)?.1.split_once(": ")?;
+                Some(reason.to_owned())
+            })
+            .collect();
         let cause = match status.success() {
             true if output.contains(self.test.success) => None,
             true => Some(String::from("it ended without a result")),
@@ -213,8 +215,10 @@ fn drive(mut lanes: [Lane; 2], directory: &Path) -> io::Result<Vec<Outcome>> {
         true => (Duration::from_millis(200), "\r\x1b[K", ""),
         false => (Duration::from_secs(20), "", "\n"),
     };
-    let (began, mut shown) = (Instant::now(), Instant::now());
-    let (mut outcomes, mut number) = (Vec::new(), 0);
+    let began = Instant::now();
+    let mut shown = Instant::now();
+    let mut outcomes = Vec::new();
+    let mut number = 0;
     while outcomes.len() < total {
         let known = outcomes.len();
         for lane in &mut lanes {

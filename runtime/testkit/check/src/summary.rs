@@ -20,8 +20,9 @@ pub fn details(outcomes: &[Outcome], debian: &str) -> String {
         }
     };
     section("The slowest tests:", slowest(outcomes));
-    let failed = outcomes.iter();
-    let failed = failed.filter_map(|outcome| Some((&outcome.name, outcome.failure.as_ref()?)));
+    let failed = outcomes
+        .iter()
+        .filter_map(|outcome| Some((&outcome.name, outcome.failure.as_ref()?)));
     for (name, failure) in failed.clone().take(OUTPUTS_MAX) {
         section(&format!("{name}: {}", failure.cause), excerpt(failure));
     }
@@ -62,12 +63,17 @@ fn slowest(outcomes: &[Outcome]) -> Vec<String> {
 
 /// The output from the first panic on, or its end if there was no panic.
 fn excerpt(failure: &Failure) -> Vec<String> {
-    let lines = failure.output.lines().filter(|line| !line.is_empty());
-    let lines: Vec<&str> = lines.collect();
+    let lines: Vec<&str> = failure
+        .output
+        .lines()
+        .filter(|line| !line.is_empty())
+        .collect();
     let end = lines.len().saturating_sub(OUTPUT_LINES_MAX);
     let panic = lines.iter().position(|line| line.contains(" panicked at "));
-    let shown = lines[panic.unwrap_or(end)..].iter().take(OUTPUT_LINES_MAX);
-    let shown = shown.map(|line| format!("{line:.LINE_CHARS_MAX$}"));
+    let shown = lines[panic.unwrap_or(end)..]
+        .iter()
+        .take(OUTPUT_LINES_MAX)
+        .map(|line| format!("{line:.LINE_CHARS_MAX$}"));
     let whole = format!("The whole output is in {}", failure.log.display());
     shown.chain([whole]).collect()
 }
@@ -85,8 +91,10 @@ fn reasons(outcomes: &[Outcome]) -> BTreeMap<&str, BTreeSet<&str>> {
 
 fn advice(reasons: &[&str], debian: &str) -> Vec<String> {
     let is_part = |c: char| c.is_alphanumeric() || "-.".contains(c);
-    let words = reasons.iter().flat_map(|text| text.split(|c| !is_part(c)));
-    let words: BTreeSet<&str> = words.collect();
+    let words: BTreeSet<&str> = reasons
+        .iter()
+        .flat_map(|text| text.split(|c| !is_part(c)))
+        .collect();
     let missing: Vec<&str> = tepui_check::entries(debian)
         .filter(|line| line.split_whitespace().any(|word| words.contains(word)))
         .filter_map(|line| line.split_whitespace().next())

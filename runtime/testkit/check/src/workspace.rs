@@ -162,7 +162,8 @@ impl Program {
             let mut list = command(0, &self.path);
             output(list.args(["--list", "--format=terse", filter]).args(flags))
         };
-        let (all, ignored) = (list(&[])?, list(&["--ignored"])?);
+        let all = list(&[])?;
+        let ignored = list(&["--ignored"])?;
         let ignored: Vec<&str> = ignored.lines().collect();
         let is_pure = self.kind == Needs::Nothing;
         let wanted = all.lines().filter(|line| !ignored.contains(line));
@@ -217,8 +218,9 @@ fn output(command: &mut Command) -> Result<String, String> {
 // before the first test is. Quotes within strings are escaped, so a search for keys is exact.
 
 fn is_test_program(message: &str) -> bool {
-    let profile = message.split_once(r#""profile":{"#);
-    let profile = profile.and_then(|(_, rest)| rest.split('}').next());
+    let profile = message
+        .split_once(r#""profile":{"#)
+        .and_then(|(_, rest)| rest.split('}').next());
     profile.is_some_and(|profile| profile.contains(r#""test":true"#))
 }
 
@@ -247,7 +249,8 @@ fn has_examples(path: &Path) -> bool {
 
 fn has_example(source: &str) -> bool {
     const OTHER_LANGUAGES: [&str; 6] = ["console", "json", "sh", "text", "toml", "yaml"];
-    let (mut is_fenced, mut follows_gap) = (false, false);
+    let mut is_fenced = false;
+    let mut follows_gap = false;
     for line in source.lines().map(str::trim_start) {
         if line.starts_with('#') && line.contains("doc = include_str!") {
             return true;

@@ -106,7 +106,8 @@ fn every_selection_gets_the_features_of_the_whole_workspace() {
         let lines = str::from_utf8(&tree.stdout).unwrap().lines();
         lines.map(|line| line.replace(" (*)", "")).collect()
     };
-    let (all, selected) = (crates("--workspace"), crates("--package=tepui-features"));
+    let all = crates("--workspace");
+    let selected = crates("--package=tepui-features");
     let fewer: Vec<&String> = selected.difference(&all).collect();
     assert!(
         fewer.is_empty(),

@@ -39,7 +39,8 @@ impl Client {
     /// When no complete response arrives in time. The request may have been handled nevertheless,
     /// or may still be handled later.
     pub fn ask(&self, address: &str, path: &str, body: Option<&Value>) -> io::Result<Response> {
-        let (mut address, mut path) = (address.to_owned(), path.to_owned());
+        let mut address = address.to_owned();
+        let mut path = path.to_owned();
         for _ in 0..REDIRECTS_MAX {
             let open = || Connection::open_as(&self.identity, &address, self.timeout);
             let mut connection = self.from.as_ref().map_or_else(open, |at| at.enter(open))?;
@@ -72,7 +73,9 @@ impl Client {
     }
 
     async fn in_thread(&self, at: &str, path: &str, body: Option<Value>) -> io::Result<Response> {
-        let (client, at, path) = (self.clone(), at.to_owned(), path.to_owned());
+        let client = self.clone();
+        let at = at.to_owned();
+        let path = path.to_owned();
         tokio::task::spawn_blocking(move || client.ask(&at, &path, body.as_ref())).await?
     }
 }
@@ -138,8 +141,9 @@ impl Api {
         let mut last = Last(Response::default());
         until(what, || {
             last.0 = self.get(path);
-            let found = (last.0.status == 200).then(|| last.0.json());
-            let found = found.filter(|json| holds(json));
+            let found = (last.0.status == 200)
+                .then(|| last.0.json())
+                .filter(|json| holds(json));
             if found.is_none() {
                 // Large lists are expensive, and the server has other work.
                 std::thread::sleep(Duration::from_millis(40));

@@ -71,10 +71,10 @@ impl Cluster {
         let ports = free_ports(plan.masters + plan.agents)?;
         // No agent has a certificate for the address of a master.
         let host = |number: usize| plan.secure.map_or(1, |_| number);
-        let addresses = (1..)
+        let addresses: Vec<String> = (1..)
             .zip(ports)
-            .map(|(n, port)| format!("127.0.0.{}:{port}", host(n)));
-        let addresses: Vec<String> = addresses.collect();
+            .map(|(n, port)| format!("127.0.0.{}:{port}", host(n)))
+            .collect();
         Cluster::start_at(plan, &addresses, None)
     }
 
@@ -382,8 +382,10 @@ fn command(plan: &Plan, role: &str) -> Command {
 /// Describes the processes of all masters and agents, with the flags by which they find each other.
 fn nodes(plan: &Plan, addresses: &[String]) -> Vec<Node> {
     let (masters, agents) = addresses.split_at(plan.masters);
-    let members = (1..).zip(masters).map(|(id, at)| format!("{id}={at}"));
-    let members: Vec<String> = members.collect();
+    let members: Vec<String> = (1..)
+        .zip(masters)
+        .map(|(id, at)| format!("{id}={at}"))
+        .collect();
     let mut nodes = Vec::new();
     for (id, address) in (1..).zip(masters) {
         let mut master = command(plan, "master");

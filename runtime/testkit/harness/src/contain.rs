@@ -79,7 +79,8 @@ fn next_stage(directory: Option<&Path>) -> io::Result<Contained> {
 
 /// Becomes root of a new user namespace. Root may create all other kinds of namespaces.
 fn become_root() -> io::Result<()> {
-    let (user, group) = (getuid(), getgid());
+    let user = getuid();
+    let group = getgid();
     unshare(CloneFlags::CLONE_NEWUSER)?;
     fs::write("/proc/self/setgroups", "deny")?;
     fs::write("/proc/self/uid_map", format!("0 {user} 1"))?;

@@ -53,7 +53,8 @@ impl Endpoint {
 
     /// Sends a call on a new connection.
     fn begin(&self, call: &[u8]) -> io::Result<Connection> {
-        let (mut connection, mut out) = (self.connect()?, Vec::new());
+        let mut connection = self.connect()?;
+        let mut out = Vec::new();
         self.append_request(call, &mut out);
         connection.write_all(&out)?;
         Ok(connection)
@@ -214,8 +215,9 @@ impl Framework {
         });
         let mut stream = Subscription::open(endpoint, call.to_string().as_bytes())?;
         let first: Value = serde_json::from_slice(&stream.read()?)?;
-        let id = first["subscribed"]["framework_id"]["value"].as_str();
-        let id = id.ok_or_else(|| io::Error::other(format!("not subscribed: {first}")))?;
+        let id = first["subscribed"]["framework_id"]["value"]
+            .as_str()
+            .ok_or_else(|| io::Error::other(format!("not subscribed: {first}")))?;
         let framework = Framework {
             id: id.to_owned(),
             endpoint: stream.endpoint.clone(),

@@ -105,7 +105,8 @@ fn append(from: &mut dyn BufRead, length: usize, to: &mut Vec<u8>) -> io::Result
 
 /// Appends the next chunk of a body. Returns false at the end of the body.
 pub fn append_chunk(from: &mut dyn BufRead, to: &mut Vec<u8>) -> io::Result<bool> {
-    let (mut line, mut end) = (String::new(), [0; 2]);
+    let mut line = String::new();
+    let mut end = [0; 2];
     if from.read_line(&mut line)? == 0 {
         return Err(ErrorKind::UnexpectedEof.into());
     }

@@ -41,8 +41,8 @@ impl Identity {
         // As curl and browsers choose.
         provider.kx_groups = vec![rustls::crypto::ring::kx_group::X25519];
         let builder = ClientConfig::builder_with_provider(Arc::new(provider));
-        let builder = builder.with_safe_default_protocol_versions();
         let builder = builder
+            .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
             .with_root_certificates(roots);
         let config = match own {
@@ -115,8 +115,8 @@ impl Identity {
         };
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
-        let tls = ClientConnection::new(Arc::clone(config), name.map_err(io::Error::other)?);
-        let mut tls = tls.map_err(io::Error::other)?;
+        let mut tls = ClientConnection::new(Arc::clone(config), name.map_err(io::Error::other)?)
+            .map_err(io::Error::other)?;
         while tls.is_handshaking() {
             tls.complete_io(&mut stream)?;
         }

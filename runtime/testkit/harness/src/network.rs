@@ -137,7 +137,8 @@ impl Network {
     /// When the kernel refuses.
     pub fn add(&mut self) -> io::Result<String> {
         let node = Namespace::fresh()?;
-        let (index, path) = (self.nodes.len(), node.path());
+        let index = self.nodes.len();
+        let path = node.path();
         let outside = format!(
             "link add node{index} type veth peer name eth0 netns {path}\n\
              link set node{index} master hub up\n"
@@ -179,8 +180,11 @@ impl Network {
     pub fn heal(&mut self, pairs: &[(usize, usize)]) -> io::Result<()> {
         let mut entries: BTreeMap<usize, String> = BTreeMap::new();
         for (from, to) in pairs {
-            let cuts = self.cuts.get_mut(&(*from, *to)).filter(|cuts| **cuts > 0);
-            let cuts = cuts.ok_or_else(|| io::Error::other("these nodes were not cut off"))?;
+            let cuts = self
+                .cuts
+                .get_mut(&(*from, *to))
+                .filter(|cuts| **cuts > 0)
+                .ok_or_else(|| io::Error::other("these nodes were not cut off"))?;
             *cuts -= 1;
             if *cuts == 0 {
                 let entry = format!("neigh del {} dev eth0\n", address(*to));

@@ -190,8 +190,8 @@ impl Run<'_> {
         let live = self
             .trials
             .iter()
-            .filter(|(_, trial)| trial.end().is_none());
-        let live = live.map(|(id, trial)| format!("{id}: {trial:?}"));
+            .filter(|(_, trial)| trial.end().is_none())
+            .map(|(id, trial)| format!("{id}: {trial:?}"));
         let live: Vec<String> = live.take(10).collect();
         format!("{} tasks do not end:\n{}", self.live, live.join("\n"))
     }
@@ -248,7 +248,8 @@ impl Run<'_> {
         let is_group = drafts
             .first()
             .is_some_and(|draft| draft.kind == Kind::Group);
-        let (number, agent_id) = (self.next, &offer["agent_id"]);
+        let number = self.next;
+        let agent_id = &offer["agent_id"];
         let executor = match is_group {
             true => format!("group-{number}"),
             false => format!("task-{number}"),
@@ -301,9 +302,12 @@ impl Run<'_> {
     /// Stores the status of a task.
     fn note(&mut self, status: &Value) -> Result<(), String> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let (id, state) = (text(&status["task_id"]["value"]), text(&status["state"]));
-        let trial = self.trials.get_mut(&id);
-        let trial = trial.ok_or_else(|| format!("{id}, which was never launched, is {state}"))?;
+        let id = text(&status["task_id"]["value"]);
+        let state = text(&status["state"]);
+        let trial = self
+            .trials
+            .get_mut(&id)
+            .ok_or_else(|| format!("{id}, which was never launched, is {state}"))?;
         let had_ended = trial.end().is_some();
         let noted = trial.note(&state, &text(&status["message"]));
         noted.map_err(|why| format!("{id}: {why}: {trial:?}"))?;

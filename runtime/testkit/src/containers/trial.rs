@@ -88,7 +88,8 @@ impl Trial {
     /// Says what does not fit.
     pub fn judge(&self, progress: &str, output: &str, others: &[&Trial]) -> Result<(), String> {
         let has = |word: &str| progress.lines().filter(|line| *line == word).count();
-        let (begun, done) = (has(BEGUN), has(DONE));
+        let begun = has(BEGUN);
+        let done = has(DONE);
         if begun > 1 {
             return Err(format!("it ran {begun} times"));
         }

@@ -176,8 +176,8 @@ pub fn replay(
         let output = Command::new(binary)
             .args(["sim", "replay"])
             .arg(&directory)
-            .output();
-        let output = output.map_err(Failure::harness)?;
+            .output()
+            .map_err(Failure::harness)?;
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         if !output.status.success() {
             let seen = format!("{}: {text}", directory.display());
@@ -200,8 +200,8 @@ pub async fn left_behind(directory: &Path) -> Result<(), Failure> {
     let promise = "nothing is left of a cluster that has ended";
     let start = Instant::now();
     loop {
-        let processes = left::processes_with(&directory.display().to_string());
-        let processes = processes.map_err(Failure::harness)?;
+        let processes =
+            left::processes_with(&directory.display().to_string()).map_err(Failure::harness)?;
         let mounts = left::mounts_below(directory).map_err(Failure::harness)?;
         if processes.is_empty() && mounts.is_empty() {
             return Ok(());

@@ -103,8 +103,8 @@ pub struct Outcome {
 /// When the cluster cannot be started, or a fault is not possible on this host.
 pub async fn run(options: &Options, tell: &mut dyn FnMut(&Seen)) -> Result<Outcome, String> {
     let failed = |what: &str, error: &dyn std::fmt::Display| format!("{what}: {error}");
-    let scene = Scene::start(options);
-    let mut scene = scene.map_err(|error| failed("cannot start the cluster", &error))?;
+    let mut scene =
+        Scene::start(options).map_err(|error| failed("cannot start the cluster", &error))?;
     let mut outcome = Outcome {
         left_out: scene.allowed.left_out(),
         ..Outcome::default()
@@ -114,7 +114,8 @@ pub async fn run(options: &Options, tell: &mut dyn FnMut(&Seen)) -> Result<Outco
     let client = scene.cluster.client();
     let writers = Writers::start(client, &addresses, options.writers, options.seed);
     // On a busy host, the start of the cluster could take all of a short time.
-    let (mut round, start) = (options.first_round, Instant::now());
+    let mut round = options.first_round;
+    let start = Instant::now();
     while start.elapsed() < options.time && !options.stop.load(Ordering::Relaxed) {
         let done = Round {
             options,
@@ -184,7 +185,8 @@ impl Round<'_> {
             agents,
             ..
         } = *self.options;
-        let (allowed, only) = (self.scene.allowed, &self.options.only);
+        let allowed = self.scene.allowed;
+        let only = &self.options.only;
         let faults = draw((seed, self.number), (masters, agents), allowed, only);
         if faults.is_empty() {
             return Err(format!("this host allows none of {}", only.join(", ")));
@@ -237,11 +239,16 @@ impl Round<'_> {
             match step {
                 Step::Begin(index) => {
                     let fault = &faults[index];
-                    let busy = begun.iter().flatten().flat_map(|(b, _)| b.nodes.clone());
-                    let busy: Vec<usize> = busy.collect();
+                    let busy: Vec<usize> = begun
+                        .iter()
+                        .flatten()
+                        .flat_map(|(b, _)| b.nodes.clone())
+                        .collect();
                     let began = Instant::now();
-                    let now = self.scene.begin(fault, leader, &busy, &mut random);
-                    let now = now.map_err(|error| format!("{}: {error}", fault.kind()))?;
+                    let now = self
+                        .scene
+                        .begin(fault, leader, &busy, &mut random)
+                        .map_err(|error| format!("{}: {error}", fault.kind()))?;
                     if fault.target == Target::Leader
                         && let Some(begun) = &now
                         && let Some(count_from) = count_from.take()

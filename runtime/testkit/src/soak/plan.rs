@@ -236,10 +236,9 @@ pub fn draw(
         let mut listed = NOT_YET.iter();
         listed.any(|(target, way, _)| (*target, *way) == (kind.target, kind.way))
     };
-    let kinds = KINDS
+    let kinds: Vec<&Kind> = KINDS
         .iter()
-        .filter(|kind| allowed.allows(kind.way) && !not_yet(kind) && is_wanted(kind));
-    let kinds: Vec<&Kind> = kinds
+        .filter(|kind| allowed.allows(kind.way) && !not_yet(kind) && is_wanted(kind))
         .flat_map(|kind| std::iter::repeat_n(kind, kind.share as usize))
         .collect();
     let mut faults = Vec::new();

@@ -56,8 +56,10 @@ pub struct Watch<'a> {
 impl Watch<'_> {
     /// Measures a recovery that begins now.
     pub async fn recovery(&self, lost: &Lost) -> Recovery {
-        let (start, start_us) = (Instant::now(), ledger::now());
-        let (mut recovery, mut reader) = (Recovery::default(), Reader::new(self.ledger));
+        let start = Instant::now();
+        let start_us = ledger::now();
+        let mut recovery = Recovery::default();
+        let mut reader = Reader::new(self.ledger);
         let mut subscribed = lost.nodes.is_empty();
         let since = |at: Instant| Some((at - start).as_secs_f64() * 1e3);
         while start.elapsed() < PATIENCE {

@@ -55,7 +55,8 @@ impl Scene {
     /// # Errors
     /// When the host refuses.
     pub fn start(options: &Options) -> io::Result<Scene> {
-        let (directory, masters) = (options.directory.as_path(), options.masters);
+        let directory = options.directory.as_path();
+        let masters = options.masters;
         let runs = directory.join("runs");
         for kind in ["services", "jobs"] {
             fs::create_dir_all(runs.join(kind))?;
@@ -108,8 +109,9 @@ impl Scene {
     /// # Errors
     /// When `/proc` cannot be read.
     pub fn tasks_left(&self) -> io::Result<Vec<(u32, String)>> {
-        let nodes = (0..self.cluster.nodes()).filter_map(|node| self.cluster.pid(node));
-        let nodes: Vec<u32> = nodes.collect();
+        let nodes: Vec<u32> = (0..self.cluster.nodes())
+            .filter_map(|node| self.cluster.pid(node))
+            .collect();
         let mut found = processes_with(&self.directory.display().to_string())?;
         found.retain(|(pid, _)| !nodes.contains(pid));
         Ok(found)

@@ -132,9 +132,13 @@ impl Work {
                 return Ok(());
             }
             if start.elapsed() > PATIENCE {
-                let not_running = self.services.tasks.all.iter();
-                let not_running = not_running.filter(|(_, task)| task.state() != "TASK_RUNNING");
-                let not_running: Vec<_> = not_running.collect();
+                let not_running: Vec<_> = self
+                    .services
+                    .tasks
+                    .all
+                    .iter()
+                    .filter(|(_, task)| task.state() != "TASK_RUNNING")
+                    .collect();
                 return Err(Failure::new(
                     "tasks are launched and run once all faults are over",
                     &format!(
@@ -201,8 +205,13 @@ impl Work {
         while self.jobs.tasks.live() > 0 {
             self.jobs.catch_up().map_err(Failure::harness)?;
             if start.elapsed() > PATIENCE {
-                let live = self.jobs.tasks.all.iter();
-                let live: Vec<_> = live.filter(|(_, task)| task.end.is_none()).collect();
+                let live: Vec<_> = self
+                    .jobs
+                    .tasks
+                    .all
+                    .iter()
+                    .filter(|(_, task)| task.end.is_none())
+                    .collect();
                 return Err(Failure::new("every task has an end", &format!("{live:?}")));
             }
             rest().await;

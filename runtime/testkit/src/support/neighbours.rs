@@ -66,7 +66,8 @@ pub(super) fn share_host() {
 /// programs of a build are in one directory, so that directory and its parent serve as the two
 /// locks.
 fn lock(take_host: fn(&File) -> Result<(), TryLockError>) -> [File; 2] {
-    let (program, start) = (std::env::current_exe().unwrap(), Instant::now());
+    let program = std::env::current_exe().unwrap();
+    let start = Instant::now();
     [(1, File::try_lock as fn(&File) -> _), (2, take_host)].map(|(up, take)| {
         let file = File::open(program.ancestors().nth(up).unwrap()).unwrap();
         // A test that hangs must not stop all others, so they go on without the lock.

@@ -145,10 +145,8 @@ impl SecureCluster {
     /// Runs `tepui join` on a new host, as `agent` or `master`, and waits until it is ready.
     /// Returns its index.
     pub fn join(&mut self, purpose: &str, flags: &[&str]) -> usize {
-        let (token, master) = (
-            self.new_token(&json!({ "purpose": purpose })),
-            self.leader(),
-        );
+        let token = self.new_token(&json!({ "purpose": purpose }));
+        let master = self.leader();
         let index = self.add_host();
         self.launch(
             index,
@@ -168,7 +166,10 @@ impl SecureCluster {
         let at = |part: usize| format!("{ip}:{}", ports[part]);
         let mut node = Node::new(tepui(), &at(0), &self.path(format!("host-{}", index + 1)));
         node.namespace = self.network.as_ref().map(|all| all.node(index).clone());
-        let (master, agent, service, cron) = (at(0), at(1), at(2), at(3));
+        let master = at(0);
+        let agent = at(1);
+        let service = at(2);
+        let cron = at(3);
         self.hosts.push(SecureHost {
             node,
             ip,

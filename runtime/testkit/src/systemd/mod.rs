@@ -142,8 +142,11 @@ impl SystemdHost {
 impl Drop for SystemdHost {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            let journal = self.shell("journalctl --no-pager --lines=60").output();
-            let journal = journal.map(|output| output.stdout).unwrap_or_default();
+            let journal = self
+                .shell("journalctl --no-pager --lines=60")
+                .output()
+                .map(|output| output.stdout)
+                .unwrap_or_default();
             println!("{}", String::from_utf8_lossy(&journal));
         }
         drop(self.script.stdin.take());

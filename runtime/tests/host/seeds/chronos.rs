@@ -72,11 +72,9 @@ impl Job {
 
     /// The `TaskInfo` of one run.
     pub fn task(&self, due: u64, attempt: u32, place: &Place) -> Value {
-        let (cpus, mem, disk) = (
-            or(self.cpus, 0.1),
-            or(self.mem, 128.0),
-            or(self.disk, 256.0),
-        );
+        let cpus = or(self.cpus, 0.1);
+        let mem = or(self.mem, 128.0);
+        let disk = or(self.disk, 256.0);
         let task_id = self.task_id(due, attempt);
         let environment = [
             ("mesos_task_id", task_id.clone()),
@@ -90,8 +88,10 @@ impl Job {
             ("HOST", place.host.clone()),
         ];
         let environment = environment.map(|(name, value)| (name.to_owned(), value));
-        let uris = self.uris.iter();
-        let uris = uris.map(|uri| json!({ "value": uri, "extract": true }));
+        let uris = self
+            .uris
+            .iter()
+            .map(|uri| json!({ "value": uri, "extract": true }));
         let mut command = json!({
             // Without a command, the image's own program runs.
             "shell": !self.command.is_empty(),

@@ -87,7 +87,8 @@ fn definitions_that_users_post_first_run() {
     let offer = framework.offer();
     let mut place = Place::of(&offer);
 
-    let (mut tasks, mut instances) = (Vec::new(), Vec::new());
+    let mut tasks = Vec::new();
+    let mut instances = Vec::new();
     for (name, shows) in APPS {
         let mut app = App::read(&read(format!("marathon-app-{name}.json"))).unwrap();
         app.set_image(|image| images::in_registry(&registry, image));
@@ -211,7 +212,8 @@ impl FileServer {
         fs::create_dir_all(files.join("jenkins-on-mesos")).unwrap();
         fs::write(files.join("jenkins-on-mesos/jenkins.war"), "").unwrap();
         let archive = directory.join("files/jenkins-on-mesos.tgz");
-        let (archive, of) = (archive.to_str().unwrap(), files.to_str().unwrap());
+        let archive = archive.to_str().unwrap();
+        let of = files.to_str().unwrap();
         run("tar", &["-czf", archive, "-C", of, "jenkins-on-mesos"]);
         let java = directory.join("java");
         fs::write(&java, JAVA).unwrap();

@@ -42,7 +42,8 @@ pub fn range(port: u16) -> Value {
 
 /// Variables in the form of Mesos' `Environment`.
 pub fn variables(values: &BTreeMap<String, String>) -> Value {
-    let variables = values.iter();
-    let variables = variables.map(|(name, value)| json!({ "name": name, "value": value }));
+    let variables = values
+        .iter()
+        .map(|(name, value)| json!({ "name": name, "value": value }));
     json!({ "variables": variables.collect::<Vec<_>>() })
 }

@@ -55,7 +55,8 @@ fn post(cluster: &Cluster, path: &str, body: &str) -> Response {
 
 /// Subscribes, and tries again while the agent does not listen, or does not have the executor yet.
 fn listen(cluster: &Cluster, unacknowledged: &[Value]) -> Exchange {
-    let (api, body) = (&cluster.agents[0].api, subscribe(unacknowledged));
+    let api = &cluster.agents[0].api;
+    let body = subscribe(unacknowledged);
     let stream = until("the agent takes the subscription", || {
         let answer = Exchange::answered(api.begin("POST", PATH, &[], &body).ok()?);
         assert!([200, 400].contains(&answer.status), "{answer:?}");
@@ -359,7 +360,8 @@ async fn nanos_to_launch(count: usize) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "it is a benchmark"]
 async fn the_cost_of_a_launch_does_not_grow_with_the_tasks_of_its_executor() {
-    let (few, many) = (nanos_to_launch(300).await, nanos_to_launch(3_000).await);
+    let few = nanos_to_launch(300).await;
+    let many = nanos_to_launch(3_000).await;
     let ratio = many as f64 / few as f64;
     eprintln!("ten times the tasks cost {ratio:.1} times the CPU: {few} and {many} ns");
     assert!(ratio < 25.0);

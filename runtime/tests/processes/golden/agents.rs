@@ -83,8 +83,11 @@ impl Comparison {
             self.unlisted.len(),
             self.unlisted.join("\n")
         );
-        let idle = DIFFERENCES.iter().enumerate();
-        let idle: Vec<_> = idle.filter(|(at, _)| !self.used.contains(at)).collect();
+        let idle: Vec<_> = DIFFERENCES
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| !self.used.contains(at))
+            .collect();
         assert!(idle.is_empty(), "listed, but no longer so: {idle:#?}");
     }
 }
@@ -270,7 +273,8 @@ fn reservations(comparison: &mut Comparison) {
         // The next request needs what the agent reports back after this one.
         until("the master knows of it", || {
             let master = http_json(cluster.master(), "/slaves")?;
-            let (ours, theirs) = (state(&cluster), &master["slaves"][0]);
+            let ours = state(&cluster);
+            let theirs = &master["slaves"][0];
             let full = "reserved_resources_full";
             let some = ours[full].as_object()?.len() == theirs[full].as_object()?.len();
             some.then_some(())

@@ -70,7 +70,8 @@ impl Comparison {
         let mut capture = Capture::read(&self.directory, &name).expect("a capture is missing");
         let body = String::from_utf8(capture.request.body).unwrap();
         let at = body.find("-S0").expect("it names an agent") - 36;
-        let (theirs, ours) = (&body[at..at + 39], cluster.agent_id());
+        let theirs = &body[at..at + 39];
+        let ours = cluster.agent_id();
         let here = |text: &str| {
             let text = text.replace(theirs, &ours);
             text.replace("127.0.0.1:19051", cluster.agent())
@@ -111,9 +112,12 @@ impl Comparison {
             self.unlisted.len(),
             self.unlisted.join("\n")
         );
-        let idle = DIFFERENCES.iter().enumerate();
-        let idle = idle.filter(|(at, _)| !self.used.contains(at));
-        let idle: Vec<_> = idle.map(|(_, listed)| listed.to_string()).collect();
+        let idle: Vec<_> = DIFFERENCES
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| !self.used.contains(at))
+            .map(|(_, listed)| listed.to_string())
+            .collect();
         assert!(
             idle.is_empty(),
             "listed, but no longer so:\n{}",

@@ -84,8 +84,11 @@ struct Request {
 }
 
 fn ask(address: &str, request: &Request) -> Response {
-    let headers = request.headers.iter();
-    let headers: Vec<_> = headers.map(|(name, value)| (&**name, &**value)).collect();
+    let headers: Vec<_> = request
+        .headers
+        .iter()
+        .map(|(name, value)| (&**name, &**value))
+        .collect();
     Exchange::begin(
         address,
         &request.method,

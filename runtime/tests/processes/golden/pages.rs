@@ -23,7 +23,8 @@ fn assert_shown(address: &str, rows: &[(&str, &str, Value)]) {
 fn masters_and_agents_show_a_running_task_and_ended_frameworks() {
     let cluster = super::start(&[]);
     let framework = run_commands(&cluster);
-    let (agent, ports) = (json!(cluster.agent_id()), json!("[31500-31501]"));
+    let agent = json!(cluster.agent_id());
+    let ports = json!("[31500-31501]");
     let leader = json!(format!("master@{}", cluster.master()));
     assert_shown(
         cluster.master(),

@@ -77,7 +77,8 @@ fn names(value: &Value, at: &str, found: &mut BTreeMap<String, BTreeSet<&'static
 
 /// The paths that only one of the two values has, or that have other types in the other.
 pub fn differences(theirs: &Value, ours: &Value) -> Vec<(Kind, String)> {
-    let (mut their, mut our) = (BTreeMap::new(), BTreeMap::new());
+    let mut their = BTreeMap::new();
+    let mut our = BTreeMap::new();
     paths(theirs, "", &mut their);
     paths(ours, "", &mut our);
     let mut found = Vec::new();

@@ -88,7 +88,8 @@ fn key(event: &Value) -> String {
     if status.is_null() {
         return kind;
     }
-    let (state, reason) = (text(&status["state"]), text(&status["reason"]));
+    let state = text(&status["state"]);
+    let reason = text(&status["reason"]);
     let task = text(&status["task_id"]["value"]);
     format!("{kind} {task} {state} {reason}")
 }
@@ -110,9 +111,11 @@ fn compare(comparison: &mut Comparison, name: &str, theirs: &[Value], ours: &[Va
         }
         order
     };
-    let (their, our) = (order(theirs), order(ours));
+    let their = order(theirs);
+    let our = order(ours);
     for task in their.keys().chain(our.keys()).collect::<BTreeSet<_>>() {
-        let (their, our) = (their.get(task), our.get(task));
+        let their = their.get(task);
+        let our = our.get(task);
         if their != our {
             let what = format!("{their:?} is {our:?} here");
             comparison.judge(name, Kind::Type, &what);

@@ -60,7 +60,8 @@ fn every_flag_that_a_message_names_is_in_the_manual() {
         listed.extend(flags(&page).map(str::to_owned));
     }
     assert!(listed.contains("task_users"), "{listed:?}");
-    let (runtime, mut unknown) = (Path::new(env!("CARGO_MANIFEST_DIR")), Vec::new());
+    let runtime = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut unknown = Vec::new();
     search(runtime, &listed, &mut unknown);
     search(&runtime.join("../core"), &listed, &mut unknown);
     assert!(unknown.is_empty(), "{unknown:#?}");

@@ -101,8 +101,11 @@ fn commands_and_flags_in_the_guides_exist() {
             .collect();
         let is_name = |word: &&&str| word.chars().all(|c| c.is_ascii_lowercase() || c == '-');
         let is_flag = |word: &&&str| word.starts_with("--");
-        let names = words.iter().take_while(|w| is_name(w) && !is_flag(w));
-        let names: Vec<&str> = names.copied().collect();
+        let names: Vec<&str> = words
+            .iter()
+            .take_while(|w| is_name(w) && !is_flag(w))
+            .copied()
+            .collect();
         let help = tepui().args(&names).arg("--help").output().unwrap();
         assert!(help.status.success(), "{line}\n{help:?}");
         let help = String::from_utf8(help.stdout).unwrap();

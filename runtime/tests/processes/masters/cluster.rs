@@ -52,7 +52,8 @@ impl Masters {
     /// Runs `tepui masters` and expects it to succeed.
     pub fn masters(&self, arguments: &[&str]) -> String {
         let output = self.try_masters(arguments);
-        let (out, err) = (text(&output.stdout), text(&output.stderr));
+        let out = text(&output.stdout);
+        let err = text(&output.stderr);
         assert!(output.status.success(), "{arguments:?}: {out}{err}");
         out
     }

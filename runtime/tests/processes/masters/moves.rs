@@ -164,7 +164,8 @@ fn flags_that_cannot_work_are_refused_before_anything_starts() {
 fn mistyped_numbers_and_addresses_change_nothing() {
     let mut masters = Masters::new(2);
     masters.start(1, &[1]);
-    let (moved, new) = ("1=127.0.0.1:1", masters.member(2));
+    let moved = "1=127.0.0.1:1";
+    let new = masters.member(2);
     let known = masters.member(1);
     for (wrong, why) in [
         (&["remove", "9"][..], "there is no master 9"),

@@ -29,7 +29,8 @@ fn two_of_three_masters_are_lost() {
     masters.set_weight_on_first("before");
     (1..=2).for_each(|id| masters.kill(id));
 
-    let (old, new) = (masters.work_dir(1), masters.0.path("new"));
+    let old = masters.work_dir(1);
+    let new = masters.0.path("new");
     let from = format!("--from={}", old.display());
     let to = format!("--work_dir={}", new.display());
     let master = format!("--master={}", masters.member(1));
@@ -49,7 +50,8 @@ fn two_of_three_masters_are_lost() {
     for id in [4, 5] {
         masters.start(id, &[1, 4, 5]);
     }
-    let (four, five) = (masters.member(4), masters.member(5));
+    let four = masters.member(4);
+    let five = masters.member(5);
     masters.masters(&["add", &four, &five, &masters.asked()]);
     masters.kill(1);
     masters.set_weight("after");

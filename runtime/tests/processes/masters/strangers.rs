@@ -21,7 +21,8 @@ fn a_master_that_begins_anew_with_its_first_flags_stops_nobody() {
     [2, 3]
         .into_iter()
         .for_each(|id| masters.start(id, &[1, 2, 3]));
-    let (two, three) = (masters.member(2), masters.member(3));
+    let two = masters.member(2);
+    let three = masters.member(3);
     masters.masters(&["add", &two, &three, &masters.asked()]);
     masters.set_weight("kept");
     // The master writes this file in the background.

@@ -91,7 +91,8 @@ fn a_cluster_is_upgraded_and_goes_back_while_its_tasks_run() {
     });
 
     let directory = cluster.0.directory().to_owned();
-    let (runs, go) = (directory.join("runs"), directory.join("go"));
+    let runs = directory.join("runs");
+    let go = directory.join("go");
     let line = format!(
         "echo run >> {}; while [ ! -e {} ]; do sleep 0.05; done",
         runs.display(),

@@ -28,7 +28,8 @@ fn general(text: &str, agent: &str) -> String {
 fn every_call_has_its_outcomes_in_both_codecs() {
     let agent = ["--resources=cpus:2;mem:512;disk:512"];
     let cluster = Cluster::pair(&[], &agent);
-    let (master, agent) = (cluster.master(), &cluster.agent_id());
+    let master = cluster.master();
+    let agent = &cluster.agent_id();
     let mut table = Table::new(script::HEAD);
     for codec in CODECS {
         let at = (master, "/api/v1");

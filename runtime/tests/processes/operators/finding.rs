@@ -95,11 +95,13 @@ fn a_protected_context_is_read_freely_and_changed_only_by_name() {
 fn the_help_has_groups_and_flags_have_both_spellings() {
     let run = |line: &str| tepui().args(line.split(' ')).output().unwrap();
     let help = String::from_utf8(run("--help").stdout).unwrap();
-    let first = help.split_once("Start here:\n").unwrap().1.lines();
-    let first = first
+    let first: Vec<&str> = help
+        .split_once("Start here:\n")
+        .unwrap()
+        .1
+        .lines()
         .take_while(|line| !line.is_empty())
-        .filter(|line| !line.starts_with("   "));
-    let first: Vec<&str> = first
+        .filter(|line| !line.starts_with("   "))
         .filter_map(|line| line.split_whitespace().next())
         .collect();
     assert_eq!(

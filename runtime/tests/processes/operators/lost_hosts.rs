@@ -39,14 +39,16 @@ fn the_instances_of_a_host_that_is_lost_with_the_leader_are_unknown_and_then_rep
     until("the app is stored", || {
         (service.api.post("/v2/apps", &app).status == 201).then_some(())
     });
-    let (leader, apps) = (cluster.leader(), ["apps", "/web"]);
+    let leader = cluster.leader();
+    let apps = ["apps", "/web"];
     let other = (leader + 1) % 3;
     until_says(&cluster, other, &apps, "running, 1 of 1 serves");
     let task = service.api.get("/v2/apps/web").json()["app"]["tasks"][0].take();
     let agent_id = task["slaveId"].as_str().unwrap();
     let mut agents = cluster.agents.iter();
-    let lost = agents.position(|agent| agent.api.get("/state").json()["id"] == agent_id);
-    let lost = lost.unwrap();
+    let lost = agents
+        .position(|agent| agent.api.get("/state").json()["id"] == agent_id)
+        .unwrap();
 
     // As without power, the connection stays open.
     cluster.agents[lost].signal(Signal::SIGSTOP);

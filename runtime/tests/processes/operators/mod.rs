@@ -105,7 +105,8 @@ fn any_master_shows_the_cluster_and_steers_it() {
 #[test]
 fn the_lists_show_the_release_of_every_node() {
     let cluster = start();
-    let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("TEPUI_COMMIT"));
+    let version = env!("CARGO_PKG_VERSION");
+    let commit = env!("TEPUI_COMMIT");
     let own = crate::support::tepui().arg("--version").output().unwrap();
     let own = String::from_utf8(own.stdout).unwrap();
     assert!(own.starts_with(&format!("tepui {version}")) && own.contains(commit));
@@ -121,7 +122,8 @@ fn the_lists_show_the_release_of_every_node() {
             let known = rows.filter(|row: &Value| row["release"] == release);
             (known.count() == count).then_some(())
         });
-        let (table, short) = (cluster.says(0, &[list]), format!("{commit:.8}"));
+        let table = cluster.says(0, &[list]);
+        let short = format!("{commit:.8}");
         let is_shown = |row: &&str| row.contains(version) && row.contains(&short);
         assert_eq!(table.lines().filter(is_shown).count(), count, "{table}");
     }

@@ -139,11 +139,13 @@ define contactgroup {
 
 /// The example in the comment of [`SHIPPED`], with another name and other flags.
 fn nagios_host(name: &str, flags: &str) -> String {
-    let lines = SHIPPED.lines().filter_map(|line| line.strip_prefix("#   "));
-    let lines = lines.map(|line| match line.split_once("--master") {
-        Some((variable, _)) => format!("{variable}{flags}\n"),
-        None => line.replace("production", name) + "\n",
-    });
+    let lines = SHIPPED
+        .lines()
+        .filter_map(|line| line.strip_prefix("#   "))
+        .map(|line| match line.split_once("--master") {
+            Some((variable, _)) => format!("{variable}{flags}\n"),
+            None => line.replace("production", name) + "\n",
+        });
     lines.collect()
 }
 
@@ -173,7 +175,8 @@ fn nagios_runs_the_check() {
     if !available(&["nagios4"]) {
         return;
     }
-    let (open, secure) = (Cluster::start(1, 1), SecureCluster::start(&[]));
+    let open = Cluster::start(1, 1);
+    let secure = SecureCluster::start(&[]);
     let token = secure.path("nagios.token");
     fs::write(
         &token,

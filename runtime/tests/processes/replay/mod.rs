@@ -130,7 +130,8 @@ fn work(cluster: &Cluster, service: &Api, cron: &Api) {
     let directory = cluster
         .work_dir("master", cluster.leader())
         .join("recording");
-    let (first, mut version) = (segments(&directory)[0].clone(), 0);
+    let first = segments(&directory)[0].clone();
+    let mut version = 0;
     until("the first segment is dropped", || {
         for _ in 0..10 {
             version += 1;
@@ -155,8 +156,10 @@ fn a_cluster_replays_after_a_failover_and_from_later_segments_and_shows_no_value
     cluster.masters[old].start();
     cluster.until_replicated();
 
-    let (file, page) = (cluster.path("incident"), cluster.path("page.html"));
-    let (master, others) = (cluster.master_flag(), [&*service.api.0, &cron.api.0]);
+    let file = cluster.path("incident");
+    let page = cluster.path("page.html");
+    let master = cluster.master_flag();
+    let others = [&*service.api.0, &cron.api.0];
     let mut gather = vec!["gather", &master, "--agent", cluster.agent()];
     gather.extend(others.iter().flat_map(|one| ["--scheduler", one]));
     let state = until("the recordings have the new leadership", || {
@@ -204,7 +207,8 @@ fn a_cluster_replays_after_a_failover_and_from_later_segments_and_shows_no_value
 fn a_directory_stands_for_a_dead_master(cluster: &Cluster, dead: usize) {
     let directory = cluster.work_dir("master", dead).join("recording");
     let directory = format!("--folder={}", directory.display());
-    let (master, file) = (cluster.master_flag(), cluster.path("with-folder"));
+    let master = cluster.master_flag();
+    let file = cluster.path("with-folder");
     let text = until("nothing is missing", || {
         let _ = fs::remove_file(&file);
         let (status, text) = sim(tepui(), &["gather", &master, &directory], &file);
@@ -222,7 +226,8 @@ fn refusals(bytes: &[u8], file: &Path) {
         let html = format!("--html={}.html", file.display());
         replay(&[&html], file, code, &[expected]);
     };
-    let (mut rest, mut start) = (bytes, Vec::new());
+    let mut rest = bytes;
+    let mut start = Vec::new();
     let mut steps = loop {
         match read_frame(&mut rest).unwrap().0 {
             Next::Frame(format::STEPS, steps) => break steps,
@@ -324,7 +329,8 @@ fn the_recording_of_another_release_has_a_page_and_names_that_release() {
         (b'P', stretch),
     ];
     let directory = Directory::new();
-    let (file, page) = (directory.path().join("file"), directory.path().join("page"));
+    let file = directory.path().join("file");
+    let page = directory.path().join("page");
     fs::write(
         &file,
         frames

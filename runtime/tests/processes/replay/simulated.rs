@@ -62,7 +62,8 @@ fn replays(scenario: &Path) {
         record: true,
     };
     let (_, mut world) = Run::new(&plan, 3, options).finish();
-    let (mut lives, mut latest) = (Vec::new(), BTreeMap::new());
+    let mut lives = Vec::new();
+    let mut latest = BTreeMap::new();
     for entry in world.recorder.take() {
         match entry {
             Entry::Start {
@@ -78,7 +79,8 @@ fn replays(scenario: &Path) {
             Entry::Effect { .. } => {}
         }
     }
-    let (directory, mut count) = (Directory::new(), 0);
+    let directory = Directory::new();
+    let mut count = 0;
     for (rng, now, start, inputs) in lives {
         count += match start {
             Start::Master { config, recovered } => {

@@ -55,8 +55,8 @@ fn roles(session: &mut Session) -> String {
     let frameworks = state["frameworks"].as_array().unwrap();
     let own = frameworks
         .iter()
-        .find(|one| one["id"] == session.framework_id.as_str());
-    let own = own.unwrap();
+        .find(|one| one["id"] == session.framework_id.as_str())
+        .unwrap();
     let shown = if own.get("roles").is_some() {
         "roles"
     } else {

@@ -14,14 +14,16 @@ fn operate(session: &Session, call: &Value) {
 /// Schedules maintenance of the agent's machine in this many hours; `None` removes the schedule.
 fn plan(session: &Session, hours: Option<u64>) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-    let windows = hours.map(|hours| {
-        let start = now.as_nanos() as u64 + hours * 3_600_000_000_000;
-        json!({
-            "machine_ids": [{ "hostname": "127.0.0.1", "ip": "127.0.0.1" }],
-            "unavailability": { "start": { "nanoseconds": start } },
+    let windows: Vec<Value> = hours
+        .map(|hours| {
+            let start = now.as_nanos() as u64 + hours * 3_600_000_000_000;
+            json!({
+                "machine_ids": [{ "hostname": "127.0.0.1", "ip": "127.0.0.1" }],
+                "unavailability": { "start": { "nanoseconds": start } },
+            })
         })
-    });
-    let windows: Vec<Value> = windows.into_iter().collect();
+        .into_iter()
+        .collect();
     let call = json!({ "type": "UPDATE_MAINTENANCE_SCHEDULE",
         "update_maintenance_schedule": { "schedule": { "windows": windows } } });
     operate(session, &call);

@@ -41,7 +41,8 @@ pub fn shown(event: &Value) -> String {
     match kind(event) {
         "UPDATE" => {
             let status = &event["update"]["status"];
-            let (state, reason) = (text(&status["state"]), text(&status["reason"]));
+            let state = text(&status["state"]);
+            let reason = text(&status["reason"]);
             let said = format!("UPDATE {state} {reason}");
             format!("{}{}", said.trim_end(), quoted(&status["message"]))
         }
@@ -109,8 +110,10 @@ impl Session {
         let answer = format!("{status} {text}");
         let name = match call["accept"]["operations"].as_array() {
             Some(operations) => {
-                let types = operations.iter().filter_map(|one| one["type"].as_str());
-                let types: Vec<&str> = types.collect();
+                let types: Vec<&str> = operations
+                    .iter()
+                    .filter_map(|one| one["type"].as_str())
+                    .collect();
                 format!("ACCEPT {}", types.join(" "))
             }
             None => call["type"].as_str().unwrap().to_owned(),
@@ -144,7 +147,8 @@ impl Session {
 
     /// An offer for which `good` holds.
     pub fn offer(&mut self, good: impl Fn(&Value) -> bool) -> Value {
-        let (place, id) = (self.place.clone(), self.framework_id.clone());
+        let place = self.place.clone();
+        let id = self.framework_id.clone();
         let stream = self.stream.id.clone();
         let decline = |offer: &Value| {
             let call = json!({ "type": "DECLINE", "framework_id": { "value": id }, "decline": {

@@ -125,7 +125,8 @@ fn the_scheduler_of_jobs_runs_as_an_application() {
 
 #[test]
 fn a_local_cluster_restarts_with_other_resources_and_runs_its_apps_again() {
-    let (directory, port) = (Directory::new(), free_stretch(3));
+    let directory = Directory::new();
+    let port = free_stretch(3);
     let service = Api(format!("127.0.0.1:{}", port + 2));
     let mut tasks = Vec::new();
     for resources in ["cpus:1;mem:512;disk:512", "cpus:2;mem:256;disk:512"] {

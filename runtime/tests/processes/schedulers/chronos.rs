@@ -165,14 +165,16 @@ fn runs_its_image(script: &str, job: &str) {
     if !is_root() || !available(&programs) {
         return;
     }
-    let (registry, engine) = (Registry::start(), Engine::start(false).unwrap());
+    let registry = Registry::start();
+    let engine = Engine::start(false).unwrap();
     let mut site = Cluster::start(1, 0);
     let files = site.path("bin");
     fs::create_dir(&files).unwrap();
     fs::copy("/usr/bin/busybox", files.join("sh")).unwrap();
     fs::write(files.join("hello"), script).unwrap();
     fs::set_permissions(files.join("hello"), fs::Permissions::from_mode(0o755)).unwrap();
-    let (builder, image) = (Builder::new(), IMAGE);
+    let builder = Builder::new();
+    let image = IMAGE;
     builder
         .insert(&files, "/bin")
         .configure(&["--config.cmd", "/bin/hello"]);

@@ -65,15 +65,16 @@ struct Load {
 
 impl Load {
     fn start(proxy: &Api) -> Load {
-        let (exchanges, is_over) = (
-            Arc::new(Mutex::new(vec![])),
-            Arc::new(AtomicBool::new(false)),
-        );
+        let exchanges = Arc::new(Mutex::new(vec![]));
+        let is_over = Arc::new(AtomicBool::new(false));
         let client = |_| {
-            let (proxy, exchanges, is_over) = (proxy.clone(), exchanges.clone(), is_over.clone());
+            let proxy = proxy.clone();
+            let exchanges = exchanges.clone();
+            let is_over = is_over.clone();
             std::thread::spawn(move || {
                 while !is_over.load(Ordering::Relaxed) {
-                    let (start, reply) = (Instant::now(), proxy.send("POST", "/", &[], ""));
+                    let start = Instant::now();
+                    let reply = proxy.send("POST", "/", &[], "");
                     exchanges
                         .lock()
                         .unwrap()

@@ -116,7 +116,8 @@ fn the_leadership_moves_in_time() {
 fn acknowledged_jobs_survive_the_death_of_all_processes() {
     let mut site = Cluster::start(3, 0);
     let mut cron = site.cron(&[]);
-    let (api, stored) = (cron.api.clone(), AtomicUsize::new(0));
+    let api = cron.api.clone();
+    let stored = AtomicUsize::new(0);
     let post_until_failure = |client: usize| {
         let names = (0..).map(|number| format!("{client}.{number}"));
         let acknowledged = names.take_while(|name| api.post(POST, &job(name)).status == 204);

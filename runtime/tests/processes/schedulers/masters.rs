@@ -68,7 +68,8 @@ fn only_an_elected_framework_has_pages() {
 #[test]
 fn a_scheduler_is_forgotten_only_after_it_has_ended() {
     let site = Cluster::start(1, 0);
-    let (master, mut cron) = (&site.masters[0].api, site.cron(&[]));
+    let master = &site.masters[0].api;
+    let mut cron = site.cron(&[]);
     let job = json!({ "name": "nightly", "command": "true" });
     cron.api.post("/scheduler/iso8601", &job).expect(204);
     master.until("/tepui/v1/jobs", "the scheduler is found", |_| true);

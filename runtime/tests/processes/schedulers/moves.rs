@@ -52,7 +52,8 @@ fn tasks_move_without_a_gap() {
     let mut site = Cluster::start(1, 0);
     add_agent(&mut site);
     let service = site.service(&["--task_min_uptime=300", "--task_drain_time=0"]);
-    let (api, first) = (&service.api, site.agent_id());
+    let api = &service.api;
+    let first = site.agent_id();
     (site.masters[0].api).until("/tepui/v1/apps", "the scheduler is found", |_| true);
     says(&site, &["run", &file(&site, &app("web", 1, 4))]);
 
@@ -100,7 +101,8 @@ fn the_containers_of_a_pod_move_together() {
     let mut site = Cluster::start(1, 0);
     add_agent(&mut site);
     let service = site.service(&["--task_min_uptime=0", "--task_drain_time=0"]);
-    let (api, first) = (&service.api, site.agent_id());
+    let api = &service.api;
+    let first = site.agent_id();
     (site.masters[0].api).until("/tepui/v1/apps", "the scheduler is found", |_| true);
     let containers = ["one", "two"].map(|name| {
         let exec = json!({ "command": { "shell": "sleep 600" } });

@@ -92,7 +92,8 @@ fn a_group_returns_also_if_its_first_app_is_new() {
 #[test]
 fn a_pod_is_changed_by_the_commands_of_apps() {
     let site = Cluster::start(1, 1);
-    let (master, service) = (&site.masters[0].api, site.service(&[]));
+    let master = &site.masters[0].api;
+    let service = site.service(&[]);
     master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
     let member = |name: &str| {
         let command = json!({ "shell": format!("echo from-{name}; sleep 600") });

@@ -123,7 +123,8 @@ fn a_version_that_dies_at_once_replaces_nothing_and_is_never_returned_to() {
 #[test]
 fn jobs_are_created_run_and_shown() {
     let site = Cluster::start(1, 1);
-    let (master, mut cron) = (&site.masters[0].api, site.cron(&[]));
+    let master = &site.masters[0].api;
+    let mut cron = site.cron(&[]);
     master.until("/tepui/v1/jobs", "the scheduler is found", |_| true);
     let (code, out, errors) = run(&site, &["run", "--", "sh", "-c", "echo 'a b'; exit 3"]);
     assert!(code == 3 && out.contains("a b\n"), "{code}: {out}{errors}");

@@ -125,8 +125,10 @@ fn predictions_count_earlier_definitions_and_the_flags_of_schedulers() {
     master.until("/tepui/v1/jobs", "the scheduler is found", |_| true);
     let verdicts = |definitions: serde_json::Value| -> Vec<bool> {
         let out = says(&site, &["run", &file(&site, &definitions), "--dry-run"]);
-        let lines = out.lines().map(str::trim);
-        let lines = lines.filter(|line| line.starts_with("Fits") || line.contains("not fit"));
+        let lines = out
+            .lines()
+            .map(str::trim)
+            .filter(|line| line.starts_with("Fits") || line.contains("not fit"));
         lines.map(|line| line.starts_with("Fits")).collect()
     };
     // The agent has 8 CPUs.

@@ -194,7 +194,8 @@ fn postgresql_keeps_its_rows() {
     db.take_back_twice_on_the_page();
 
     db.ask("insert into rows values (0, 'after the backup')");
-    let (rows, second) = (db.rows(), db.site.join("agent", &[]));
+    let rows = db.rows();
+    let second = db.site.join("agent", &[]);
     let to = &db.site.hosts[second].agent;
     db.as_team(&shop, &["volumes", "move", "/shop/db", "--to", to, "--yes"]);
     assert_eq!(db.rows(), rows);
@@ -279,7 +280,8 @@ fn interrupted_transfers_leave_the_data_whole() {
     let mut app = app("notes", "touch data/$(id -un); exec sleep 600", 32, 64);
     says(&site, &["run", &file(&site, &app)]);
     let listed = |site: &Cluster, state| in_state(&says(site, &["volumes", "--json"]), state);
-    let (old, volumes) = (listed(&site, "used").remove(0), site.path("agent/volumes"));
+    let old = listed(&site, "used").remove(0);
+    let volumes = site.path("agent/volumes");
     let directory = |id: &Value| volumes.join(format!("roles/services/{}.0", id.as_str().unwrap()));
     until("the task writes", || {
         directory(&old["id"]).join("nobody").metadata().ok()

@@ -94,7 +94,8 @@ fn a_task_has_only_the_rights_of_its_own_executor() {
 }
 
 fn nests_only_in_its_own_container(own: &Puppet, other: &Puppet) {
-    let (id, command) = (own.nested("n"), json!({ "value": "echo nested > file" }));
+    let id = own.nested("n");
+    let command = json!({ "value": "echo nested > file" });
     let status = |call: &Value| own.post("/api/v1", call, "");
     assert_eq!(
         status(&launch(&id, &command)),
@@ -127,7 +128,9 @@ fn an_executor_keeps_its_stream_when_its_cluster_becomes_secure() {
         return;
     }
     let cluster = Cluster::pair(&[], &[]);
-    let (plain, master, agent) = (Identity::default(), cluster.master(), cluster.agent());
+    let plain = Identity::default();
+    let master = cluster.master();
+    let agent = cluster.agent();
     let info = json!({ "user": "root", "name": "f", "failover_timeout": 600.0 });
     let mut framework = Framework::subscribe(master, &info);
     framework.launch(&[executor_task("own"), executor_task("other")]);

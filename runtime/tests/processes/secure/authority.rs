@@ -26,7 +26,8 @@ pub(super) fn join(
     token: &str,
     names: &[&str],
 ) -> Result<api::Identity, String> {
-    let (directory, masters) = (Directory::new(directory), [master.to_owned()]);
+    let directory = Directory::new(directory);
+    let masters = [master.to_owned()];
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
     let token = token.parse()?;
     let joining = directory::join(&directory, &masters, &token, "127.0.0.9:5050", &names);
@@ -40,10 +41,8 @@ fn stored(directory: &Path) -> api::Identity {
 
 /// A client with the present certificate in `directory`.
 fn as_host(directory: &Path) -> Identity {
-    let (own, key) = (
-        stored(directory),
-        Directory::new(directory).key().unwrap().to_pem(),
-    );
+    let own = stored(directory);
+    let key = Directory::new(directory).key().unwrap().to_pem();
     Identity::tls(&own.authorities, Some((&own.chain, &key))).unwrap()
 }
 
@@ -65,7 +64,8 @@ fn changed(token: &str, part: usize) -> String {
 #[test]
 fn each_token_that_cannot_be_used_is_refused_with_its_own_cause() {
     let cluster = SecureCluster::start(&[]);
-    let (master, first) = (cluster.master(), cluster.path("first"));
+    let master = cluster.master();
+    let first = cluster.path("first");
     let once = cluster.new_token(&json!({ "purpose": "agent", "uses": 1 }));
     let expired = cluster.new_token(&json!({ "purpose": "agent", "ttl_seconds": 0 }));
     let deleted = cluster.new_token(&json!({ "purpose": "agent" }));
@@ -145,8 +145,12 @@ fn a_ticket_is_good_at_one_host_and_a_revoked_host_is_refused() {
     });
     let user = cluster.principal("ana", &json!({ "may": ["view"] }));
     let server = json!({ "server": name.uri() });
-    let ticket = cluster.bearer(&user).post(master, api::TICKET, &server);
-    let ticket = ticket.expect(200).json()["token"].take();
+    let ticket = cluster
+        .bearer(&user)
+        .post(master, api::TICKET, &server)
+        .expect(200)
+        .json()["token"]
+        .take();
     let whois = json!({ "credential": { "token": ticket }, "plain_from": null });
     let ask = |host: &Identity| host.post(master, api::WHOIS, &whois);
     assert_eq!(ask(&own).json()["Ok"]["name"], "ana");
@@ -204,11 +208,13 @@ fn until_answer(
     is_wanted: impl Fn(&Value) -> bool,
 ) -> Value {
     until(what, || {
-        let answers = masters.iter().map(|master| match body {
-            Some(body) => client().post(master, path, body),
-            None => client().get(master, path),
-        });
-        let mut answers = answers.filter(|answer| answer.status == 200);
+        let mut answers = masters
+            .iter()
+            .map(|master| match body {
+                Some(body) => client().post(master, path, body),
+                None => client().get(master, path),
+            })
+            .filter(|answer| answer.status == 200);
         answers.next().map(|one| one.json()).filter(&is_wanted)
     })
 }
@@ -223,8 +229,10 @@ fn hosts_renew_while_they_run_and_after_they_have_missed_their_expiry_and_a_rota
     let mut cluster = SecureCluster::start(&["--set=master.certificate_lifetime=6secs"]);
     let agent = cluster.join("agent", &[]);
     let [first, second] = [0, agent].map(|index| cluster.hosts[index].path("security"));
-    let (master, former) = (cluster.master().to_owned(), stored(&second));
-    let (token, masters) = (cluster.token.clone(), [master.as_str()]);
+    let master = cluster.master().to_owned();
+    let former = stored(&second);
+    let token = cluster.token.clone();
+    let masters = [master.as_str()];
     let operator = || {
         Identity::tls(&stored(&first).authorities, None)
             .unwrap()
@@ -316,7 +324,8 @@ fn a_running_cluster_becomes_secure_and_its_task_keeps_its_process() {
     let processes = processes_with(&marker);
     assert!(!processes.is_empty());
 
-    let (token, all) = (enable(&cluster), addresses(&cluster));
+    let token = enable(&cluster);
+    let all = addresses(&cluster);
     let all: Vec<&str> = all.iter().map(String::as_str).collect();
     let trusted = stored(&cluster.masters[0].work_dir.join("security")).authorities;
     let operator = || Identity::tls(&trusted, None).unwrap().bearer(&token);
@@ -381,7 +390,8 @@ fn a_running_cluster_becomes_secure_and_its_task_keeps_its_process() {
 #[test]
 fn masters_with_expired_certificates_elect_a_leader_with_one_that_has_missed_a_rotation() {
     let mut cluster = Cluster::with_masters(3, &["--certificate_lifetime=6secs"]);
-    let (token, all) = (enable(&cluster), addresses(&cluster));
+    let token = enable(&cluster);
+    let all = addresses(&cluster);
     let all: Vec<&str> = all.iter().map(String::as_str).collect();
     let directories = [0, 1, 2].map(|index| cluster.masters[index].work_dir.join("security"));
     // The first authority verifies the later ones.

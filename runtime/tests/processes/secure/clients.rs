@@ -48,7 +48,8 @@ fn marathon_python_and_prometheus_work_with_tokens() {
     });
     let config = json!({ "scrape_configs": [scrape] });
     fs::write(cluster.path("prometheus.yml"), config.to_string()).unwrap();
-    let (mut prometheus, address) = (Command::new("prometheus"), free_address());
+    let mut prometheus = Command::new("prometheus");
+    let address = free_address();
     prometheus.current_dir(cluster.directory()).args([
         "--config.file=prometheus.yml",
         "--storage.tsdb.path=samples",

@@ -51,7 +51,8 @@ fn client_commands_work_with_a_token_and_name_the_cure_without_one() {
     // Tasks must run on the second host, because only its agent receives tickets.
     cluster.says(&["deactivate", "127.0.0.1", "--yes"]);
     cluster.join("agent", &["--set=agent.task_users=root"]);
-    let (master, service) = (cluster.master(), cluster.service());
+    let master = cluster.master();
+    let service = cluster.service();
     let operator = || cluster.command();
     let file = cluster.path("apps.json");
     let app = json!({
@@ -125,14 +126,17 @@ fn dns_and_haproxy_follow_the_scheduler(cluster: &SecureCluster, viewer: &str) {
     if !has_haproxy || !available(&["dig"]) {
         return;
     }
-    let (ports, service) = (free_ports(4), cluster.service());
+    let ports = free_ports(4);
+    let service = cluster.service();
     let start = |line: String, log: &str| {
         let mut command = holder(cluster, viewer);
         command.args(line.split(' ')).arg("--ip=127.0.0.1");
         Running::start(&mut command, &cluster.path(log))
     };
-    let (events, file) = (format!("--marathon={service}"), cluster.path("haproxy.cfg"));
-    let (health, output) = (ports[2], file.display());
+    let events = format!("--marathon={service}");
+    let file = cluster.path("haproxy.cfg");
+    let health = ports[2];
+    let output = file.display();
     let _running = [
         start(format!("dns --port={} {events}", ports[0]), "events.log"),
         start(
@@ -174,7 +178,8 @@ fn dns_and_haproxy_follow_the_scheduler(cluster: &SecureCluster, viewer: &str) {
 }
 
 fn discovery_works(cluster: &SecureCluster, viewer: &str) {
-    let (master, service) = (cluster.master(), cluster.service());
+    let master = cluster.master();
+    let service = cluster.service();
     let directory = |host: usize| cluster.hosts[host].path("security").display().to_string();
     for source in [
         format!("--master={master}"),
@@ -206,7 +211,8 @@ fn discovery_works(cluster: &SecureCluster, viewer: &str) {
 #[test]
 fn a_login_is_stored_and_found_by_the_pin_also_after_a_rotation() {
     let cluster = SecureCluster::start(&[]);
-    let (master, operator) = (cluster.master(), || cluster.command());
+    let master = cluster.master();
+    let operator = || cluster.command();
     let token = says(operator(), "principal add ana --may=view --apps=shop/%");
     let join = says(operator(), "token create --join=agent --uses=2 --ttl=1h");
     let for_hosts = join.strip_prefix(&format!("tepui join {master} ")).unwrap();
@@ -257,7 +263,8 @@ fn a_login_is_stored_and_found_by_the_pin_also_after_a_rotation() {
 #[test]
 fn principals_come_from_flags_and_from_the_files_of_mesos() {
     let mut cluster = SecureCluster::new(None);
-    let (secrets, acls) = (cluster.path("secrets"), cluster.path("acls.json"));
+    let secrets = cluster.path("secrets");
+    let acls = cluster.path("acls.json");
     fs::write(&secrets, "spark one\nold two\n").unwrap();
     let may_run = |user: &str| {
         let entry = json!({ "principals": { "values": ["spark"] }, "users": { "values": [user] } });
@@ -318,7 +325,8 @@ fn principals_come_from_flags_and_from_the_files_of_mesos() {
 #[test]
 fn an_open_master_refuses_the_flags_of_mesos_and_warns_of_their_variables() {
     let directory = crate::support::Directory::new();
-    let (work_dir, port) = (directory.path().display(), free_ports(1)[0]);
+    let work_dir = directory.path().display();
+    let port = free_ports(1)[0];
     let line = format!("master --ip=127.0.0.1 --port={port} --work_dir={work_dir}/master");
     let (_, why) = ends(tepui(), &format!("{line} --acls={{}}"), 2);
     assert!(why.contains("tepui security"), "{why}");

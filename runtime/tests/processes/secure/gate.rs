@@ -108,12 +108,13 @@ fn every_route_refuses_callers_without_a_name_and_without_rights() {
             .get(server, "/debug/routes")
             .expect(200)
             .json();
-        let routes = routes
+        let routes: Vec<String> = routes
             .as_array()
             .unwrap()
             .iter()
-            .map(|one| filled(one.as_str().unwrap()));
-        let routes: Vec<String> = routes.chain([String::from("/a/new/route")]).collect();
+            .map(|one| filled(one.as_str().unwrap()))
+            .chain([String::from("/a/new/route")])
+            .collect();
         assert!(routes.len() > 30, "{server} lists only {routes:?}");
         for (path, (who, client, refusal)) in routes
             .iter()
@@ -138,7 +139,8 @@ fn a_deleted_principal_loses_its_streams_and_the_audit_log_has_what_it_did() {
     let cluster = SecureCluster::start(&[]);
     let rights = json!({ "may": ["run"], "apps": ["/shop/%"], "users": ["www"] });
     let token = cluster.principal("shop", &rights);
-    let (shop, service) = (cluster.bearer(&token), cluster.service());
+    let shop = cluster.bearer(&token);
+    let service = cluster.service();
     let app = |id: &str| json!({ "id": id, "cmd": "true", "user": "www", "instances": 0 });
     shop.post(service, "/v2/apps", &app("/shop/web"))
         .expect(201);
@@ -251,7 +253,9 @@ fn a_flood_of_one_principal_leaves_room_for_others() {
     let plain = |name: &str| {
         Identity::default().authorized(&basic(name, &cluster.principal(name, &rights)))
     };
-    let (eager, other, master) = (plain("eager"), plain("other"), cluster.master());
+    let eager = plain("eager");
+    let other = plain("other");
+    let master = cluster.master();
     let refused = other.get(master, "/state").expect(401).text();
     assert!(refused.contains("tepui security plain"), "{refused}");
     cluster.post(

@@ -23,7 +23,8 @@ fn join_line(cluster: &SecureCluster) -> Vec<String> {
 
 /// Waits until an app has this many running tasks, and returns them.
 fn tasks(cluster: &SecureCluster, host: usize, app: &str, count: usize) -> Vec<Value> {
-    let (operator, path) = (cluster.operator(), format!("/v2/apps{app}/tasks"));
+    let operator = cluster.operator();
+    let path = format!("/v2/apps{app}/tasks");
     until("the tasks run", || {
         let answer = operator.get(&cluster.hosts[host].service, &path).json();
         let mut tasks = answer["tasks"].as_array()?.clone();
@@ -247,7 +248,8 @@ fn an_agent_and_a_master_that_are_started_with_flags_join_with_a_token() {
     let first = cluster.master().to_owned();
     for part in ["agent", "master"] {
         let token = cluster.new_token(&json!({ "purpose": part, "uses": 1 }));
-        let (index, mut command) = (cluster.add_host(), cluster.command());
+        let index = cluster.add_host();
+        let mut command = cluster.command();
         let host = &mut cluster.hosts[index];
         command.args([part, "--join_token", &token]);
         let address = if part == "agent" {
@@ -260,7 +262,8 @@ fn an_agent_and_a_master_that_are_started_with_flags_join_with_a_token() {
         host.node = Node::daemon(command, address, &host.node.work_dir);
         host.node.start();
     }
-    let (operator, second) = (cluster.operator(), cluster.hosts[2].master.clone());
+    let operator = cluster.operator();
+    let second = cluster.hosts[2].master.clone();
     for address in [&cluster.hosts[1].agent, &second] {
         until("it shows that it authenticates", || {
             let flags = operator.get(address, "/flags").json();
@@ -320,8 +323,10 @@ fn a_host_starts_again_without_arguments_and_keeps_its_tasks() {
 #[test]
 fn a_directory_or_a_token_that_does_not_fit_is_refused_with_the_cure() {
     let mut cluster = SecureCluster::start(&[]);
-    let (line, new) = (join_line(&cluster), cluster.add_host());
-    let (master, token) = (cluster.master().to_owned(), line[2].as_str());
+    let line = join_line(&cluster);
+    let new = cluster.add_host();
+    let master = cluster.master().to_owned();
+    let token = line[2].as_str();
     let join = |cluster: &SecureCluster, token: &str| {
         cluster.arguments(new, &["join", &master, token], &["--no_start"])
     };

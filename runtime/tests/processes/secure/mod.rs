@@ -18,7 +18,8 @@ mod views;
 /// A file's content. Journals and backups mask their records, which would hide a value from a
 /// search but not from a thief, so the mask is removed.
 fn unmasked(path: &std::path::Path) -> Vec<u8> {
-    let (mut bytes, mut start) = (std::fs::read(path).unwrap_or_default(), 0);
+    let mut bytes = std::fs::read(path).unwrap_or_default();
+    let mut start = 0;
     while bytes.get(start + 4..start + 8) == Some(b"TPJ1") {
         let number = u64::from_le_bytes(bytes[start + 8..start + 16].try_into().unwrap());
         // Masking a second time restores the payload.

@@ -37,13 +37,14 @@ impl Native {
         hello: Hello,
         message: &impl Serialize,
     ) -> Native {
-        let own = host.map(|host| cluster.hosts[host].certificate());
-        let own = own.map(|(chain, key)| {
-            (
-                from_pem(&chain).unwrap(),
-                Key::from_pem(&key).unwrap().to_der(),
-            )
-        });
+        let own = host
+            .map(|host| cluster.hosts[host].certificate())
+            .map(|(chain, key)| {
+                (
+                    from_pem(&chain).unwrap(),
+                    Key::from_pem(&key).unwrap().to_der(),
+                )
+            });
         let authorities = from_pem(&cluster.authority()).unwrap();
         let context = Context::new(Setup {
             authorities,
@@ -295,10 +296,8 @@ fn rights() -> Value {
 fn a_framework_belongs_to_its_principal_and_ends_its_stream_with_its_token() {
     let cluster = SecureCluster::start(&[]);
     let token = cluster.principal("ci", &rights());
-    let (ci, bo) = (
-        cluster.anonymous().authorized(&basic("ci", &token)),
-        cluster.bearer(&cluster.principal("bo", &rights())),
-    );
+    let ci = cluster.anonymous().authorized(&basic("ci", &token));
+    let bo = cluster.bearer(&cluster.principal("bo", &rights()));
     let id = Framework::subscribe_as(&ci, cluster.master(), &info(&json!({}))).id;
     let built_in = state(&cluster)["frameworks"][0]["id"].clone();
     cluster.hosts[0].restart_part("master");

@@ -14,15 +14,18 @@ use tepui_security::secrets::{self, Set, Value};
 fn the_operators_own_authority_and_a_new_key_replace_the_former_ones_at_once() {
     let mut cluster = SecureCluster::start(&[]);
     let agent = cluster.join("agent", &[]);
-    let (name, value) = (String::from("db"), Value(b"sesame".to_vec()));
+    let name = String::from("db");
+    let value = Value(b"sesame".to_vec());
     let secret = json!(Set { name, value });
     // The same value keeps its version only if the stored one can be opened.
     let version = |cluster: &SecureCluster| {
         cluster.post(secrets::SET, &secret)["secrets"][0]["version"].as_u64()
     };
     let first_version = version(&cluster).unwrap();
-    let files = fs::read_dir(cluster.hosts[0].path("security")).unwrap();
-    let mut files = files.flatten().map(|file| file.path());
+    let mut files = fs::read_dir(cluster.hosts[0].path("security"))
+        .unwrap()
+        .flatten()
+        .map(|file| file.path());
     let former_key = files.find(|path| path.to_str().unwrap().contains("/cluster-"));
     let former_host = cluster.as_host(agent);
 
@@ -32,11 +35,11 @@ fn the_operators_own_authority_and_a_new_key_replace_the_former_ones_at_once() {
     cluster.post(api::ROTATE, &request);
     // The certificates last for weeks, so only the nudges make the hosts renew.
     until("all hosts trust only the new authority", || {
-        let trusted = cluster
+        let mut trusted = cluster
             .hosts
             .iter()
-            .map(|host| host.path("security/authority.crt"));
-        let mut trusted = trusted.map(|path| fs::read_to_string(path).unwrap());
+            .map(|host| host.path("security/authority.crt"))
+            .map(|path| fs::read_to_string(path).unwrap());
         trusted.all(|pem| pem == certificate).then_some(())
     });
     until("a certificate of the former authority is refused", || {
@@ -60,7 +63,8 @@ fn the_operators_own_authority_and_a_new_key_replace_the_former_ones_at_once() {
 
 /// Searches a backup and the master's work directory.
 fn no_key_or_credential_is_stored_in_clear(cluster: &SecureCluster, authority: &Authority) {
-    let (host, password) = (&cluster.hosts[0], "a-password-that-nobody-may-see");
+    let host = &cluster.hosts[0];
+    let password = "a-password-that-nobody-may-see";
     let file = cluster.path("password");
     fs::write(&file, password).unwrap();
     cluster.says(&[
@@ -91,7 +95,8 @@ fn no_key_or_credential_is_stored_in_clear(cluster: &SecureCluster, authority: &
     hidden.extend(in_hex.into_iter().map(String::into_bytes));
     hidden.extend([password.into(), b"PRIVATE KEY".into()]);
     let text = |bytes: &[u8]| String::from_iter(bytes.iter().copied().map(char::from));
-    let (mut paths, mut with_name) = (vec![host.path("master")], 0);
+    let mut paths = vec![host.path("master")];
+    let mut with_name = 0;
     while let Some(path) = paths.pop() {
         paths.extend(
             fs::read_dir(&path)

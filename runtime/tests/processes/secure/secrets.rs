@@ -137,7 +137,8 @@ fn apps_and_jobs_wait_for_a_secret_and_follow_it_and_nothing_reveals_it() {
 }
 
 fn post_and_see_them_wait(cluster: &SecureCluster) {
-    let (operator, service) = (cluster.operator(), cluster.service());
+    let operator = cluster.operator();
+    let service = cluster.service();
     until("the scheduler warns", || {
         let answer = operator.call(
             service,
@@ -192,8 +193,11 @@ fn curl(cluster: &SecureCluster) -> Command {
 
 /// Writes the answers of all routes and pages to a file in the cluster's directory.
 fn save_all_answers(cluster: &SecureCluster, task: &Value) {
-    let (operator, mut urls, mut answers) = (cluster.operator(), Vec::new(), Vec::new());
-    let (master, agent) = (cluster.master(), cluster.agent());
+    let operator = cluster.operator();
+    let mut urls = Vec::new();
+    let mut answers = Vec::new();
+    let master = cluster.master();
+    let agent = cluster.agent();
     for server in [master, agent, cluster.service(), cluster.cron()] {
         let routes = operator.get(server, "/debug/routes").expect(200).json();
         for route in routes.as_array().unwrap().iter().filter_map(Value::as_str) {
@@ -262,7 +266,8 @@ fn search(directory: &Path) -> usize {
     let forms = Vec::from_iter(encoded.chain([VALUE.into(), hex.to_uppercase(), hex, numbers]));
     let mut count = 0;
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-        let (kind, path) = (entry.file_type().unwrap(), entry.path());
+        let kind = entry.file_type().unwrap();
+        let path = entry.path();
         if kind.is_dir() {
             count += search(&path);
         } else if kind.is_file() {
@@ -282,7 +287,8 @@ fn only_the_host_of_a_task_gets_its_secrets_and_rights_cover_names() {
     }
     let mut cluster = SecureCluster::start(&[]);
     let team = cluster.principal("team", &json!({ "may": ["run"], "secrets": ["shop/%"] }));
-    let (team, master) = (cluster.bearer(&team), cluster.master().to_owned());
+    let team = cluster.bearer(&team);
+    let master = cluster.master().to_owned();
     set(cluster.command(), "bank", VALUE.as_bytes());
     for (name, status) in [("shop/db", 200), ("bank", 403), ("shop/../bank", 400)] {
         let secret = json!({ "name": name, "value": "b25l" });
@@ -330,7 +336,8 @@ fn only_the_host_of_a_task_gets_its_secrets_and_rights_cover_names() {
 
 /// Neither the app, which is restarted, nor a job without retries counts a failure.
 fn launch_while_the_leader_changes(cluster: &SecureCluster) {
-    let (host, operator) = (&cluster.hosts[0], cluster.operator());
+    let host = &cluster.hosts[0];
+    let operator = cluster.operator();
     let count = |state: &str| {
         let all = operator.get(&cluster.leader(), "/tasks").json();
         let tasks = all["tasks"].as_array().into_iter().flatten();

@@ -149,7 +149,8 @@ fn server(runtime: &Runtime, setup: Setup, next: Option<String>) -> (String, Rec
         .block_on(tokio::net::TcpListener::bind("127.0.0.1:0"))
         .unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let (context, received) = (Context::new(setup).unwrap(), Received::default());
+    let context = Context::new(setup).unwrap();
+    let received = Received::default();
     let kept = Arc::clone(&received);
     runtime.spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
@@ -176,7 +177,8 @@ fn server(runtime: &Runtime, setup: Setup, next: Option<String>) -> (String, Rec
 
 #[test]
 fn a_token_reaches_only_masters_wherever_a_command_is_redirected() {
-    let (runtime, settings) = (Runtime::new().unwrap(), Directory::new());
+    let runtime = Runtime::new().unwrap();
+    let settings = Directory::new();
     let [own, other] = [0, 1].map(|_| Authority::new(now()).unwrap());
     let master = |authority, issued_at| host(authority, &MASTER, issued_at);
     let terms = token::Terms::new(Grant::Principal("ana".into()), "");
@@ -233,7 +235,8 @@ fn a_secure_process_follows_no_redirect_of_an_agent() {
     ) {
         return;
     }
-    let (runtime, own) = (Runtime::new().unwrap(), Authority::new(now()).unwrap());
+    let runtime = Runtime::new().unwrap();
+    let own = Authority::new(now()).unwrap();
     let master = host(&own, &MASTER, now());
     secure::install(Setup {
         pin: Some(own.pin()),

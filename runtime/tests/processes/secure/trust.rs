@@ -76,11 +76,13 @@ fn open_connections_lose_the_names_of_a_retired_authority() {
         own: Some((chain, key.to_der())),
         ..Setup::default()
     };
-    let (context, runtime) = (Context::new(setup).unwrap(), Runtime::new().unwrap());
+    let context = Context::new(setup).unwrap();
+    let runtime = Runtime::new().unwrap();
     let _link = runtime.block_on(async {
         let dial = || TcpStream::connect(cluster.master());
         let wire = context.open(dial, &Expect::Master, Protocol::Native, true);
-        let (mut wire, hello) = (wire.await.unwrap(), Hello::from(Kind::Master(MasterId(9))));
+        let mut wire = wire.await.unwrap();
+        let hello = Hello::from(Kind::Master(MasterId(9)));
         write(&mut wire, &opening(hello)).await.unwrap();
         wire
     });
@@ -201,7 +203,8 @@ fn a_request_that_began_before_the_cluster_was_secure_makes_no_token_and_no_secr
 fn a_saved_registry_and_the_cluster_key_are_enough_for_a_rescue() {
     let mut cluster = SecureCluster::start(&[]);
     let agent = cluster.join("agent", &[]);
-    let (version, saved) = (set_secret(&cluster, "db"), cluster.path("saved"));
+    let version = set_secret(&cluster, "db");
+    let saved = cluster.path("saved");
     cluster.says(&["masters", "save", saved.to_str().unwrap()]);
     cluster.hosts[0].stop();
     let [work_dir, security] = ["master", "security"].map(|name| cluster.hosts[0].path(name));
@@ -210,7 +213,8 @@ fn a_saved_registry_and_the_cluster_key_are_enough_for_a_rescue() {
         fs::remove_file(security.join(file)).unwrap();
     }
     let member = format!("1={}", cluster.master());
-    let (from, to) = (saved.to_str().unwrap(), work_dir.to_str().unwrap());
+    let from = saved.to_str().unwrap();
+    let to = work_dir.to_str().unwrap();
     let told = cluster.says(&[
         "masters",
         "rescue",
@@ -272,8 +276,9 @@ fn the_renewals_of_a_rotation_share_changes() {
     const HOSTS: u64 = 24;
     let cluster = SecureCluster::start(&[]);
     let token = cluster.new_token(&json!({ "purpose": "agent" }));
-    let hosts = (0..HOSTS).map(|index| join(&cluster, &token, &format!("agent-{index}")));
-    let hosts: Vec<_> = hosts.collect();
+    let hosts: Vec<_> = (0..HOSTS)
+        .map(|index| join(&cluster, &token, &format!("agent-{index}")))
+        .collect();
     let (before, (_, pem)) = (set_secret(&cluster, "before"), rotate(&cluster));
     let master = cluster.master();
     std::thread::scope(|scope| {

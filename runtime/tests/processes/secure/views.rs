@@ -106,7 +106,8 @@ fn principals_see_and_change_only_what_is_theirs() {
 }
 
 fn reserve(teams: &Teams) {
-    let (master, operator) = (teams.cluster.master(), teams.cluster.operator());
+    let master = teams.cluster.master();
+    let operator = teams.cluster.operator();
     let agent = operator.get(master, "/slaves").json()["slaves"][0]["id"].clone();
     let reserve = |who: &Identity, role: &str, principal: &str| {
         let mut disk = amount("disk", 10.0);
@@ -122,7 +123,8 @@ fn reserve(teams: &Teams) {
 }
 
 fn views_are_filtered(teams: &Teams) {
-    let (master, operator) = (teams.cluster.master(), teams.cluster.operator());
+    let master = teams.cluster.master();
+    let operator = teams.cluster.operator();
     let of_tasks = "/state /tasks /frameworks GET_STATE GET_TASKS /tepui/v1/tasks /ui/tasks \
                     /tepui/v1/search?q=state:running";
     let of_roles = "/roles /weights /slaves /state-summary /metrics/snapshot /metrics GET_ROLES \
@@ -164,8 +166,9 @@ fn the_export_is_filtered(teams: &Teams) {
         let document = who.get(teams.cluster.master(), tepui_export::PATH).json();
         let export = tepui_export::file::read(&document).unwrap();
         let tasks = export.frameworks.iter().flat_map(|one| &one.tasks);
-        let used = tasks.map(|task| &task.resources);
-        let used = used.chain(export.agents.values().map(|agent| &agent.load));
+        let used = tasks
+            .map(|task| &task.resources)
+            .chain(export.agents.values().map(|agent| &agent.load));
         let cpus: i64 = used.map(|all| all.scalar("cpus").milli()).sum();
         let bytes = tepui_core::wire::encode(&export);
         (String::from_utf8_lossy(&bytes).into_owned(), cpus)
@@ -212,7 +215,8 @@ fn acls_filter_by_user(teams: &Teams) {
 }
 
 fn views_of_the_master_are_refused(teams: &Teams) {
-    let (cluster, master) = (&teams.cluster, teams.cluster.master());
+    let cluster = &teams.cluster;
+    let master = teams.cluster.master();
     let all = "/flags /master/flags /masters/registry /debug/invariants /files/debug \
                /logging/toggle /tepui/v1/history GET_FLAGS";
     for what in all.split_whitespace() {
@@ -250,7 +254,8 @@ fn sandboxes_belong_to_their_apps(teams: &Teams) {
 }
 
 fn links_do_not_lead_into_other_sandboxes(teams: &Teams) {
-    let (cluster, operator) = (&teams.cluster, teams.cluster.operator());
+    let cluster = &teams.cluster;
+    let operator = teams.cluster.operator();
     let [_, other] = running(cluster, "bank_db");
     let cmd = format!("ln -s ../../../{other}/runs/latest link; sleep 1000");
     let app = json!({ "id": "/shop/link", "cmd": cmd, "cpus": 0.1, "mem": 32 });
@@ -270,7 +275,8 @@ fn links_do_not_lead_into_other_sandboxes(teams: &Teams) {
 }
 
 fn changes_need_the_right_to_their_object(teams: &Teams) {
-    let (master, operator) = (teams.cluster.master(), teams.cluster.operator());
+    let master = teams.cluster.master();
+    let operator = teams.cluster.operator();
     let agent = operator.get(master, "/slaves").json()["slaves"][0]["id"].clone();
     let [marathon, _] = running(&teams.cluster, "shop_web");
     let call = |kind: &str, part: Value| {
@@ -323,7 +329,8 @@ fn changes_need_the_right_to_their_object(teams: &Teams) {
 }
 
 fn the_stream_is_filtered(teams: &Teams) {
-    let (master, call) = (teams.cluster.master(), br#"{"type":"SUBSCRIBE"}"#);
+    let master = teams.cluster.master();
+    let call = br#"{"type":"SUBSCRIBE"}"#;
     let mut stream = Exchange::begin_as(&teams.shop, master, "POST", "/api/v1", &[IN_JSON], call);
     for id in ["/bank/later", "/shop/later"] {
         add_app(&teams.cluster, id);
@@ -373,7 +380,8 @@ fn follower(cluster: &mut SecureCluster) -> String {
 #[test]
 fn a_follower_logs_in_and_passes_on_the_rights() {
     let (mut cluster, shop) = start();
-    let (at, nobody) = (follower(&mut cluster), cluster.anonymous());
+    let at = follower(&mut cluster);
+    let nobody = cluster.anonymous();
     let viewer = json!([{ "name": "bo", "rights": { "may": ["view"] }, "password": "p w" }]);
     cluster.post("/security/principals", &viewer);
     let send = |method, path, headers: &[(&str, &str)], body: &str| {

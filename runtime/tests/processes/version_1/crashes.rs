@@ -68,10 +68,8 @@ fn a_master_survives_a_crash_at_every_step() {
     until_converted(&old.path("lone"), 1);
     drop(master);
 
-    let (mixed, new) = (
-        fs::read(old.path("mixed")).unwrap(),
-        files(&old.path("lone/log")),
-    );
+    let mixed = fs::read(old.path("mixed")).unwrap();
+    let new = files(&old.path("lone/log"));
     let scan = journal::scan(&mixed, 1);
     let appended = &scan.records[journal::scan(&stored[FIRST], 1).records.len()..];
     assert!(appended.len() >= 2, "a promise and a membership");

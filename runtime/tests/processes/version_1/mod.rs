@@ -68,8 +68,10 @@ impl Old {
     }
 
     fn master(&self, id: usize) -> Running {
-        let list = (1..=3).map(|id| format!("{id}={}", self.addresses[id - 1]));
-        let list = list.collect::<Vec<_>>().join(",");
+        let list = (1..=3)
+            .map(|id| format!("{id}={}", self.addresses[id - 1]))
+            .collect::<Vec<_>>()
+            .join(",");
         let number = id.to_string();
         let arguments = ["master", "--id", &number, "--masters", &list];
         // A busy host must not cause an election.
@@ -106,8 +108,11 @@ impl Old {
     /// Runs a command that must succeed, and returns its output.
     fn run(&self, arguments: &[&str]) -> String {
         let mut command = tepui();
-        let output = command.args(arguments).current_dir(self.path("")).output();
-        let output = output.unwrap();
+        let output = command
+            .args(arguments)
+            .current_dir(self.path(""))
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{arguments:?}: {output:?}");
         String::from_utf8(output.stdout).unwrap()
     }
@@ -282,7 +287,8 @@ fn revive_containers(old: &Old) -> Vec<Running> {
 /// host has booted, and report its tasks as lost.
 fn move_to_boot(old: &Old, then: &str, now: &str) {
     let path = old.path("agent-1/meta/journal/journal-0000000002");
-    let (stored, mut moved) = (fs::read(&path).unwrap(), Vec::new());
+    let stored = fs::read(&path).unwrap();
+    let mut moved = Vec::new();
     for mut record in journal::scan(&stored, 2).records {
         let mut windows = record.payload.windows(then.len());
         if let Some(at) = windows.position(|bytes| bytes == then.as_bytes()) {

@@ -57,7 +57,8 @@ fn the_cluster_survives_the_loss_of_a_disk_and_of_zookeeper() {
     if !available(&["java", &format!("{JARS}/zookeeper.jar")]) {
         return;
     }
-    let (mut cluster, port) = (Cluster::new(6, None), free_ports(1)[0]);
+    let mut cluster = Cluster::new(6, None);
+    let port = free_ports(1)[0];
     let url = &format!("zk://me:secret@127.0.0.1:{port}/mesos");
     let first = zookeeper(&cluster, port);
     // Six candidates would be enough for two clusters.
@@ -120,7 +121,8 @@ fn new_masters_wait_for_one_that_ran_alone_and_for_each_other() {
     if !available(&["java", &format!("{JARS}/zookeeper.jar")]) {
         return;
     }
-    let (mut cluster, port) = (Cluster::new(4, None), free_ports(1)[0]);
+    let mut cluster = Cluster::new(4, None);
+    let port = free_ports(1)[0];
     let url = &format!("zk://127.0.0.1:{port}/mesos");
     let first = zookeeper(&cluster, port);
     start(&mut cluster, 0, url, 1);

@@ -291,7 +291,8 @@ async fn row(
     let end = start + Duration::from_secs(seconds);
     let mut tasks = Vec::new();
     for _ in 0..writers {
-        let (node, waiting) = (leader.node.clone(), Arc::clone(&leader.waiting));
+        let node = leader.node.clone();
+        let waiting = Arc::clone(&leader.waiting);
         let tokens = Arc::clone(tokens);
         let value: Arc<[u8]> = Arc::from(vec![7; value_bytes]);
         tasks.push(tokio::spawn(async move {

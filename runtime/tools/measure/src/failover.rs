@@ -165,8 +165,8 @@ async fn rounds(cluster: &mut Cluster, settings: Settings) -> Result<Report, Str
 /// Open connections to all masters but the leader, with their numbers.
 async fn observers(cluster: &Cluster, leader: usize) -> Result<Vec<(usize, Observer)>, String> {
     let masters = cluster.masters().into_iter().enumerate();
-    let others = masters.filter(|(index, _)| *index != leader);
-    let mut others: Vec<_> = others
+    let mut others: Vec<_> = masters
+        .filter(|(index, _)| *index != leader)
         .map(|(index, address)| (index, Observer::of(&address)))
         .collect();
     for (_, observer) in &mut others {

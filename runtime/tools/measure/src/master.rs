@@ -140,8 +140,11 @@ pub fn cpu_of(name: &str) -> Duration {
 pub fn cpu_of_host() -> Duration {
     let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
     let all = stat.lines().next().unwrap_or_default();
-    let times = all.split_ascii_whitespace().skip(1);
-    let times: Vec<u64> = times.filter_map(|time| time.parse().ok()).collect();
+    let times: Vec<u64> = all
+        .split_ascii_whitespace()
+        .skip(1)
+        .filter_map(|time| time.parse().ok())
+        .collect();
     // The fourth and the fifth figure are idle time. Those after the eighth are already contained
     // in others.
     let busy = times.iter().take(8).sum::<u64>() - times.iter().skip(3).take(2).sum::<u64>();

@@ -23,7 +23,8 @@ impl Observer {
 
     /// The JSON at `path`. Fails unless the status is 200.
     pub async fn get(&mut self, path: &str) -> Result<Value, String> {
-        let (address, target) = (self.address.clone(), path.to_owned());
+        let address = self.address.clone();
+        let target = path.to_owned();
         let kept = self.connection.take();
         let open = move || Connection::open_as(&crate::secure::identity(), &address, PATIENCE);
         let asked = spawn_blocking(move || {

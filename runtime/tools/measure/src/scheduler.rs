@@ -40,9 +40,8 @@ pub async fn run(flags: &Flags) -> Result<(), String> {
         command: CommandInfo::shell(&flags.command),
     };
     let ledger = Some(flags.ledger.as_path());
-    let running = Running::recover(flags.master.clone(), template, ledger);
-    let mut running =
-        running.map_err(|error| format!("--ledger={}: {error}", flags.ledger.display()))?;
+    let mut running = Running::recover(flags.master.clone(), template, ledger)
+        .map_err(|error| format!("--ledger={}: {error}", flags.ledger.display()))?;
     let (lines_out, mut lines) = mpsc::channel(16);
     std::thread::spawn(move || {
         for line in std::io::stdin().lock().lines().map_while(Result::ok) {
@@ -58,8 +57,9 @@ pub async fn run(flags: &Flags) -> Result<(), String> {
             let _ = running.until(Duration::from_secs(60), |_, _| false).await;
             return Ok(());
         }
-        let more = line.parse();
-        let more = more.map_err(|error| format!("'{line}' is no number of tasks: {error}"))?;
+        let more = line
+            .parse()
+            .map_err(|error| format!("'{line}' is no number of tasks: {error}"))?;
         running.launch(more).await;
         running.catch_up();
     }

@@ -52,7 +52,8 @@ fn log_in(token_file: &Path, ca_file: &Path) -> Result<(), String> {
     let read = |path: &Path| {
         std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))
     };
-    let (token, authority) = (read(token_file)?.trim().to_owned(), read(ca_file)?);
+    let token = read(token_file)?.trim().to_owned();
+    let authority = read(ca_file)?;
     secure::install(Setup {
         authorities: certificates::from_pem(&authority)?,
         ..Setup::default()

@@ -51,7 +51,8 @@ struct Bench {
 
 impl Bench {
     fn step(&mut self, act: impl FnOnce(&mut Services, Now, &mut Step<Output>)) -> Duration {
-        let (mut step, start) = (Step::default(), Instant::now());
+        let mut step = Step::default();
+        let start = Instant::now();
         act(&mut self.services, self.now, &mut step);
         let took = start.elapsed();
         self.now.wall.0 += 1;
@@ -103,7 +104,8 @@ impl Bench {
     }
 
     fn run(&mut self, task: &TaskInfo) -> Duration {
-        let (task_id, agent_id) = (task.task_id.clone(), task.agent_id.clone());
+        let task_id = task.task_id.clone();
+        let agent_id = task.agent_id.clone();
         let status = Arc::new(plain(task_id, agent_id, TaskState::Running, self.now.wall));
         self.event(&Event::Update { status })
     }
@@ -176,7 +178,8 @@ pub fn measure(apps: usize, instances: u32) -> Report {
     };
     bench.restore(&config, 1);
     let create = Figures::of((0..apps).map(|number| bench.put(number, instances, "one")));
-    let (mut offers, mut statuses) = (Vec::new(), Vec::new());
+    let mut offers = Vec::new();
+    let mut statuses = Vec::new();
     while bench.services.statistics().waiting > 0 {
         offers.push(bench.offer());
         let launched = std::mem::take(&mut bench.launched);

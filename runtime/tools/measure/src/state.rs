@@ -112,17 +112,20 @@ pub async fn measure(plan: &Plan) -> Result<Report, String> {
     let with_tasks = master.memory();
     let subscriptions = subscribe(plan, master.address())?;
     let with_schedulers = master.memory();
-    let (at, reads) = (master.address().to_owned(), plan.reads);
+    let at = master.address().to_owned();
+    let reads = plan.reads;
     let read = tokio::task::spawn_blocking(move || read(&at, reads)).await;
     let read = read.map_err(|error| error.to_string())?;
     let (state_bytes, state, calls_idle, calls_during_state) =
         read.map_err(|error| error.to_string())?;
     drop(subscriptions);
-    let (at, reads) = (master.address().to_owned(), plan.reads);
+    let at = master.address().to_owned();
+    let reads = plan.reads;
     changing.store(true, Ordering::Release);
     let pages = tokio::task::spawn_blocking(move || pages::measure(&at, reads)).await;
-    let pages = pages.map_err(|error| error.to_string())?;
-    let pages = pages.map_err(|error| error.to_string())?;
+    let pages = pages
+        .map_err(|error| error.to_string())?
+        .map_err(|error| error.to_string())?;
     let each = |more: u64, less: u64, count: usize| more.saturating_sub(less) / count.max(1) as u64;
     Ok(Report {
         agents: plan.agents,
@@ -184,7 +187,8 @@ impl Reporter {
             .clone()
             .nth(usize::try_from(count).ok()? % length)?;
         let report = self.task(number);
-        let (task_id, now) = (report.info.task_id.clone(), Clock::start().now().wall);
+        let task_id = report.info.task_id.clone();
+        let now = Clock::start().now().wall;
         let mut update_id = [0; 16];
         update_id[..8].copy_from_slice(&(number as u64).to_be_bytes());
         update_id[8..].copy_from_slice(&count.to_be_bytes());
@@ -324,7 +328,8 @@ pub(super) fn timed_reads(
     path: &str,
     reads: usize,
 ) -> std::io::Result<(usize, Figures)> {
-    let (mut bytes, mut times) = (0, Vec::new());
+    let mut bytes = 0;
+    let mut times = Vec::new();
     for _ in 0..reads {
         let start = Instant::now();
         bytes = ask(address, "GET", path, "")?;
@@ -347,13 +352,15 @@ pub(super) fn calls_during<T>(
     work: impl FnOnce() -> std::io::Result<T>,
 ) -> std::io::Result<(T, Figures)> {
     let done = Arc::new(AtomicBool::new(false));
-    let (at, until) = (address.to_owned(), Arc::clone(&done));
+    let at = address.to_owned();
+    let until = Arc::clone(&done);
     let goes_on = move || !until.load(Ordering::Acquire);
     let calls = std::thread::spawn(move || calls_while(&at, pause, goes_on));
     let result = work()?;
     done.store(true, Ordering::Release);
-    let during = calls.join();
-    let during = during.map_err(|_| std::io::Error::other("a reader panicked"))??;
+    let during = calls
+        .join()
+        .map_err(|_| std::io::Error::other("a reader panicked"))??;
     Ok((result, during))
 }
 

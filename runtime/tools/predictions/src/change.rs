@@ -52,7 +52,8 @@ fn draw_action(
             Action::Run(json!({ "id": app.id.trim_end_matches("/app"), "apps": [new] }))
         }
         7 | 8 => {
-            let (host, starts_first) = (pick(rng, hosts), rng.chance(1, 3));
+            let host = pick(rng, hosts);
+            let starts_first = rng.chance(1, 3);
             return (Action::Drain { host, starts_first }, None);
         }
         9 => return (Action::Lose(pick(rng, hosts)), None),

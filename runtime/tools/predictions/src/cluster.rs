@@ -45,7 +45,8 @@ fn agent(
     has_reservation: bool,
     is_remote: bool,
 ) -> Agent {
-    let (cpus, disk) = (pick(rng, &[2, 3, 4, 4]), pick(rng, &[200, 300, 600]));
+    let cpus = pick(rng, &[2, 3, 4, 4]);
+    let disk = pick(rng, &[200, 300, 600]);
     let (first, last) = Cluster::PORTS;
     let mut text = format!("cpus:{cpus};mem:3000;disk:{disk};ports:[{first}-{last}]");
     if has_reservation {
@@ -187,7 +188,8 @@ impl Cluster {
     fn add_history(&mut self, rng: &mut Rng, at_s: u64) {
         let host = pick(rng, &self.hosts);
         let index = rng.below(self.apps.len() as u64) as usize;
-        let (id, kind) = (self.apps[index].id.clone(), self.apps[index].kind);
+        let id = self.apps[index].id.clone();
+        let kind = self.apps[index].kind;
         let limit = |role: &str, cpus: f64| json!({ "role": role, "limit": { "cpus": cpus } });
         let operator = |order: Value| json!({ "operator": order });
         let (feature, mut step) = match rng.below(10) {

@@ -149,7 +149,8 @@ mod tests {
 
     #[test]
     fn no_tool_says_wrongly_that_a_change_fits() {
-        let (directory, mut results) = (tempfile::tempdir().unwrap(), Results::default());
+        let directory = tempfile::tempdir().unwrap();
+        let mut results = Results::default();
         for seed in 1..=150 {
             results.add_simulated(seed, directory.path()).unwrap();
         }
@@ -164,7 +165,8 @@ mod tests {
 
     #[test]
     fn rare_causes_are_not_overlooked() {
-        let (directory, mut results) = (tempfile::tempdir().unwrap(), Results::default());
+        let directory = tempfile::tempdir().unwrap();
+        let mut results = Results::default();
         let seeds = [
             (35_742, "a move that waits"),
             (51_279, "a volume on a host that is gone"),

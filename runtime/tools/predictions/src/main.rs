@@ -45,7 +45,8 @@ type AddCase<'a> = &'a (dyn Fn(&mut Results, u64, &Path) -> io::Result<()> + Syn
 
 /// Takes seeds from `next`. Also returns whether all their cases could be run.
 fn run(flags: &Flags, next: &AtomicU64, add: AddCase<'_>) -> io::Result<(Results, bool)> {
-    let (mut results, mut is_sound) = (Results::default(), true);
+    let mut results = Results::default();
+    let mut is_sound = true;
     loop {
         let seed = next.fetch_add(1, Ordering::Relaxed);
         if seed > flags.last {
@@ -71,7 +72,8 @@ fn compare(flags: &Flags, setting: Setting, add: AddCase<'_>) -> io::Result<Exit
         Setting::Simulated => (cores, "simulated"),
         Setting::Real => (cores * REAL_CASES_PER_CORE, "real target/debug/tepui"),
     };
-    let (mut results, mut is_sound) = (Results::default(), true);
+    let mut results = Results::default();
+    let mut is_sound = true;
     let next = AtomicU64::new(flags.first);
     std::thread::scope(|scope| {
         let start = |_| scope.spawn(|| run(flags, &next, add));
@@ -96,12 +98,15 @@ fn compare(flags: &Flags, setting: Setting, add: AddCase<'_>) -> io::Result<Exit
             }
         }
         let counts = lists.map(|(name, lines)| format!("{name} {}", lines.len()));
-        let (cases, wrong, counts) = (score.cases, score.wrong, counts.join(", "));
+        let cases = score.cases;
+        let wrong = score.wrong;
+        let counts = counts.join(", ");
         eprintln!("{tool}: {cases} cases, {wrong} went wrong; {counts}");
         is_sound &= score.false_fits.is_empty();
     }
     if let Some(path) = &flags.report {
-        let (first, last) = (flags.first, flags.last);
+        let first = flags.first;
+        let last = flags.last;
         let command =
             format!("cargo run -p tepui-predictions {words} {first} {last} --report FILE");
         std::fs::write(path, results.report(setting, &command))?;

@@ -54,7 +54,9 @@ impl Results {
              |---|---:|---:|---:|---:|---:|\n",
         );
         for (tool, score) in &self.scores {
-            let (tool, cases, wrong) = (tool.name(), score.cases, score.wrong);
+            let tool = tool.name();
+            let cases = score.cases;
+            let wrong = score.wrong;
             let lists = [&score.false_fits, &score.false_alarms, &score.no_verdict];
             let counts = lists.map(|lines| lines.len().to_string()).join(" | ");
             let _ = writeln!(text, "| `{tool}` | {cases} | {wrong} | {counts} |");

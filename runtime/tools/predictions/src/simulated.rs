@@ -36,7 +36,8 @@ pub fn ending_at(mut scenario: Value, mut steps: Vec<Value>, end_s: u64) -> Valu
 
 /// The scenario of a drawn cluster, with `change` if that is given.
 pub fn scenario(cluster: &Cluster, change: Option<&Change>) -> Value {
-    let (mut steps, mut end_s) = (cluster.steps.clone(), EXPORT_AT_S);
+    let mut steps = cluster.steps.clone();
+    let mut end_s = EXPORT_AT_S;
     if let Some(change) = change {
         let mut step = change.step();
         step["at"] = format!("{CHANGE_AT_S}s").into();
@@ -77,8 +78,8 @@ pub fn run(
     services_of: fn(&dyn Any) -> Option<&Services>,
 ) -> Result<(State, Outcome), String> {
     let plan = tepui_sim::scenario::parse("case", &scenario.to_string())
-        .and_then(|scenario| Plan::new("case", scenario, schedulers));
-    let plan = plan.map_err(|bad| bad.to_string())?;
+        .and_then(|scenario| Plan::new("case", scenario, schedulers))
+        .map_err(|bad| bad.to_string())?;
     let (outcome, world) = tepui_sim::explain::outcome_and_world(&plan, seed)?;
     if ![Verdict::Passed, Verdict::Expectation, Verdict::Liveness].contains(&outcome.verdict) {
         return Err(format!("{:?}", outcome.violations.first()));
@@ -108,7 +109,8 @@ pub fn run(
 /// # Errors
 /// If the run breaks an invariant.
 pub fn state(cluster: &Cluster, change: Option<&Change>, seed: u64) -> Result<State, String> {
-    let (scenario, schedulers) = (scenario(cluster, change), tepui_definitions::schedulers());
+    let scenario = scenario(cluster, change);
+    let schedulers = tepui_definitions::schedulers();
     let (mut state, outcome) = run(&scenario, &schedulers, seed, <dyn Any>::downcast_ref)?;
     // A simulated scheduler gets its secrets from the scenario, and not from the master.
     state.export.secrets = cluster.empty.secrets.clone();

@@ -40,8 +40,11 @@ pub struct State {
 impl fmt::Display for State {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for view in self.services.apps(&PathId::root()) {
-            let (app, version) = (&view.definition.app, view.definition.version);
-            let (id, wanted, serving) = (&app.id, view.instances, self.serving(&app.id));
+            let app = &view.definition.app;
+            let version = view.definition.version;
+            let id = &app.id;
+            let wanted = view.instances;
+            let serving = self.serving(&app.id);
             let phase = self.services.rollout(self.now, id).map(|one| one.phase);
             let why = self.services.why(self.now, id).unwrap_or_default();
             writeln!(
@@ -51,7 +54,8 @@ impl fmt::Display for State {
             )?;
             writeln!(f, "  deployment {:?}, {phase:?}", view.deployment)?;
             if let Some(failure) = &view.last_failure {
-                let (state, version) = (failure.state, failure.version);
+                let state = failure.state;
+                let version = failure.version;
                 writeln!(
                     f,
                     "  last failure: {state:?} of {version} on {}",
@@ -59,8 +63,10 @@ impl fmt::Display for State {
                 )?;
             }
             for task in view.tasks.values() {
-                let (host, own) = (&task.agent.hostname, &task.definition);
-                let (version, mem) = (own.version, own.app.mem);
+                let host = &task.agent.hostname;
+                let own = &task.definition;
+                let version = own.version;
+                let mem = own.app.mem;
                 writeln!(f, "  {:?} on {host}: {version}, {mem} MiB", task.state())?;
             }
         }
@@ -142,8 +148,10 @@ impl State {
         }
         let mut truth = Truth::Well;
         for view in self.services.apps(&PathId::root()) {
-            let (app, id) = (&view.definition.app, &view.definition.app.id);
-            let (served, is_changed) = (before.serving(id), changed.contains(id));
+            let app = &view.definition.app;
+            let id = &view.definition.app.id;
+            let served = before.serving(id);
+            let is_changed = changed.contains(id);
             let is_hit = before.services.app(id).is_some_and(|old| {
                 let mut hosts = old.tasks.values().map(|task| task.agent.hostname.as_str());
                 hosts.any(|host| Some(host) == change.host())

@@ -93,8 +93,10 @@ pub fn rehearse(directory: &Path, change: &Change, flags: &[String]) -> Answer {
 /// Asks what the master asks for `--dry-run` and for the previews of the web UI. `None` if the
 /// preview says nothing about room, or the change has none.
 pub fn preview(export: &Export, change: &Change) -> Option<Answer> {
-    let agents = export.agents.iter();
-    let agents = agents.filter(|(_, agent)| Some(&*agent.info.hostname) == change.host());
+    let agents = export
+        .agents
+        .iter()
+        .filter(|(_, agent)| Some(&*agent.info.hostname) == change.host());
     let agents = Vec::from_iter(agents.map(|(id, _)| id.clone()));
     let scheduler = export.frameworks.iter().find(|one| one.apps().is_some())?;
     let framework_id = scheduler.info.id.as_ref()?.to_string();

@@ -62,8 +62,12 @@ impl<'a> AppUser<'a> {
 
     /// A stand-in gets a new command exactly if the user's definition would replace its tasks.
     fn with_command(&mut self, definition: Definition) -> Value {
-        let (app, mut json, program) = (definition.app, definition.json, definition.program);
-        let (start, own, version) = (record_start(), std::process::id(), self.known.len());
+        let app = definition.app;
+        let mut json = definition.json;
+        let program = definition.program;
+        let start = record_start();
+        let own = std::process::id();
+        let version = self.known.len();
         let new = format!("exec /proc/{own}/exe sim run --real --as_app '{program}' # {version}");
         let known = self.known.iter().find(|(other, _)| other.same_tasks(&app));
         let command = known.map_or(format!("{start}; {new}"), |(_, command)| command.clone());
@@ -89,8 +93,9 @@ impl Trial<'_> {
         nodes.sort_by_key(|node| self.watch.instance != Some(*node));
         let to = nodes
             .iter()
-            .map(|at| self.hosts.all[*at].node.api.0.clone());
-        let (to, path) = (to.collect(), path.to_owned());
+            .map(|at| self.hosts.all[*at].node.api.0.clone())
+            .collect();
+        let path = path.to_owned();
         self.apps.read.take_if(|_| path != APPS);
         self.apps.requests.send(Request {
             to,
@@ -102,7 +107,8 @@ impl Trial<'_> {
 
     /// Sends one request at a time, so that each reading shows all earlier changes.
     pub fn follow_apps(&mut self) -> io::Result<()> {
-        let (plan, now) = (&self.simulated.plan, self.watch.now());
+        let plan = &self.simulated.plan;
+        let now = self.watch.now();
         if !self.apps.has_begun {
             let agents = plan.scenario.cluster.agents.count() as usize;
             let is_booting = now < BOOT_TAKES && self.watch.agent_ids.len() < agents;
@@ -154,7 +160,8 @@ impl Trial<'_> {
     }
 
     fn on_read(&mut self) -> io::Result<()> {
-        let (apps, now) = (self.apps.read.clone().unwrap_or_default(), self.watch.now());
+        let apps = self.apps.read.clone().unwrap_or_default();
+        let now = self.watch.now();
         let deployment = |id: &String| {
             let app = apps.iter().find(|app| app["id"] == *id)?;
             app["deployments"][0]["id"].as_str()
@@ -185,7 +192,8 @@ impl Trial<'_> {
                 ("restart_app", vec![full_id(app)])
             }
             AppStep::RollBack(app) => {
-                let (app, none) = (full_id(app), Value::Null);
+                let app = full_id(app);
+                let none = Value::Null;
                 match deployment(&app) {
                     Some(id) => self.send("DELETE", &format!("/v2/deployments/{id}"), none)?,
                     None => self.send("GET", &format!("/v2/apps{app}{VERSIONS}"), none)?,
@@ -229,7 +237,8 @@ impl Trial<'_> {
             return Some(String::from("a change has not been accepted yet"));
         };
         apps.iter().find_map(|app| {
-            let (id, wanted) = (app["id"].as_str()?, app["instances"].as_u64()?);
+            let id = app["id"].as_str()?;
+            let wanted = app["instances"].as_u64()?;
             // A task that the scheduler has given up may still serve, but will be killed.
             let count = self
                 .watch

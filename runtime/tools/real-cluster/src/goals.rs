@@ -133,7 +133,8 @@ impl Trial<'_> {
 
     fn missing(&self, goal: &str) -> Option<String> {
         let metrics = |node: &usize| self.get(*node, "/metrics/snapshot");
-        let (masters, mut schedulers) = (self.running(Role::Master), self.running(Role::Framework));
+        let masters = self.running(Role::Master);
+        let mut schedulers = self.running(Role::Framework);
         // Of the instances of `tepui service`, only the leader is subscribed.
         let instances = schedulers
             .extract_if(.., |at| self.hosts.all[*at].is_instance)
@@ -144,15 +145,21 @@ impl Trial<'_> {
         let status = |node: &usize| self.watch.statuses.get(node);
         match goal {
             "leader" => {
-                let leaders = masters.iter().map(metrics);
-                let leaders = leaders.filter(|of| of["master/elected"] == 1.0).count();
+                let leaders = masters
+                    .iter()
+                    .map(metrics)
+                    .filter(|of| of["master/elected"] == 1.0)
+                    .count();
                 (leaders != 1).then(|| format!("{leaders} masters lead"))
             }
             "log.replicas-agree" => {
-                let voting = masters.iter().map(metrics);
-                let voting = voting.filter(|of| of["registrar/log/recovered"] == 1.0);
+                let voting = masters
+                    .iter()
+                    .map(metrics)
+                    .filter(|of| of["registrar/log/recovered"] == 1.0);
                 let mut applied: Vec<_> = voting.map(|of| of["log/applied"].to_string()).collect();
-                let (votes, all) = (applied.len(), masters.len());
+                let votes = applied.len();
+                let all = masters.len();
                 applied.dedup();
                 (votes < all || applied.len() > 1).then(|| {
                     format!(
@@ -184,16 +191,23 @@ impl Trial<'_> {
                 schedulers.extend(self.watch.instance);
                 let is_alive = |id: &_| schedulers.iter().any(|at| frameworks.get(at) == Some(id));
                 let has_ended = |id: &FrameworkId| self.watch.removed.contains(id.as_str());
-                let left = self.watch.tasks.left_behind(has_ended);
-                let left = left.map(|task| format!("{task} runs, its framework has ended"));
+                let left = self
+                    .watch
+                    .tasks
+                    .left_behind(has_ended)
+                    .map(|task| format!("{task} runs, its framework has ended"));
                 left.or_else(|| self.watch.tasks.disagreements(is_alive).into_iter().next())
             }
             "operators.done" => {
                 let open = self.requests.open;
                 // Without a healing the run ends early, perhaps before a drain has killed anything.
                 let is_early = !self.simulated.plan.scenario.liveness.heal;
-                let draining = self.watch.draining.first().filter(|_| is_early);
-                let draining = draining.map(|id| format!("{id} is not drained yet"));
+                let draining = self
+                    .watch
+                    .draining
+                    .first()
+                    .filter(|_| is_early)
+                    .map(|id| format!("{id} is not drained yet"));
                 draining.or((open > 0).then(|| format!("{open} requests of operators are open")))
             }
             other => unreachable!("the goal {other} is refused"),
@@ -204,8 +218,9 @@ impl Trial<'_> {
         let mut counts = BTreeMap::from(COUNTED.map(|name| (name, 0)));
         counts.append(&mut self.watch.counts);
         let broken = self.watch.broken.as_ref();
-        let found = broken.map(|it| format!("{} broke: {}", it.invariant, it.found));
-        let found = found.unwrap_or_else(|| String::from("held"));
+        let found = broken
+            .map(|it| format!("{} broke: {}", it.invariant, it.found))
+            .unwrap_or_else(|| String::from("held"));
         let name = String::from("always: every invariant");
         let mut all = vec![judged(name, broken.is_none(), found)];
         let expect = &self.simulated.plan.scenario.expect;

@@ -64,10 +64,12 @@ impl Hosts {
         // The root of a user namespace could not return to the host's network after entering
         // another.
         unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS)?;
-        let (none, private) = (None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE);
+        let none = None::<&str>;
+        let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
         mount(none, "/", none, private, none)?;
         // Hide the cgroups, in which agents would create and remove directories.
-        let (tmpfs, flags) = (Some("tmpfs"), MsFlags::MS_RDONLY);
+        let tmpfs = Some("tmpfs");
+        let flags = MsFlags::MS_RDONLY;
         mount(tmpfs, "/sys/fs", tmpfs, flags, none)?;
         let network = Network::new();
         let needs = |error| io::Error::other(format!("{error}. --real needs ip of iproute2"));
@@ -77,10 +79,16 @@ impl Hosts {
             masters: Vec::new(),
             starts: Tail::create(&directory.join(stand_in::STARTS))?,
         };
-        let nodes = simulated.world.nodes.iter();
-        let nodes: Vec<_> = nodes.filter(|node| node.role != Role::Executor).collect();
-        let addresses = nodes.iter().map(|_| hosts.network.add());
-        let addresses = addresses.collect::<io::Result<Vec<_>>>()?;
+        let nodes: Vec<_> = simulated
+            .world
+            .nodes
+            .iter()
+            .filter(|node| node.role != Role::Executor)
+            .collect();
+        let addresses = nodes
+            .iter()
+            .map(|_| hosts.network.add())
+            .collect::<io::Result<Vec<_>>>()?;
         let masters = addresses[..simulated.world.masters().len()].iter();
         hosts.masters = masters.map(|ip| format!("{ip}:5050")).collect();
         fs::create_dir(directory.join("logs"))?;
@@ -133,7 +141,8 @@ impl Hosts {
         command.arg0("tepui").env_clear().process_group(0);
         command.envs(env::var_os("PATH").map(|path| ("PATH", path)));
         command.stdin(Stdio::null()).stdout(Stdio::null());
-        let (address, disk) = (format!("{ip}:5050"), directory.join("disk"));
+        let address = format!("{ip}:5050");
+        let disk = directory.join("disk");
         match spec {
             Spec::Master(_) => {
                 command.args(["master", "--masters", &masters]);
@@ -180,7 +189,9 @@ impl Hosts {
         }
         let host = &mut self.all[index];
         host.is_paused = false;
-        let (node, boots, directory) = (&mut host.node, host.boots, &host.directory);
+        let node = &mut host.node;
+        let boots = host.boots;
+        let directory = &host.directory;
         if boots == 0 {
             return node.try_start().map(|()| true);
         }

@@ -59,8 +59,9 @@ pub(crate) fn is_observed(name: &str) -> bool {
 /// The occurrence that a line reports.
 pub(crate) fn occurrence(text: &str) -> Option<&'static str> {
     let mut phrases = PHRASES.iter();
-    let found = phrases.find(|(start, part, _)| text.starts_with(start) && text.contains(part));
-    let found = found.map(|(.., name)| *name);
+    let found = phrases
+        .find(|(start, part, _)| text.starts_with(start) && text.contains(part))
+        .map(|(.., name)| *name);
     found.or(offers(text).map(|_| "offered"))
 }
 
@@ -110,8 +111,11 @@ pub(crate) fn split(line: &str, start: u64) -> Option<(Duration, &str)> {
 /// A line for [`split`], with the present time.
 pub(crate) fn stamped(text: &str) -> String {
     let now = time_of_day();
-    let (seconds, micros) = (now / 1_000_000, now % 1_000_000);
-    let (hour, minute, second) = (seconds / 3_600, seconds / 60 % 60, seconds % 60);
+    let seconds = now / 1_000_000;
+    let micros = now % 1_000_000;
+    let hour = seconds / 3_600;
+    let minute = seconds / 60 % 60;
+    let second = seconds % 60;
     let text = tepui_render::plain(text);
     format!("T{hour:02}:{minute:02}:{second:02}.{micros:06}Z  INFO {text}\n")
 }
@@ -150,7 +154,9 @@ mod tests {
     fn the_notices_of_masters_are_recognised() {
         let agent = || AgentId::new("S1").unwrap();
         let framework = || FrameworkId::new("F1").unwrap();
-        let (tasks, was_unreachable, timed_out) = (1, true, true);
+        let tasks = 1;
+        let was_unreachable = true;
+        let timed_out = true;
         #[rustfmt::skip]
         let notices = [
             (Notice::AgentUnreachable { agent_id: agent(), tasks }, "agent-unreachable"),

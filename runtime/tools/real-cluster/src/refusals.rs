@@ -62,7 +62,9 @@ pub(crate) fn of_plan(plan: &Plan) -> BTreeSet<String> {
         always: _, serving: _,
     } = expect;
     let mut found = of_cluster(cluster);
-    let (mut schedulers, mut instances, mut jobs) = (0, 0, 0_u64);
+    let mut schedulers = 0;
+    let mut instances = 0;
+    let mut jobs = 0_u64;
     for (number, entry) in (1..).zip(workload) {
         let count = entry.framework_names().len() as u64;
         schedulers += count;
@@ -93,10 +95,14 @@ pub(crate) fn of_plan(plan: &Plan) -> BTreeSet<String> {
     let wanted = eventually.iter().flatten();
     let wanted = wanted.filter(|wanted| !goals::JUDGED.contains(&wanted.goal.as_str()));
     found.extend(wanted.map(|wanted| format!("expect.eventually: {}", wanted.goal)));
-    let bounded = at_most.keys().chain(at_least.keys());
-    let bounded = bounded.filter(|name| !goals::COUNTED.contains(&name.as_str()));
+    let bounded = at_most
+        .keys()
+        .chain(at_least.keys())
+        .filter(|name| !goals::COUNTED.contains(&name.as_str()));
     found.extend(bounded.map(|name| format!("expect: the count {name}")));
-    let (heals, within, most) = (scenario.heals_at(), within.0, PHASE_MAX.as_secs());
+    let heals = scenario.heals_at();
+    let within = within.0;
+    let most = PHASE_MAX.as_secs();
     let limits = [
         over("schedulers", schedulers, SCHEDULERS_MAX),
         over("instances", instances, RUNNING_MAX),
@@ -115,7 +121,8 @@ fn of_apps(plan: &Plan, apps: &Apps) -> Vec<String> {
         placed, clients_at,
         name: _, schedulers: _, role: _, files: _, definitions: _, behave: _, settings: _,
     } = apps;
-    let (cluster, names) = (&scenario.cluster, scenario.cluster.agent_names());
+    let cluster = &scenario.cluster;
+    let names = scenario.cluster.agent_names();
     let shares_host = names.values().any(|all| all.len() > 1);
     let keys = [
         ("placed", placed.values().any(|hosts| !hosts.is_empty())),
@@ -288,8 +295,8 @@ operations: [ { at: 1s, operator: { machines_down: agent-1 } } ]
 random: { crash: { per_minute: 1, for: [1s, 2s] } }
 liveness: { after: 1h, steady: 1s }
 expect: { probes: [log.fenced], eventually: [leader, connections.no-leak] }",
-        );
-        let message = message.unwrap();
+        )
+        .unwrap();
         let found: Vec<&str> = message
             .lines()
             .filter_map(|l| l.strip_prefix("  "))

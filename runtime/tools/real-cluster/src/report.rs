@@ -16,8 +16,7 @@ use tepui_sim::scenario::invariants::known_invariants;
 fn only_simulated(simulated: &Simulated) -> (Vec<&str>, Vec<&str>) {
     let mut invariants = known_invariants();
     invariants.retain(|name| !INVARIANTS.contains(name));
-    let goals = simulated.outcome.judged.iter();
-    let goals = goals.filter_map(|it| {
+    let goals = simulated.outcome.judged.iter().filter_map(|it| {
         it.expectation
             .strip_prefix("eventually: ")?
             .split(' ')
@@ -88,7 +87,9 @@ pub(crate) fn text(simulated: &Simulated, real: &RealOutcome) {
         named.chain(goals).collect::<String>()
     );
     for (side, verdict) in [("simulated", outcome.verdict), ("real", real.verdict)] {
-        let (file, seed, verdict) = (&outcome.scenario, outcome.seed, word(verdict));
+        let file = &outcome.scenario;
+        let seed = outcome.seed;
+        let verdict = word(verdict);
         sentence(&format!("{file} seed {seed}, {side}: {verdict}"));
     }
 }
@@ -117,7 +118,8 @@ pub(crate) fn json(simulated: &Simulated, real: &RealOutcome) {
         let each = TIMINGS.into_iter();
         each.map(|(name, _)| (name, timings.millis(name))).collect()
     };
-    let (outcome, timeline) = (&simulated.outcome, &simulated.world.observer.timeline);
+    let outcome = &simulated.outcome;
+    let timeline = &simulated.world.observer.timeline;
     let (invariants, goals) = only_simulated(simulated);
     let object = json!({
         "scenario": outcome.scenario,

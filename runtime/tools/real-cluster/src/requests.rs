@@ -100,7 +100,8 @@ pub(crate) fn operator_call(step: &OperatorStep, agent: &str) -> Value {
         OperatorStep::Drain(_, config) => {
             fields["mark_gone"] = config.mark_gone.into();
             if let Some(grace) = config.max_grace_period {
-                let (seconds, nanos) = (grace.as_secs(), grace.subsec_nanos());
+                let seconds = grace.as_secs();
+                let nanos = grace.subsec_nanos();
                 fields["max_grace_period"] = json!({ "seconds": seconds, "nanos": nanos });
             }
             "drain_agent"
@@ -109,14 +110,16 @@ pub(crate) fn operator_call(step: &OperatorStep, agent: &str) -> Value {
         OperatorStep::Reactivate(_) => "reactivate_agent",
         OperatorStep::MarkGone(_) => "mark_agent_gone",
         OperatorStep::Quota(quota) => {
-            let (guarantees, limits) = (amounts(&quota.guarantee), amounts(&quota.limit));
+            let guarantees = amounts(&quota.guarantee);
+            let limits = amounts(&quota.limit);
             let config = json!({ "role": quota.role, "guarantees": guarantees, "limits": limits });
             fields = json!({ "force": true, "quota_configs": [config] });
             "update_quota"
         }
         OperatorStep::Weights(weights) => {
-            let each = weights.iter();
-            let each = each.map(|(role, weight)| json!({ "role": role, "weight": weight }));
+            let each = weights
+                .iter()
+                .map(|(role, weight)| json!({ "role": role, "weight": weight }));
             fields = json!({ "weight_infos": each.collect::<Value>() });
             "update_weights"
         }

@@ -131,8 +131,10 @@ impl Ports<Scheduler> for SchedulerPorts {
             Effect::ToMaster { peer, mut message } => {
                 if let Call::Accept { operations, .. } = &mut message.call {
                     for operation in operations {
-                        let tasks = operation.tasks().iter();
-                        let tasks = tasks.map(|task| Arc::new(stand_in::of(task)));
+                        let tasks = operation
+                            .tasks()
+                            .iter()
+                            .map(|task| Arc::new(stand_in::of(task)));
                         // These schedulers have no other operations.
                         *operation = OfferOperation::Launch(tasks.collect());
                     }
@@ -160,8 +162,10 @@ impl Ports<Scheduler> for SchedulerPorts {
     }
 
     fn persisted(&mut self) -> Result<Option<Input>, Ended> {
-        let up_to = self.journal.durable();
-        let up_to = up_to.map_err(|error| Ended::Failed(error.to_string()))?;
+        let up_to = self
+            .journal
+            .durable()
+            .map_err(|error| Ended::Failed(error.to_string()))?;
         let is_new = std::mem::replace(&mut self.durable, up_to) < up_to;
         Ok(is_new.then_some(Input::Persisted { up_to }))
     }
@@ -170,13 +174,16 @@ impl Ports<Scheduler> for SchedulerPorts {
         if let Input::FromMaster { message, .. } = input
             && let ToScheduler::Event(Event::Update { status }) = message
         {
-            let (state, framework, task) = (status.state, &self.framework, &status.task_id);
+            let state = status.state;
+            let framework = &self.framework;
+            let task = &status.task_id;
             log(&format!("{RECEIVED}{state} {framework} {task}"));
         }
     }
 
     fn observe(&mut self, Scheduler(scheduler): &Scheduler) {
-        let (driver, missing) = (scheduler.driver(), scheduler.missing().unwrap_or_default());
+        let driver = scheduler.driver();
+        let missing = scheduler.missing().unwrap_or_default();
         self.framework = (driver.framework_id()).map_or_else(String::new, ToString::to_string);
         let status = format!("{STATUS}{} {missing}", driver.is_subscribed());
         if status != self.status {
@@ -215,7 +222,8 @@ async fn serve(directory: &Path) -> Result<Ended, Box<dyn std::error::Error>> {
     let progress = Arc::new(Notify::new());
     let (journal, found) = Wal::open(&directory.join("disk"), JOURNAL_BYTES, progress.clone())?;
     let writes = found.payloads.iter().map(|record| wire::decode(record));
-    let (clock, rng) = (Clock::start(), tepui_node::node::fresh_rng("scheduler")?);
+    let clock = Clock::start();
+    let rng = tepui_node::node::fresh_rng("scheduler")?;
     let machine = spec.build(&rng, clock.now(), writes.collect::<Result<_, _>>()?)?;
     let (node, inputs) = Handle::queue();
     let ports = SchedulerPorts {

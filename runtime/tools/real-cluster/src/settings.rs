@@ -43,8 +43,8 @@ pub(crate) fn flags(spec: &Spec) -> NodeFlags {
     match spec {
         Spec::Master(config) => {
             let masters = config.log.bootstrap.masters().to_vec();
-            let base = master::Config::new(config.log.me, masters);
-            let mut base = base.expect("the simulator has used the same list");
+            let mut base = master::Config::new(config.log.me, masters)
+                .expect("the simulator has used the same list");
             // A real master derives this one from its flag.
             base.log.election_timeout_max = 2 * config.log.election_timeout_min;
             found.compare("master", &json!(config), &json!(base));
@@ -84,10 +84,8 @@ pub(crate) fn of_apps(apps: &Apps) -> Vec<String> {
     ];
     for (name, value) in given.as_object().into_iter().flatten() {
         if let (Some(secs), Some(nanos)) = (value["secs"].as_u64(), value["nanos"].as_u64()) {
-            let (flag, millis) = (
-                name.replace("drain", "drain_time"),
-                secs * 1_000 + nanos / 1_000_000,
-            );
+            let flag = name.replace("drain", "drain_time");
+            let millis = secs * 1_000 + nanos / 1_000_000;
             flags.push(format!("--task_{flag}={millis}"));
         }
     }

@@ -121,7 +121,8 @@ impl<'a> Trial<'a> {
     }
 
     fn on_step(&mut self, index: usize) -> io::Result<()> {
-        let (step, began) = (self.steps[index].step, self.watch.now());
+        let step = self.steps[index].step;
+        let began = self.watch.now();
         if !self.act(index, step)? {
             self.plan(Some(RETRY_EVERY), Planned::Step(index));
             return Ok(());
@@ -129,7 +130,8 @@ impl<'a> Trial<'a> {
         let state = &mut self.steps[index];
         state.done += 1;
         state.ends_at = began + step.lasts.unwrap_or_default();
-        let (done, is_fault) = (state.done, state.place.0 == "faults");
+        let done = state.done;
+        let is_fault = state.place.0 == "faults";
         self.watch.count("faults", is_fault.into());
         let repeat = step
             .repeat
@@ -155,7 +157,8 @@ impl<'a> Trial<'a> {
             Action::Shutdown(target) => (target, "shut down for good:"),
             Action::Scale(scale) => (&scale.service, &*format!("scale to {}:", scale.instances)),
             Action::RollingRestart(restart) => {
-                let (mut left, leader) = (self.resolve(&restart.of), self.watch.leader);
+                let mut left = self.resolve(&restart.of);
+                let leader = self.watch.leader;
                 left.sort_by_key(|node| std::cmp::Reverse((Some(*node) == leader, *node)));
                 let found = !left.is_empty();
                 return self.roll(index, left).map(|()| found);
@@ -173,7 +176,8 @@ impl<'a> Trial<'a> {
     }
 
     fn hit(&mut self, step: &Step, target: &Target, words: &str) -> io::Result<bool> {
-        let (mut nodes, action) = (self.resolve(target), &step.action);
+        let mut nodes = self.resolve(target);
+        let action = &step.action;
         match action {
             Action::Teardown(_) | Action::Stop(_) => {
                 nodes.retain(|node| self.hosts.send(*node, action.name()));
@@ -266,9 +270,11 @@ impl<'a> Trial<'a> {
             }
         }
         let names = |nodes| self.hosts.names(nodes);
-        let cuts = senders.iter();
-        let cuts = cuts.map(|(to, from)| format!("{} -/-> {}", names(from), names(to)));
-        let cuts = cuts.collect::<Vec<_>>().join("; ");
+        let cuts = senders
+            .iter()
+            .map(|(to, from)| format!("{} -/-> {}", names(from), names(to)))
+            .collect::<Vec<_>>()
+            .join("; ");
         self.watch.announce(&format!("partition: {cuts}"));
         // Each sender takes some milliseconds. The leader is first, because the timings begin now.
         let is_leader = |(from, _): &(usize, usize)| self.watch.leader == Some(*from);

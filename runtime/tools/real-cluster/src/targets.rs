@@ -12,7 +12,8 @@ impl Trial<'_> {
         let leader = self.watch.leader;
         let mut followers = self.with_role(Role::Master);
         followers.retain(|node| leader.is_some_and(|leader| leader != *node));
-        let (world, all) = (&self.simulated.world, 0..self.hosts.all.len());
+        let world = &self.simulated.world;
+        let all = 0..self.hosts.all.len();
         let mut found = match target {
             Target::Leader => Vec::from_iter(leader),
             Target::LeaderOf(_) => Vec::from_iter(self.watch.instance),
@@ -77,7 +78,8 @@ impl Trial<'_> {
                 sides.push(self.halves(groups));
             }
             Shape::Bridge(target) => {
-                let (bridge, mut others) = (self.resolve(target), self.with_role(Role::Master));
+                let bridge = self.resolve(target);
+                let mut others = self.with_role(Role::Master);
                 others.retain(|node| !bridge.is_empty() && !bridge.contains(node));
                 sides.push(self.halves(others.chunks(1).map(Vec::from).collect()));
                 direction = Direction::Both;
@@ -90,7 +92,8 @@ impl Trial<'_> {
             }
             Shape::MajoritiesRing(target) => {
                 let ring = self.resolve(target);
-                let (count, reach) = (ring.len(), (ring.len() / 2).div_ceil(2));
+                let count = ring.len();
+                let reach = (ring.len() / 2).div_ceil(2);
                 for (at, node) in ring.iter().enumerate() {
                     let far = (reach + 1..count - reach).map(|apart| ring[(at + apart) % count]);
                     sides.push((vec![*node], far.collect()));

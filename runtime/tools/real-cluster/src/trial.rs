@@ -87,8 +87,11 @@ pub(crate) fn run(
             left: 0,
         });
     }
-    let demands = scenario.expect.serving.iter();
-    let demands = demands.map(|(app, least)| (full_id(app), Demand::new((*least).into())));
+    let demands = scenario
+        .expect
+        .serving
+        .iter()
+        .map(|(app, least)| (full_id(app), Demand::new((*least).into())));
     trial.watch.demands = demands.collect();
     for node in 0..trial.hosts.all.len() {
         trial.hosts.start(node)?;

@@ -165,7 +165,8 @@ impl Watch {
 
     /// Reads all new lines, and notices the nodes that have ended by themselves.
     pub fn look(&mut self, hosts: &mut Hosts) -> io::Result<()> {
-        let (mut ended, mut found) = (Vec::new(), Vec::new());
+        let mut ended = Vec::new();
+        let mut found = Vec::new();
         for (node, host) in hosts.all.iter_mut().enumerate() {
             let status = host.node.running.as_mut().map(|it| it.child.try_wait());
             ended.extend(status.transpose()?.flatten().map(|status| (node, status)));

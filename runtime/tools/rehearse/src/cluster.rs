@@ -121,8 +121,10 @@ fn machine(id: &AgentId, agent: &Agent) -> Machine {
 impl Cluster {
     /// `name` is for messages.
     pub fn of(name: &str, export: Export) -> Result<Cluster, String> {
-        let present = export.agents.iter();
-        let present = present.filter(|(_, one)| !matches!(one.state, AgentState::Unreachable(_)));
+        let present = export
+            .agents
+            .iter()
+            .filter(|(_, one)| !matches!(one.state, AgentState::Unreachable(_)));
         let (agent_ids, machines): (Vec<_>, Vec<_>) =
             (present.map(|(id, agent)| (id.clone(), machine(id, agent)))).unzip();
         if !(1..=AGENTS_MAX).contains(&machines.len()) {
@@ -159,7 +161,8 @@ impl Cluster {
 
     /// Whether tasks may have to leave a machine without any change.
     fn is_leaving(&self, machine: usize) -> bool {
-        let (agent, operator) = (self.agent(machine), &self.export.operator);
+        let agent = self.agent(machine);
+        let operator = &self.export.operator;
         let mark = operator.marks.get(&self.agent_ids[machine]);
         agent.state == AgentState::Silent
             || mark.is_some_and(|mark| mark.drain.is_some())
@@ -193,14 +196,15 @@ impl Cluster {
         let existing = existing_instances(&self.export, services);
         // The scheduler may delete these volumes, and so make room.
         let volumes = services.volumes().into_iter();
-        let unattached = volumes.filter(|volume| volume.state != VolumeState::Attached);
-        let unattached: BTreeSet<PathId> = unattached
+        let unattached: BTreeSet<PathId> = volumes
+            .filter(|volume| volume.state != VolumeState::Attached)
             .map(|one| one.definition.app.id.clone())
             .collect();
         let answers = |id: &AgentId| self.export.answers(id);
         let mut apps = BTreeMap::new();
         for view in services.apps(&PathId::root()) {
-            let (mut homes, mut serving) = (Vec::new(), 0);
+            let mut homes = Vec::new();
+            let mut serving = 0;
             let mut starting_for = Duration::ZERO;
             for one in view.tasks.keys().filter_map(|id| existing.get(id)) {
                 homes.extend(self.machine_of(&one.task.agent.id));

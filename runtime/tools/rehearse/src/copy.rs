@@ -39,7 +39,8 @@ fn page(get: Get<'_>, path: &str) -> Result<Value, Failure> {
 fn list(get: Get<'_>, things: &str, selector: &str) -> Result<Value, Failure> {
     let mut all = Vec::new();
     for _ in 0..PAGES_MAX {
-        let (framework, offset) = (encoded(selector), all.len());
+        let framework = encoded(selector);
+        let offset = all.len();
         let query = format!("definitions=true&limit={PAGE}&offset={offset}&framework={framework}");
         let rows = match page(get, &format!("/tepui/v1/{things}?{query}")) {
             Err(none) if none.code == code::MISSING && selector.is_empty() => {

@@ -28,10 +28,12 @@ pub fn find(cluster: &Cluster, change: &Change, runs: usize) -> Vec<String> {
         ));
     }
     let seeds = || 1..=losses.clamp(1, runs.max(1)) as u64;
-    let concerned = cluster.apps.iter();
-    let concerned =
-        concerned.filter(|(id, _)| seeds().any(|seed| change.concerns(id, cluster, seed)));
-    let concerned: Vec<&Service> = concerned.map(|(_, service)| service).collect();
+    let concerned: Vec<&Service> = cluster
+        .apps
+        .iter()
+        .filter(|(id, _)| seeds().any(|seed| change.concerns(id, cluster, seed)))
+        .map(|(_, service)| service)
+        .collect();
     let after = || change.orders.after.values();
     let apps = concerned.iter().map(|one| one.app()).chain(after());
     let mut roles: BTreeSet<&Role> = apps.filter_map(|app| cluster.role_of(app)).collect();
@@ -240,7 +242,10 @@ pub fn obstacle(cluster: &Cluster, change: &Change) -> Option<String> {
         ));
     }
     let job = change.orders.job.as_ref()?;
-    let why = cluster.export.secrets.why_waiting(job.secrets.names());
-    let why = why.filter(|_| lists_all_secrets(&cluster.export))?;
+    let why = cluster
+        .export
+        .secrets
+        .why_waiting(job.secrets.names())
+        .filter(|_| lists_all_secrets(&cluster.export))?;
     Some(format!("starts no run. {why}"))
 }

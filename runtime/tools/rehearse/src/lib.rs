@@ -122,7 +122,8 @@ pub fn rehearse(
     })?;
     let change = Change::of(flags, file.as_ref(), &cluster, programs.as_ref())?;
     if !change.deploys() && !change.removes_hosts() {
-        let (agents, apps) = (cluster.machines.len(), cluster.apps.len());
+        let agents = cluster.machines.len();
+        let apps = cluster.apps.len();
         say(&match (flags.outputs.json, &flags.save) {
             (_, None) => return Err(Failure::usage("the file defines no app")),
             (true, _) => json!({ "agents": agents, "apps": apps }).to_string(),
@@ -173,7 +174,9 @@ fn conclude(
     rehearsal: &Rehearsal,
     say: Say<'_>,
 ) -> Result<u8, Failure> {
-    let (outputs, change, shown) = (&flags.outputs, &rehearsal.change, rehearsal.shown());
+    let outputs = &flags.outputs;
+    let change = &rehearsal.change;
+    let shown = rehearsal.shown();
     let mut line = |text: &str| (!outputs.json).then(|| say(text));
     let answer = rehearsal.answer();
     // The rest needs more runs, so the answer is written first.

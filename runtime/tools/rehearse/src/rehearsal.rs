@@ -109,10 +109,8 @@ impl Rehearsal {
     }
 
     fn with_more(mut self, player: &Player<'_>, runs: u64) -> Result<Rehearsal, Failure> {
-        let (bar, mut logged) = (
-            tepui_render::progress::bar("rehearse", runs, "runs"),
-            Instant::now(),
-        );
+        let bar = tepui_render::progress::bar("rehearse", runs, "runs");
+        let mut logged = Instant::now();
         while self.goes_on(runs) && !player.is_interrupted() {
             let done = self.count as u64;
             bar.set_position(done);
@@ -141,7 +139,8 @@ impl Rehearsal {
             return Ok(());
         };
         let kind = |run: &Played| run.wrong.as_ref().map(std::mem::discriminant);
-        let (mut smaller, mut is_harmless) = (Vec::new(), false);
+        let mut smaller = Vec::new();
+        let mut is_harmless = false;
         for run in self.failed().into_iter().take(SEEDS_MAX) {
             let again = player.one(&rest, run.seed)?;
             if kind(&again) != kind(run) {

@@ -19,7 +19,8 @@ const ADDED: [usize; 9] = [1, 2, 3, 4, 6, 8, 16, 32, 64];
 
 /// Sentences about what would help. `failed` are runs that went wrong, the shown one first.
 pub fn find(player: &Player<'_>, change: &Change, failed: &[&Played]) -> Vec<String> {
-    let (run, failed) = (failed[0], &failed[..failed.len().min(SEEDS_MAX)]);
+    let run = failed[0];
+    let failed = &failed[..failed.len().min(SEEDS_MAX)];
     let helps = |other: &Change| {
         failed.iter().all(|run| {
             // A remedy for a change that is never done need not also prevent a short outage.
@@ -63,7 +64,8 @@ fn short(run: &Played) -> impl Iterator<Item = (&String, &Serving)> {
 fn fewer(change: &Change, run: &Played) -> Option<(String, Change)> {
     let (id, serving) =
         short(run).find(|(id, _)| change.orders.scale.iter().any(|one| one.0 == **id))?;
-    let (mut other, count) = (change.clone(), serving.at_end);
+    let mut other = change.clone();
+    let count = serving.at_end;
     other.orders.scale.iter_mut().find(|one| one.0 == *id)?.1 = count;
     other.orders.after.get_mut(id)?.instances = count;
     (count > serving.before).then(|| (format!("Scale {id} to {count} instead"), other))
@@ -111,7 +113,8 @@ fn of_definition(change: &Change, run: &Played, is_stuck: bool) -> Vec<(String, 
     let count = app.instances as usize;
     if is_stuck && count > 0 && app.upgrade.min_healthy(count) == count {
         let percent = (count - 1) * 100 / count;
-        let (share, least) = (percent as f64 / 100.0, (count * percent).div_ceil(100));
+        let share = percent as f64 / 100.0;
+        let least = (count * percent).div_ceil(100);
         let text = format!(
             "Set upgradeStrategy.minimumHealthCapacity to {share}, so that an old instance ends \
              first; {least} of {count} then serve"
@@ -261,7 +264,8 @@ fn more_agents(
     let [cpus, mem] = size(model);
     let cpus = amount_in_words(Dimension::Cpu, cpus.milli());
     let mem = amount_in_words(Dimension::Memory, mem.milli() / 1000);
-    let (agents, host) = (counted(count, "agent"), cluster.machines[model].host());
+    let agents = counted(count, "agent");
+    let host = cluster.machines[model].host();
     Some(format!("Add {agents} like {host}, with {cpus} and {mem}"))
 }
 

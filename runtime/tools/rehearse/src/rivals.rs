@@ -19,11 +19,12 @@ pub fn doubt(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<String
     {
         return Some(rescued(app));
     }
-    let waiting = cluster
+    let mut waiting = cluster
         .apps
         .values()
-        .filter(|one| is_searching && one.waits());
-    let mut waiting = waiting.map(Service::app).filter(|app| app.is_resident());
+        .filter(|one| is_searching && one.waits())
+        .map(Service::app)
+        .filter(|app| app.is_resident());
     let searched = waiting.find(|app| !change.orders.after.contains_key(app.id.as_str()));
     let hit = other_framework(cluster, change, seeds);
     // The runs do not know when such an app tries again.
@@ -99,8 +100,10 @@ fn verdicts(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<Vec<Ver
     }
     for seed in seeds.iter().filter(|_| change.removes_hosts()) {
         let lost = change.lost(*seed);
-        let machines = lost.into_iter().flat_map(|hosts| &hosts.machines);
-        let machines = machines.chain(&change.drain.machines);
+        let machines = lost
+            .into_iter()
+            .flat_map(|hosts| &hosts.machines)
+            .chain(&change.drain.machines);
         let agents = Vec::from_iter(machines.map(|one| cluster.agent_ids[*one].clone()));
         let outage = lost.map_or(Outage::Drain, |_| Outage::Loss);
         verdicts.push(capacity.outage_of_movable(&agents, outage));

@@ -156,12 +156,16 @@ impl Player<'_> {
     }
 
     fn judge(&self, change: &Change, outcome: &Outcome, world: &World) -> Played {
-        let (cluster, seed) = (self.cluster, outcome.seed);
-        let ready = outcome.gauges.get("placed");
-        let ready = ready.and_then(|gauge| gauge.points.last());
+        let cluster = self.cluster;
+        let seed = outcome.seed;
+        let ready = outcome
+            .gauges
+            .get("placed")
+            .and_then(|gauge| gauge.points.last());
         let begin = ready.map_or(SimTime::ZERO, |(at, _)| *at) + change.times(seed)[0];
         let end = SimTime::ZERO + Duration::from_secs_f64(outcome.simulated_s);
-        let (mut apps, mut last_change) = (BTreeMap::new(), begin);
+        let mut apps = BTreeMap::new();
+        let mut last_change = begin;
         for (name, gauge) in &outcome.gauges {
             let id = name.strip_prefix("serving ");
             if let Some(id) = id.filter(|id| change.concerns(id, cluster, seed)) {
@@ -177,8 +181,10 @@ impl Player<'_> {
         }
         let setback = self.setback(change, world);
         let is_undone = |one: &&Setback| one.outcome != tepui_services::Outcome::Failed;
-        let returned = setback.as_ref().filter(is_undone);
-        let returned = returned.filter(|_| change.programs.are_broken());
+        let returned = setback
+            .as_ref()
+            .filter(is_undone)
+            .filter(|_| change.programs.are_broken());
         let failure =
             setback
                 .as_ref()

@@ -37,19 +37,23 @@ pub fn simulated<'a>(cluster: &'a Cluster, change: &Change, seed: u64) -> BTreeS
 /// The jobs that run once: a changed one, and those whose only machines are drained or lost.
 pub fn jobs<'a>(cluster: &'a Cluster, change: &'a Change, seed: u64) -> Vec<&'a Job> {
     let new = change.orders.job.as_ref();
-    let homeless = cluster.jobs.iter().filter(|places| {
-        let mut machines = places.machines.iter();
-        !places.machines.is_empty()
-            && machines.all(|machine| change.removes(*machine, seed))
-            && new.is_none_or(|new| new.name != places.job.name)
-    });
-    let homeless = homeless.map(|places| &places.job);
+    let homeless = cluster
+        .jobs
+        .iter()
+        .filter(|places| {
+            let mut machines = places.machines.iter();
+            !places.machines.is_empty()
+                && machines.all(|machine| change.removes(*machine, seed))
+                && new.is_none_or(|new| new.name != places.job.name)
+        })
+        .map(|places| &places.job);
     new.into_iter().chain(homeless).collect()
 }
 
 /// The cluster with which the run of a seed begins.
 pub fn copy(cluster: &Cluster, change: &Change, seed: u64) -> Export {
-    let (mut export, simulated) = (cluster.export.clone(), simulated(cluster, change, seed));
+    let mut export = cluster.export.clone();
+    let simulated = simulated(cluster, change, seed);
     export.retain_frameworks(&|framework| framework.apps().is_some());
     let keeps = |id: &tepui_services::PathId| {
         simulated.contains(id.as_str()) || !cluster.apps.contains_key(id.as_str())
@@ -61,8 +65,10 @@ pub fn copy(cluster: &Cluster, change: &Change, seed: u64) -> Export {
             .after
             .values()
             .flat_map(|app| app.secret_names());
-        let missing = names.filter(|name| export.secrets.get(name).is_none());
-        let missing: Vec<(String, u64)> = missing.map(|name| (name.into(), 1)).collect();
+        let missing: Vec<(String, u64)> = names
+            .filter(|name| export.secrets.get(name).is_none())
+            .map(|name| (name.into(), 1))
+            .collect();
         export.secrets = SecretVersions::clone(&export.secrets).with_more(missing);
     }
     if let Some(role) = &change.unlimited
@@ -178,7 +184,8 @@ impl Stage<'_> {
     }
 
     fn steps(&self) -> Vec<Value> {
-        let (change, orders) = (self.change, &self.change.orders);
+        let change = self.change;
+        let orders = &self.change.orders;
         let [begin, drain, _] = change.times(self.seed);
         let mut steps = Vec::new();
         for app in &orders.restart {
@@ -207,7 +214,8 @@ impl Stage<'_> {
     }
 
     fn job_runs(&self) -> Option<Value> {
-        let (change, jobs) = (self.change, jobs(self.cluster, self.change, self.seed));
+        let change = self.change;
+        let jobs = jobs(self.cluster, self.change, self.seed);
         let [begin, drain, loss] = change.times(self.seed);
         // A run must not be launched on a host that is about to go, or whose loss the master has
         // not noticed yet. It would count as started.
@@ -259,7 +267,8 @@ impl Stage<'_> {
     }
 
     fn demands(&self) -> String {
-        let (cluster, change) = (self.cluster, self.change);
+        let cluster = self.cluster;
+        let change = self.change;
         let last_step: Duration = change.times(self.seed).into_iter().sum();
         let mut liveness = json!({
             "heal": false,
@@ -270,8 +279,11 @@ impl Stage<'_> {
         if !change.aftermath().is_zero() {
             liveness["steady"] = time(change.aftermath()).into();
         }
-        let ids = cluster.apps.keys().chain(change.orders.after.keys());
-        let ids = ids.filter(|id| change.concerns(id, cluster, self.seed));
+        let ids = cluster
+            .apps
+            .keys()
+            .chain(change.orders.after.keys())
+            .filter(|id| change.concerns(id, cluster, self.seed));
         let floors = ids.map(|id| (id, change.floor(id, cluster)));
         let serving: Value = floors.filter(|(_, floor)| *floor > 0).collect();
         let expect = json!({ "serving": serving });

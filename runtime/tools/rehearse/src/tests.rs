@@ -250,7 +250,8 @@ fn a_leader_without_an_export_is_read_by_its_pages_and_without_secrets() {
             "/tepui/v1/jobs" => listed("jobs", &job),
             "/state" | "/slaves" | "/roles" => state.clone(),
             _ => {
-                let (message, code) = (String::new(), tepui_commands::code::MISSING);
+                let message = String::new();
+                let code = tepui_commands::code::MISSING;
                 return Err(Failure { message, code });
             }
         };

@@ -47,8 +47,8 @@ pub fn weakest(run: &Played) -> Option<(&String, &Serving, u32)> {
     let sized = run
         .apps
         .iter()
-        .map(|(id, one)| (id, one, one.before.min(one.wanted)));
-    let sized = sized.filter(|(.., size)| *size > 0);
+        .map(|(id, one)| (id, one, one.before.min(one.wanted)))
+        .filter(|(.., size)| *size > 0);
     sized.min_by_key(|(_, one, size)| share(one.least, *size))
 }
 
@@ -83,7 +83,8 @@ pub fn fits(worst: &Played, runs: usize, times: [Duration; 2]) -> String {
         let outage = format!("for a while no instance of {id} serves, which is allowed");
         return format!("Fits, but {outage} (--at-least). In {which}, it is {done}.");
     }
-    let (least, all) = (serving.least.min(size), counted(size, "instance"));
+    let least = serving.least.min(size);
+    let all = counted(size, "instance");
     let serve = by_number(&least, "serves", "serve");
     format!("Fits. At least {least} of {all} of {id} {serve} in {which}, and it is {done}.")
 }
@@ -104,7 +105,8 @@ pub fn removal(cluster: &Cluster, change: &Change) -> Option<String> {
     }
     let mut resident = removed.clone();
     resident.retain(|id| change.orders.after[*id].is_resident());
-    let (resident, kept) = (some(&resident), apps.config.keep_volumes);
+    let resident = some(&resident);
+    let kept = apps.config.keep_volumes;
     let volumes = if resident.is_empty() {
         String::new()
     } else if cluster.export.gaps.contains(&Gap::Described) {
@@ -200,7 +202,8 @@ pub fn how_often(change: &Change, runs: &[Played]) -> String {
         .filter_map(|run| Some(&*change.lost(run.seed)?.name))
         .collect();
     let tried = change.losses.len().min(runs.len());
-    let (count, names) = (names.len(), some(&Vec::from_iter(names)));
+    let count = names.len();
+    let names = some(&Vec::from_iter(names));
     format!("{text}, with {count} of {tried} losses: {names}.")
 }
 
@@ -223,8 +226,10 @@ pub fn assumed(cluster: &Cluster, change: &Change, run: &Played) -> Vec<String> 
     if orders_start_unseen(cluster, change) {
         all.push("A version of which no task runs now works, unless its tasks have failed.".into());
     }
-    let floors = run.apps.iter().filter(|(_, serving)| serving.floor > 0);
-    let floors: Vec<String> = floors
+    let floors: Vec<String> = run
+        .apps
+        .iter()
+        .filter(|(_, serving)| serving.floor > 0)
         .map(|(id, one)| format!("{} of {id}", one.floor))
         .collect();
     let serve = match &floors[..] {
@@ -246,8 +251,11 @@ pub fn assumed(cluster: &Cluster, change: &Change, run: &Played) -> Vec<String> 
         PathId::of_task(&task.id).is_some_and(|id| apps.contains(id.as_str()))
     };
     let tasks = cluster.export.frameworks.iter().flat_map(|one| &one.tasks);
-    let new = change.orders.after.keys();
-    let new = new.filter(|id| !cluster.apps.contains_key(*id));
+    let new = change
+        .orders
+        .after
+        .keys()
+        .filter(|id| !cluster.apps.contains_key(*id));
     all.push(format!(
         "Simulated: {}, {} and {}. Other tasks ({}) keep their resources, and none start.",
         counted(cluster.machines.len(), "agent"),
@@ -337,8 +345,9 @@ fn other_work(cluster: &Cluster, change: &Change, seed: u64) -> Vec<String> {
         .frameworks
         .iter()
         .filter(|one| one.apps().is_none());
-    let homes = others.flat_map(|framework| &framework.tasks);
-    let homes = homes.filter_map(|task| cluster.machine_of(&task.agent_id));
+    let homes = others
+        .flat_map(|framework| &framework.tasks)
+        .filter_map(|task| cluster.machine_of(&task.agent_id));
     match homes.filter(|home| change.removes(*home, seed)).count() {
         0 => {}
         count => all.push(format!(

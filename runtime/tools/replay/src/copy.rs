@@ -23,7 +23,8 @@ pub fn save(mut parts: Vec<Part>, at: i64, path: &Path) -> Result<Vec<String>, S
         Part::Master(ballot, _) => ballot.round,
         Part::Scheduler(_, term, _) => *term,
     });
-    let (mut master, mut schedulers) = (None, BTreeMap::new());
+    let mut master = None;
+    let mut schedulers = BTreeMap::new();
     for part in parts {
         match part {
             Part::Master(_, source) => master = Some(source),
@@ -33,8 +34,8 @@ pub fn save(mut parts: Vec<Part>, at: i64, path: &Path) -> Result<Vec<String>, S
     let master = master.ok_or("no recorded master leads at that moment: choose another --at")?;
     let export = master
         .with_recorded(schedulers)
-        .export(Wall(at), &Everything);
-    let export = export.map_err(|why| format!("the state of a scheduler is invalid: {why}"))?;
+        .export(Wall(at), &Everything)
+        .map_err(|why| format!("the state of a scheduler is invalid: {why}"))?;
     let name = path.display();
     let text = format!("{}\n", tepui_export::file::write(&export));
     std::fs::write(path, text).map_err(|error| format!("cannot write {name}: {error}"))?;

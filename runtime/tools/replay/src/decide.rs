@@ -124,7 +124,8 @@ impl<M: Replayed> Replay<'_, M> {
     fn steps(&mut self, steps: &mut Unpacker) -> Result<bool, Unreadable> {
         while !steps.is_empty() {
             let (now, input): (Now, M::Input) = steps.unpack()?;
-            let (results, checksums) = (steps.counted()?.to_vec(), steps.counted()?.to_vec());
+            let results = steps.counted()?.to_vec();
+            let checksums = steps.counted()?.to_vec();
             let ending = steps.unpack()?;
             let is_later = self.order.query.is_some_and(|query| query.at < now.wall.0);
             if is_later || ending == Ending::Restored {
@@ -178,14 +179,17 @@ impl<M: Replayed> Replay<'_, M> {
         let handled = catch_unwind(AssertUnwindSafe(handle));
         let has_used_tape = tape::replayed();
         if let Err(panic) = handled {
-            let text = panic.downcast_ref::<String>().map(String::as_str);
-            let text = text.or(panic.downcast_ref::<&str>().copied());
+            let text = panic
+                .downcast_ref::<String>()
+                .map(String::as_str)
+                .or(panic.downcast_ref::<&str>().copied());
             return Some(match panic.downcast_ref::<tape::Departure>() {
                 Some(departure) => (departure.0.to_owned(), None),
                 None => (format!("{PANICS}: {}", text.unwrap_or_default()), None),
             });
         }
-        let (recorded, mut packer) = (checksums.as_chunks::<4>().0, Packer::new(None));
+        let recorded = checksums.as_chunks::<4>().0;
+        let mut packer = Packer::new(None);
         let effects: Vec<M::Effect> = self.outbox.drain().collect();
         if self.is_shown(now) {
             (self.machine).observe(now.wall.0, &effects, &mut self.decided.observed);
@@ -195,9 +199,10 @@ impl<M: Replayed> Replay<'_, M> {
                 .checksum(|to| M::pack_effect(effect, to))
                 .to_le_bytes()
         };
-        let same =
-            (effects.iter().map(checksum).zip(recorded)).take_while(|(own, was)| own == *was);
-        let (same, count) = (same.count(), recorded.len());
+        let same = (effects.iter().map(checksum).zip(recorded))
+            .take_while(|(own, was)| own == *was)
+            .count();
+        let count = recorded.len();
         self.decided.effects += same as u64;
         // After an effect that ends the node, the others are not recorded.
         if same == count && (effects.len() == count || ending != Ending::Whole) {
@@ -208,7 +213,8 @@ impl<M: Replayed> Replay<'_, M> {
             };
             return Some((what.to_owned(), None));
         }
-        let (number, own) = (same + 1, effects.len());
+        let number = same + 1;
+        let own = effects.len();
         let what =
             format!("effect {number} differs; the node had {count}, and the replay has {own}");
         let effect = effects.get(same).map(|own| shown(own, SHOWN_BYTES_MAX));

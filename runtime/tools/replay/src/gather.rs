@@ -173,7 +173,9 @@ impl Gathered {
 
     /// Copies whole frames only, because the next segment must begin at the end of one.
     async fn copy(&mut self, source: &Source, segment: &Listed) -> Result<(), String> {
-        let (mut offset, mut pending, mut has_header) = (0, Vec::new(), false);
+        let mut offset = 0;
+        let mut pending = Vec::new();
+        let mut has_header = false;
         while offset < segment.bytes && pending.len() <= 2 * PAYLOAD_BYTES_MAX {
             let piece = source.piece(segment.number, offset).await?;
             if piece.is_empty() {

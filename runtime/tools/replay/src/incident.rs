@@ -94,7 +94,8 @@ impl Incident {
         if !path.metadata()?.is_file() {
             return Err(io::Error::other("it is no regular file: copy it into one"));
         }
-        let (mut file, mut offset) = (BufReader::new(File::open(path)?), 0);
+        let mut file = BufReader::new(File::open(path)?);
+        let mut offset = 0;
         loop {
             let (next, size) = read_frame(&mut file)?;
             let is_valid = match next {
@@ -194,7 +195,8 @@ impl Incident {
     pub fn contents(&self) -> Vec<String> {
         let mut lines = Vec::new();
         for segments in self.nodes() {
-            let (first, last) = (&segments[0], &segments[segments.len() - 1]);
+            let first = &segments[0];
+            let last = &segments[segments.len() - 1];
             let runs = segments.chunk_by(|a, b| a.header.started == b.header.started);
             let inputs = segments.iter().map(|one| one.all.inputs);
             lines.push(format!(

@@ -75,10 +75,10 @@ pub fn decide_any(segment: &Segment, order: Order<'_>) -> Result<Decided, Unread
 fn by_state(states: &mut dyn Iterator<Item = TaskState>) -> String {
     let mut counts = BTreeMap::<TaskState, usize>::new();
     states.for_each(|state| *counts.entry(state).or_default() += 1);
-    let parts = counts
+    let parts: Vec<String> = counts
         .iter()
-        .map(|(state, count)| format!("{count} {state}"));
-    let parts: Vec<String> = parts.collect();
+        .map(|(state, count)| format!("{count} {state}"))
+        .collect();
     match parts.is_empty() {
         true => String::from("no tasks"),
         false => parts.join(", "),
@@ -119,7 +119,8 @@ impl Replayed for MasterNode {
             (None, Some(leader)) => format!("follows {}", leader.id),
             (None, None) => String::from("has no leader"),
         };
-        let (position, version) = (self.applied().0, self.registry().version());
+        let position = self.applied().0;
+        let version = self.registry().version();
         let mut lines = vec![format!(
             "{standing}; log position {position}, registry version {version}"
         )];
@@ -173,7 +174,8 @@ fn describe_framework(
     let ended = framework.tasks_ended.iter();
     let all = live.chain(ended.map(|task| (task.info(), task.state(), task.statuses())));
     for (task, state, statuses) in all.filter(|(task, ..)| query.lists(task.task_id.as_str())) {
-        let (id, agent) = (&task.task_id, &task.agent_id);
+        let id = &task.task_id;
+        let agent = &task.agent_id;
         let message = statuses.last().map_or("", |status| &status.message);
         lines.push(format!("  task {id} on {agent}: {state} {message}"));
         if let Some(command) = &task.command {
@@ -201,8 +203,10 @@ impl Replayed for AgentNode {
             _ => String::from("is not registered"),
         };
         let tasks = by_state(&mut self.tasks().map(|(.., state)| state));
-        let listed = self.tasks().filter(|(_, id, _)| query.lists(id.as_str()));
-        let listed = listed.map(|(_, id, state)| format!("  task {id}: {state}"));
+        let listed = self
+            .tasks()
+            .filter(|(_, id, _)| query.lists(id.as_str()))
+            .map(|(_, id, state)| format!("  task {id}: {state}"));
         [standing, tasks].into_iter().chain(listed).collect()
     }
 }

@@ -140,7 +140,8 @@ pub fn of_services(services: Option<&Services>, event: &Event) -> Option<Happeni
             Some(Happening::DeploymentDone { name })
         }
         Event::DeploymentFailed(deployment, why) => {
-            let (name, why) = (name(services, deployment), why.clone());
+            let name = name(services, deployment);
+            let why = why.clone();
             let own = setbacks(services, deployment).filter(|one| one.deployment == deployment.id);
             let outcomes = Vec::from_iter(own.map(|one| one.outcome));
             let is_by_user =

@@ -31,7 +31,8 @@ pub fn add(
         let own = leaderships(story).filter(|band| nodes[band.nodes[0]][0].header.role == role);
         own.map(|band| band.from..band.until).collect()
     };
-    let (of_masters, of_services) = (terms(MASTER), terms(SERVICE));
+    let of_masters = terms(MASTER);
+    let of_services = terms(SERVICE);
 
     let mut missing = Vec::new();
     if of_masters.is_empty() {
@@ -63,8 +64,11 @@ pub fn add(
     all.extend((observed.happenings.into_iter()).map(|(at, what)| (since(start, at), what)));
     overview::put_in_order(&mut all);
 
-    let agents = story.series.iter().find(|series| series.name == "agents");
-    let agents = agents.map_or(&[][..], |series| &series.points);
+    let agents = story
+        .series
+        .iter()
+        .find(|series| series.name == "agents")
+        .map_or(&[][..], |series| &series.points);
     let failovers = unknown::for_masters(&of_masters, agents, story.end);
     for series in &mut story.series {
         series.unknown.clone_from(&failovers);

@@ -113,8 +113,9 @@ impl Lane<'_> {
             }
             active = (*value > 0).then_some((state, *at));
         }
-        let continued = next.filter(|next| next.header.started == segment.header.started);
-        let continued = continued.filter(|_| segment.gap().is_none());
+        let continued = next
+            .filter(|next| next.header.started == segment.header.started)
+            .filter(|_| segment.gap().is_none());
         if let Some((state, began)) = active {
             self.band(
                 state,

@@ -164,10 +164,8 @@ impl Total {
 
     /// The result in one sentence, and the exit status.
     fn answer(&self) -> (String, u8) {
-        let (inputs, effects) = (
-            counted(&self.inputs, "input"),
-            counted(&self.effects, "effect"),
-        );
+        let inputs = counted(&self.inputs, "input");
+        let effects = counted(&self.effects, "effect");
         match self.findings.first() {
             Some((true, node, Finding { at, what, .. })) => {
                 let answer = format!("Different. At {}, {node}: {what}.", utc(*at));
@@ -275,7 +273,8 @@ fn story(flags: &Flags, incident: &Incident, total: Total, shown: (i64, i64)) ->
 
 /// The results, and the description of the state if one is asked for.
 fn decide_all(incident: &Incident, order: Order<'_>) -> (Total, Vec<String>) {
-    let (mut total, mut lines) = (Total::default(), Vec::new());
+    let mut total = Total::default();
+    let mut lines = Vec::new();
     for segments in incident.nodes() {
         let whole: Vec<&Segment> = segments.iter().filter(|one| one.has_state).collect();
         match order.query {

@@ -71,7 +71,8 @@ impl Replayed for ReplicatedNode<Services> {
             return lines;
         };
         for view in services.apps(&PathId::root()) {
-            let (app, running) = (&view.definition.app, view.counts.running);
+            let app = &view.definition.app;
+            let running = view.counts.running;
             lines.push(format!(
                 "app {}: {running} of {} run",
                 app.id, app.instances
@@ -86,7 +87,8 @@ impl Replayed for ReplicatedNode<Services> {
                 .values()
                 .filter(|task| query.lists(task.id.as_str()))
             {
-                let (id, host) = (&task.id, &task.agent.hostname);
+                let id = &task.id;
+                let host = &task.agent.hostname;
                 lines.push(format!("  task {id} on {host}: {}", task.reported));
             }
         }
@@ -117,10 +119,8 @@ impl Replayed for ReplicatedNode<Jobs> {
             return lines;
         };
         for status in jobs.jobs() {
-            let (name, runs) = (
-                &status.job().name,
-                counted(&status.runs().len(), "open run"),
-            );
+            let name = &status.job().name;
+            let runs = counted(&status.runs().len(), "open run");
             lines.push(format!("job {name}: {runs}"));
             let reasons = jobs.why_waiting(name.as_str()).into_iter();
             lines.extend(reasons.map(|why| format!("  why: {why}")));

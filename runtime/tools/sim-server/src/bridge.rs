@@ -165,7 +165,8 @@ impl Bridge {
         if self.counted.replace(all) == Some(all) {
             return;
         }
-        let (now, running) = (world.now, self.running(world));
+        let now = world.now;
+        let running = self.running(world);
         let gauge = format!("running {}", self.demands.name);
         world.observer.gauge(now, &gauge, running);
         if let Some(most) = self.demands.running_at_most.filter(|most| running > *most) {

@@ -101,8 +101,9 @@ pub fn run(
     let name = std::iter::once(OsString::from("tepui sim serve"));
     let command = tepui_render::with_both_spellings(Arguments::command());
     let matches = command.try_get_matches_from(name.chain(arguments));
-    let arguments = matches.and_then(|matches| Arguments::from_arg_matches(&matches));
-    let arguments = arguments.unwrap_or_else(|error| error.exit());
+    let arguments = matches
+        .and_then(|matches| Arguments::from_arg_matches(&matches))
+        .unwrap_or_else(|error| error.exit());
     serve(&arguments, schedulers, watch_interrupts).unwrap_or_else(|why| {
         report(why);
         ExitCode::from(EXIT_BAD)
@@ -114,14 +115,15 @@ fn serve(
     schedulers: &Schedulers,
     watch_interrupts: WatchInterrupts<'_>,
 ) -> Result<ExitCode, String> {
-    let (file, pacing) = (arguments.file.display(), arguments.pacing.clone());
+    let file = arguments.file.display();
+    let pacing = arguments.pacing.clone();
     let has_command = !pacing.command.is_empty();
     let mut scenario = scenario::load(&arguments.file).map_err(|bad| bad.to_string())?;
-    let demands = demands::take(&mut scenario, has_command);
-    let demands = demands.map_err(|why| format!("{file}: {why}"))?;
+    let demands =
+        demands::take(&mut scenario, has_command).map_err(|why| format!("{file}: {why}"))?;
     let schedulers = schedulers.clone().run_by("tepui sim serve");
-    let plan = Plan::new(&file.to_string(), scenario, &schedulers);
-    let plan = plan.map_err(|bad| bad.to_string())?;
+    let plan =
+        Plan::new(&file.to_string(), scenario, &schedulers).map_err(|bad| bad.to_string())?;
 
     let usual = if has_command { 0 } else { 5050 };
     let port = Port::open(arguments.ip, arguments.port.unwrap_or(usual))?;

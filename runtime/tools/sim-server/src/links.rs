@@ -189,7 +189,8 @@ impl Links {
 
     fn send(&self, world: &mut World, number: u64, call: ToMaster) {
         self.name_framework(world, number);
-        let (now, peer) = (world.now, Peer::Outbound(number));
+        let now = world.now;
+        let peer = Peer::Outbound(number);
         world.observer.on_scheduler_call(now, self.node, &call);
         world.send_stream(self.node, peer, Payload::SchedulerToMaster(call));
     }

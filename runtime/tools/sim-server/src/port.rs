@@ -15,7 +15,7 @@ use tepui_core::master::MasterNode;
 use tepui_master::http::leader::{Leader, LeaderView, to_leader};
 use tepui_master::http::scheduler::{SchedulerHttp, Streams, router};
 use tepui_master::peers::PeerGuard;
-use tepui_node::access::{Audit, Caller, Credential, Directory, Gate, Identifying, Known};
+use tepui_node::access::{Audit, Caller, Credential, Gate, Identifying, IdentityProvider, Known};
 use tepui_node::driver::{Event, Handle};
 use tepui_node::http::body::Bodies;
 use tepui_node::http::browser::{Guard, Names};
@@ -44,7 +44,7 @@ const ONLY_HTTP: &str = "this is `tepui sim serve`, which answers only the HTTP 
 #[derive(Debug)]
 struct NoPrincipals;
 
-impl Directory for NoPrincipals {
+impl IdentityProvider for NoPrincipals {
     fn mode(&self) -> Mode {
         Mode::Open
     }
@@ -158,7 +158,8 @@ impl Port {
 
 async fn accept_all(listener: TcpListener, served: Served, breaks: watch::Sender<()>) {
     accept(listener, FrameRoom::new(HEAD_BYTES_MAX), move |incoming| {
-        let (served, mut breaks) = (served.clone(), breaks.subscribe());
+        let served = served.clone();
+        let mut breaks = breaks.subscribe();
         async move {
             match incoming {
                 Incoming::Http(wire) => tokio::select! {

@@ -67,7 +67,8 @@ impl Chart<'_> {
         let y = |value: u64| bottom - LATENCY_HEIGHT * value as f64 / most.max(1) as f64;
         let mut path = String::new();
         for (at, value) in points {
-            let (x, y) = (self.x(*at), y(*value).min(bottom - 1.0));
+            let x = self.x(*at);
+            let y = y(*value).min(bottom - 1.0);
             path += &format!("M{x:.1} {bottom}V{y:.1}");
         }
         self.path(&path, "#888", "stroke-width=\"1.5\"");
@@ -86,7 +87,8 @@ impl Chart<'_> {
         let mut path = String::new();
         for (points, end) in &parts {
             for (place, (at, value)) in points.iter().enumerate() {
-                let (x, y) = (self.x(*at), y(*value));
+                let x = self.x(*at);
+                let y = y(*value);
                 path += &match place {
                     0 => format!("M{x:.1} {y:.1}"),
                     _ => format!("H{x:.1}V{y:.1}"),

@@ -97,7 +97,8 @@ impl View<'_> {
         chart.axis(top);
         chart.chain(top);
         let Chart { id, svg, .. } = &chart;
-        let (height, until) = (chart.y + 24.0, chart.until);
+        let height = chart.y + 24.0;
+        let until = chart.until;
         format!(
             "<svg class=\"{class}\" xmlns=\"http://www.w3.org/2000/svg\" role=\"img\" \
              viewBox=\"0 0 {width} {height:.0}\" font-family=\"sans-serif\" font-size=\"12\" \
@@ -286,7 +287,8 @@ impl Chart<'_> {
         // A cut in both directions is two bands, and very thin lanes share a row of pixels.
         let mut drawn = BTreeSet::new();
         for band in bands {
-            let (x, end) = (self.x(band.from), self.x(band.until));
+            let x = self.x(band.from);
+            let end = self.x(band.until);
             let name = STATES.iter().find(|(state, _)| *state == band.state);
             let name = name.map_or("", |(_, name)| name);
             let cause = band.cause.filter(|_| band.state > State::Follows);
@@ -300,7 +302,8 @@ impl Chart<'_> {
                 if !drawn.insert((band.state, y as u32, x as u32, end as u32)) {
                     continue;
                 }
-                let (who, cause) = (&story.nodes[*node].name, cause.as_deref().unwrap_or(""));
+                let who = &story.nodes[*node].name;
+                let cause = cause.as_deref().unwrap_or("");
                 let leader = *band.others.first().unwrap_or(node);
                 let area = [x, y, (end - x).max(1.5), height.max(1.0)];
                 self.state(band.state, leader, area, &format!("{who}: {when}. {cause}"));
@@ -311,13 +314,13 @@ impl Chart<'_> {
     fn axis(&mut self, top: f64) {
         let least = (self.until - self.from) as f64 / ((self.right - self.left) / 64.0);
         let steps = (3..19).flat_map(|power| [1, 2, 5].map(|step| step * 10_u64.pow(power)));
-        let step = steps.into_iter().find(|step| *step as f64 >= least);
-        let step = step.unwrap_or(u64::MAX);
+        let step = steps
+            .into_iter()
+            .find(|step| *step as f64 >= least)
+            .unwrap_or(u64::MAX);
         for tick in self.from.div_ceil(step)..=self.until / step {
-            let (x, text) = (
-                self.x(tick * step),
-                format!("{}s", (tick * step) as f64 / 1e9),
-            );
+            let x = self.x(tick * step);
+            let text = format!("{}s", (tick * step) as f64 / 1e9);
             self.path(&format!("M{x:.1} {top}V{}", self.y + 4.0), "#8883", "");
             let x = x.min(self.right + 14.0 - LETTER * text.len() as f64 / 2.0);
             for y in [top - 4.0, self.y + 18.0] {

@@ -113,8 +113,7 @@ pub(super) fn smaller(scenario: &Value, place: &str) -> Vec<Option<Value>> {
             "instances" => fewest_instances(scenario, outer, count),
             _ => 1,
         };
-        let counts = BTreeSet::from([least, 1, 2, 3, count / 2, count.saturating_sub(1)]);
-        let counts = counts
+        let counts = BTreeSet::from([least, 1, 2, 3, count / 2, count.saturating_sub(1)])
             .into_iter()
             .filter(|new| (least..count).contains(new));
         let is_default = |new| new == 0 && key == "spare_masters";

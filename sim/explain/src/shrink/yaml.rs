@@ -48,7 +48,8 @@ fn block(value: &Value, depth: usize, text: &mut String) {
     let items = value.as_array().into_iter().flatten();
     let keyed = entries(value).into_iter().map(|(key, v)| (key + ":", v));
     for (head, inner) in keyed.chain(items.map(|item| ("-".to_owned(), item))) {
-        let (indent, short) = ("  ".repeat(depth), line(inner));
+        let indent = "  ".repeat(depth);
+        let short = line(inner);
         let parts = inner
             .as_array()
             .map_or_else(|| entries(inner).len(), Vec::len);
@@ -74,8 +75,9 @@ fn line(value: &Value) -> String {
         Value::String(text) => quoted(text),
         Value::Array(items) => format!("[{}]", Vec::from_iter(items.iter().map(line)).join(", ")),
         Value::Object(map) if !map.is_empty() => {
-            let entries = entries(value).into_iter();
-            let entries = entries.map(|(key, value)| format!("{key}: {}", line(value)));
+            let entries = entries(value)
+                .into_iter()
+                .map(|(key, value)| format!("{key}: {}", line(value)));
             format!("{{ {} }}", Vec::from_iter(entries).join(", "))
         }
         other => other.to_string(),

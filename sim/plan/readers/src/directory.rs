@@ -20,7 +20,8 @@ pub(crate) fn json_files(directory: &Path) -> Result<Vec<PathBuf>, PlanError> {
     };
     let mut files = Vec::new();
     let mut unread = vec![directory.to_owned()];
-    let (mut entries, mut bytes) = (0, 0);
+    let mut entries = 0;
+    let mut bytes = 0;
     while let Some(next) = unread.pop() {
         let failed = |source| PlanError::file(&next, source);
         for entry in fs::read_dir(&next).map_err(failed)? {

@@ -57,7 +57,8 @@ fn read_unindented(path: &Path) -> Result<Vec<u8>, PlanError> {
     let mut reader = BufReader::with_capacity(HEAD_BYTES, file.take(most + 1));
     let bytes = unindent(&mut reader).map_err(failed)?;
     if reader.get_ref().limit() == 0 {
-        let (name, most) = (path.display(), most >> 20);
+        let name = path.display();
+        let most = most >> 20;
         let text = format!("{name}: it is over the limit of {most} MiB: plan with a part of it");
         return Err(PlanError::Mismatch(text));
     }
@@ -67,17 +68,20 @@ fn read_unindented(path: &Path) -> Result<Vec<u8>, PlanError> {
 fn unindent(reader: &mut impl BufRead) -> io::Result<Vec<u8>> {
     // UTF-16 has a zero in the second byte. No string in JSON contains a line break.
     let is_json = matches!(reader.fill_buf()?, [b'{', b'\n' | b'\r', ..]);
-    let (mut bytes, mut is_in_indentation) = (Vec::new(), false);
+    let mut bytes = Vec::new();
+    let mut is_in_indentation = false;
     loop {
         let chunk = reader.fill_buf()?;
-        let (start, length) = (bytes.len(), chunk.len());
+        let start = bytes.len();
+        let length = chunk.len();
         if length == 0 {
             return Ok(bytes);
         }
         bytes.try_reserve(length)?;
         bytes.extend_from_slice(chunk);
         if is_json {
-            let (kept, mut end) = (&mut bytes[start..], 0);
+            let kept = &mut bytes[start..];
+            let mut end = 0;
             for &byte in chunk {
                 let is_dropped = is_in_indentation & (byte == b' ');
                 is_in_indentation = is_dropped | (byte == b'\n');
@@ -102,7 +106,8 @@ impl Document {
             false => path,
         };
         let (path, sheet) = xlsx::file_and_sheet(path);
-        let (name, bytes) = (path.display().to_string(), read_unindented(path)?);
+        let name = path.display().to_string();
+        let bytes = read_unindented(path)?;
         if !xlsx::is_workbook(&bytes) {
             return Document::new(&name, bytes);
         }
@@ -135,7 +140,8 @@ impl Document {
     /// The text as a list.
     #[must_use]
     pub fn list(&self) -> ListText<'_> {
-        let (name, text) = (&self.name, self.text());
+        let name = &self.name;
+        let text = self.text();
         ListText { name, text }
     }
 

@@ -102,7 +102,8 @@ impl Inventory {
             self.unbind();
         }
         self.limit_gpus();
-        let (mut given, bound) = (self.given, self.bound);
+        let mut given = self.given;
+        let bound = self.bound;
         let count = given.snapshot.machines.len() + given.arrivals.len() + bound.len();
         check_count(count, "machines and tasks").map_err(PlanError::Mismatch)?;
         if !self.models.0.is_empty() {
@@ -116,7 +117,9 @@ impl Inventory {
         }
         sort_machines(&mut given.snapshot)?;
         let places = places(&given.snapshot.machines);
-        let (mut tasks, mut pinned, mut unknown) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut tasks = Vec::new();
+        let mut pinned = Vec::new();
+        let mut unknown = BTreeSet::new();
         for (task, host, is_pinned) in &bound {
             match places.get(host.as_str()) {
                 Some(machine) => {
@@ -145,7 +148,8 @@ impl Inventory {
             let machines = &mut given.snapshot.machines;
             given.doubts.extend(enlarge(machines, &tasks));
             let mut running = on_machines(machines, &tasks).map_err(|number| {
-                let (task, machine) = (&tasks[number].0.name, &machines[tasks[number].1].name);
+                let task = &tasks[number].0.name;
+                let machine = &machines[tasks[number].1].name;
                 PlanError::Mismatch(format!(
                     "{task} does not fit on {machine} beside the others"
                 ))

@@ -107,7 +107,8 @@ impl Inputs<'_> {
             }
         }
         let [nodes, tasks, cluster, pages] = own;
-        let (has_pages, has_master) = (!pages.is_empty(), self.master.is_some());
+        let has_pages = !pages.is_empty();
+        let has_master = self.master.is_some();
         let clusters =
             nodes.len() + cluster.len() + usize::from(has_pages) + usize::from(has_master);
         if clusters > 1 {

@@ -53,8 +53,10 @@ pub fn read_release(
         return Ok(None);
     }
     let apps = apps(std::slice::from_ref(document), given)?.into_values();
-    let wanted = apps.map(|app| app.wanted);
-    let wanted: Vec<Wanted> = wanted.filter(|one| one.count != Some(0)).collect();
+    let wanted: Vec<Wanted> = apps
+        .map(|app| app.wanted)
+        .filter(|one| one.count != Some(0))
+        .collect();
     match wanted.is_empty() {
         true => Err(document.wrong("it has no app with instances")),
         false => Ok(Some(wanted)),
@@ -86,8 +88,10 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
     }
     for (id, app) in &apps {
         let wrong = |why| PlanError::Mismatch(format!("{id}: {why}"));
-        let demand = app.wanted.demand(&mut inventory.models, "");
-        let demand = demand.map_err(wrong)?;
+        let demand = app
+            .wanted
+            .demand(&mut inventory.models, "")
+            .map_err(wrong)?;
         let listed = app.tasks.iter().filter(|_| !known.contains_key(&**id));
         let running = known.get(&**id).map_or(app.tasks.len(), BTreeSet::len);
         let waiting = running..app.wanted.count.unwrap_or(0) as usize;
@@ -181,8 +185,11 @@ fn text(value: &Value) -> String {
 
 /// Whether the planner needs the value at this path, such as `/containers(0)/resources/mem`.
 fn is_needed(path: &str) -> bool {
-    let keys = path.split('/').skip(1);
-    let keys: Vec<&str> = keys.filter_map(|key| key.split('(').next()).collect();
+    let keys: Vec<&str> = path
+        .split('/')
+        .skip(1)
+        .filter_map(|key| key.split('(').next())
+        .collect();
     let keys = keys
         .strip_prefix(&["scheduling", "placement"])
         .unwrap_or(&keys);
@@ -310,8 +317,9 @@ impl App {
     }
 
     fn add_constraint(&mut self, written: &str) -> Result<(), String> {
-        let constraint = written.parse::<Constraint>();
-        let constraint = constraint.map_err(|why| why.to_string())?;
+        let constraint = written
+            .parse::<Constraint>()
+            .map_err(|why| why.to_string())?;
         if !self.wanted.constraints.contains(&constraint) {
             self.wanted.constraints.push(constraint);
         }

@@ -78,14 +78,17 @@ pub fn read_prices(
         }
     }
     let columns = [NAME, CPUS, MEMORY, PRICE, GPUS, MODEL, REGION].map(column);
-    let (mut types, mut skipped) = (BTreeMap::new(), BTreeSet::new());
-    let (mut first_region, mut has_loose_gpus) = (None, false);
+    let mut types = BTreeMap::new();
+    let mut skipped = BTreeSet::new();
+    let mut first_region = None;
+    let mut has_loose_gpus = false;
     let rows = grid.rows.iter();
     let mut prices = rows.filter_map(|row| row.cells.get(columns[3]?));
     let has_commas = prices.any(has_decimal_comma);
     for row in &grid.rows {
         let cells = columns.map(|at| at.and_then(|at| row.cells.get(at)).unwrap_or_default());
-        let (name, region) = (cells[0], cells[6]);
+        let name = cells[0];
+        let region = cells[6];
         let wrong = |why: String| document.wrong_at(row.line, why);
         let Some(new) = machine_type(cells, has_commas, models).map_err(wrong)? else {
             skipped.extend((!name.is_empty()).then_some(name));
@@ -176,7 +179,8 @@ fn machine_type(
         return Ok(None);
     };
     // Azure's cells are like `8X V100`, and `1/6X A10` for a part of a GPU.
-    let (count, after) = (number(gpus).unwrap_or(0.0), split_unit(gpus).2);
+    let count = number(gpus).unwrap_or(0.0);
+    let after = split_unit(gpus).2;
     let is_whole = count.fract() == 0.0 && !after.starts_with('/');
     if name.is_empty() || !is_whole || count > GPUS_MAX as f64 || mib > 1e9 {
         return Ok(None);

@@ -9,8 +9,11 @@ pub(crate) const GPU: i64 = WHOLE_GPU_MILLI as i64;
 
 /// The text of a constraint: the attribute, a list with commas, has one of the `wanted` items.
 pub(crate) fn lists_any(field: &str, wanted: &str) -> String {
-    let wanted = wanted.split(',').map(|one| regex::escape(one.trim()));
-    let wanted = wanted.collect::<Vec<String>>().join("|");
+    let wanted = wanted
+        .split(',')
+        .map(|one| regex::escape(one.trim()))
+        .collect::<Vec<String>>()
+        .join("|");
     format!("{field}:LIKE:(.*, *)?({wanted})( *,.*)?")
 }
 

@@ -23,12 +23,18 @@ fn read(texts: &[&str]) -> Result<Given, String> {
 
 /// Each running task as `machine cpu_milli MiB GPUs`, sorted.
 fn running(given: &Given) -> Vec<String> {
-    let all = given.snapshot.running.iter().map(|one| {
-        let (on, shape) = (&given.snapshot.machines[one.machine].name, one.task.shape);
-        let (cpus, memory) = (shape.cpu_milli, shape.memory_mib);
-        format!("{on} {cpus} {memory} {}", shape.gpus)
-    });
-    let mut all: Vec<String> = all.collect();
+    let mut all: Vec<String> = given
+        .snapshot
+        .running
+        .iter()
+        .map(|one| {
+            let on = &given.snapshot.machines[one.machine].name;
+            let shape = one.task.shape;
+            let cpus = shape.cpu_milli;
+            let memory = shape.memory_mib;
+            format!("{on} {cpus} {memory} {}", shape.gpus)
+        })
+        .collect();
     all.sort();
     all
 }
@@ -98,8 +104,11 @@ fn ranges_of_hosts_and_states_are_read() {
                         b 1:1:1 9 idle*\nc 1:1:1 9 drain\n",
     ]);
     let machines = given.unwrap().snapshot.machines;
-    let open = machines.iter().filter(|one| !one.closed);
-    let open: Vec<&str> = open.map(|one| one.name.as_str()).collect();
+    let open: Vec<&str> = machines
+        .iter()
+        .filter(|one| !one.closed)
+        .map(|one| one.name.as_str())
+        .collect();
     assert_eq!(open.join(" "), "a n09x1 n09x2 n10x1 n10x2 n7x1 n7x2");
     assert_eq!(
         (machines.len(), machines[0].capacity.cpu_milli),

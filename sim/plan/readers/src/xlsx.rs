@@ -70,13 +70,11 @@ pub(crate) fn to_list(
     if sheets.len() > PARTS_MAX {
         return Err(over(PARTS_MAX, "sheets"));
     }
-    let (mut lists, mut left) = (
-        Vec::new(),
-        Left {
-            cells: CELLS_MAX,
-            bytes: BYTES_MAX,
-        },
-    );
+    let mut lists = Vec::new();
+    let mut left = Left {
+        cells: CELLS_MAX,
+        bytes: BYTES_MAX,
+    };
     for one in sheets.iter().filter(is_wanted) {
         lists.push((&one.name, list(&mut book, &one.name, &mut left)?));
     }
@@ -176,9 +174,11 @@ fn list(book: &mut Workbook<'_>, sheet: &str, left: &mut Left) -> Result<String,
             cells.insert((row, region.start.1), text.clone());
         }
     }
-    let (mut text, mut at) = (String::new(), (0, 0));
+    let mut text = String::new();
+    let mut at = (0, 0);
     for ((row, column), cell) in cells {
-        let (lines, tabs) = (row - at.0, column - if row == at.0 { at.1 } else { 0 });
+        let lines = row - at.0;
+        let tabs = column - if row == at.0 { at.1 } else { 0 };
         left.take(0, lines as usize + tabs as usize)?;
         text.extend((0..lines).map(|_| '\n').chain((0..tabs).map(|_| '\t')));
         // A break in a cell would change the numbers of the lines below.
@@ -220,11 +220,13 @@ mod tests {
     use std::io::Write;
 
     fn zip(files: &[(String, String)]) -> Vec<u8> {
-        let (mut bytes, mut index) = (Vec::new(), Vec::new());
+        let mut bytes = Vec::new();
+        let mut index = Vec::new();
         for (name, text) in files {
             let mut packed = DeflateEncoder::new(Vec::new(), Compression::fast());
             packed.write_all(text.as_bytes()).unwrap();
-            let (packed, mut crc) = (packed.finish().unwrap(), Crc::new());
+            let packed = packed.finish().unwrap();
+            let mut crc = Crc::new();
             crc.update(text.as_bytes());
             let sizes = [
                 crc.sum(),
@@ -262,7 +264,9 @@ mod tests {
             Some((saved, formula)) => format!("<c><f>{formula}</f><v>{saved}</v></c>"),
             None => format!(r#"<c t="inlineStr"><is><t>{text}</t></is></c>"#),
         };
-        let (mut files, mut names, mut links) = (Vec::new(), String::new(), String::new());
+        let mut files = Vec::new();
+        let mut names = String::new();
+        let mut links = String::new();
         for (id, (name, rows, merged)) in sheets.iter().enumerate() {
             let row = |row: &str| {
                 format!(

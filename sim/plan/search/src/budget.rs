@@ -109,13 +109,16 @@ mod tests {
         for stop in 0..steps.len() {
             let timed = Budget::of(u64::MAX);
             timed.by_default(1);
-            let granted = steps.iter().enumerate().map(|(call, steps)| {
-                if call == stop {
-                    timed.watch().stop();
-                }
-                timed.spend(*steps)
-            });
-            let granted: Vec<bool> = granted.collect();
+            let granted: Vec<bool> = steps
+                .iter()
+                .enumerate()
+                .map(|(call, steps)| {
+                    if call == stop {
+                        timed.watch().stop();
+                    }
+                    timed.spend(*steps)
+                })
+                .collect();
             assert_eq!(granted.iter().filter(|yes| **yes).count(), stop);
             let again = Budget::of(timed.used());
             assert_eq!(granted, steps.map(|steps| again.spend(steps)));

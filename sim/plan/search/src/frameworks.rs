@@ -41,7 +41,8 @@ impl<T> Frameworks<T> {
         }
         let mut all = Vec::new();
         for (id, role) in roles {
-            let (index, roles) = (FrameworkIndex::nth(all.len()), std::slice::from_ref(&role));
+            let index = FrameworkIndex::nth(all.len());
+            let roles = std::slice::from_ref(&role);
             let id = FrameworkId::new(&id).expect("callers make valid ids");
             let added = allocator.add_framework(index, id, roles, roles);
             let activated = added.and_then(|()| allocator.activate_framework(index));
@@ -58,7 +59,8 @@ impl<T> Frameworks<T> {
     /// Revives the offers of a framework that has waiting tasks again, and suppresses those of one
     /// that has none.
     pub(crate) fn update(&mut self, number: usize) {
-        let (framework, index) = (&mut self.all[number], FrameworkIndex::nth(number));
+        let framework = &mut self.all[number];
+        let index = FrameworkIndex::nth(number);
         let is_idle = framework.waiting.is_empty();
         match (
             std::mem::replace(&mut framework.suppressed, is_idle),
@@ -77,8 +79,10 @@ impl<T> Frameworks<T> {
         resources: Resources,
         refuse: Option<Duration>,
     ) {
-        let (index, agent) = (FrameworkIndex::nth(number), AgentIndex::nth(machine));
-        let (allocator, role) = (&mut self.allocator, &self.all[number].role);
+        let index = FrameworkIndex::nth(number);
+        let agent = AgentIndex::nth(machine);
+        let allocator = &mut self.allocator;
+        let role = &self.all[number].role;
         let back = allocator.recover_resources(now, index, role, agent, resources, refuse);
         back.expect("it holds what it was offered");
     }

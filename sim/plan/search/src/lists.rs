@@ -21,20 +21,23 @@ pub fn tally<T: Ord>(values: impl IntoIterator<Item = T>) -> BTreeMap<T, usize> 
 
 /// The different values in the order of their first appearance, and the index of each among them.
 pub(crate) fn numbered<T: Clone + Ord>(values: impl Iterator<Item = T>) -> (Vec<T>, Vec<usize>) {
-    let (mut known, mut different) = (BTreeMap::new(), Vec::new());
-    let numbers = values.map(|value| {
-        *known.entry(value).or_insert_with_key(|value| {
-            different.push(value.clone());
-            different.len() - 1
+    let mut known = BTreeMap::new();
+    let mut different = Vec::new();
+    let numbers = values
+        .map(|value| {
+            *known.entry(value).or_insert_with_key(|value| {
+                different.push(value.clone());
+                different.len() - 1
+            })
         })
-    });
-    let numbers = numbers.collect();
+        .collect();
     (different, numbers)
 }
 
 /// At most `most` values, evenly spread over the list, including the first and the last.
 pub(crate) fn evenly<T: Copy>(all: Vec<T>, most: usize) -> impl Iterator<Item = T> {
-    let (count, last) = (all.len().min(most), all.len().saturating_sub(1));
+    let count = all.len().min(most);
+    let last = all.len().saturating_sub(1);
     (0..count).map(move |index| all[index * last / (count - 1).max(1)])
 }
 

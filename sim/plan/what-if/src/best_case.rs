@@ -172,8 +172,10 @@ fn sizes(after: &Snapshot, waiting: &[Task]) -> (BTreeMap<Shape, usize>, Vec<Fre
 
 fn places(crowd: &Crowd, after: &Snapshot, waiting: &[Task]) -> Vec<Placed> {
     let name = |machine: usize| after.machines[machine].name.clone();
-    let running = after.running.iter();
-    let running = running.map(|one| (&one.task, Some(one.machine)));
+    let running = after
+        .running
+        .iter()
+        .map(|one| (&one.task, Some(one.machine)));
     let all = running.chain(waiting.iter().map(|task| (task, None)));
     let placed = all.enumerate().filter_map(|(number, (task, from))| {
         let to = crowd.machine_of(number)?;
@@ -191,7 +193,8 @@ fn places(crowd: &Crowd, after: &Snapshot, waiting: &[Task]) -> Vec<Placed> {
 /// First each kind is placed by itself, beside running tasks of the same kind only: what does not
 /// fit then never does. After that, the sums of resources count for all tasks together.
 fn surely_waiting(found: &Settled, daemons: &Daemons, budget: &Budget) -> usize {
-    let (after, waiting) = (&found.after, &found.waiting);
+    let after = &found.after;
+    let waiting = &found.waiting;
     // If the placement has all tasks of a kind, these also fit by themselves.
     let left = found.left.iter().map(|one| Demand::of(&waiting[*one]));
     let mut kinds: BTreeMap<Demand, (i64, Vec<_>)> = left.map(|one| (one, (0, vec![]))).collect();
@@ -207,7 +210,9 @@ fn surely_waiting(found: &Settled, daemons: &Daemons, budget: &Budget) -> usize 
         }
     }
     let (mut tasks, rooms) = sizes(after, waiting);
-    let (size, everywhere, mut surely) = (after.machines.len(), alone.running.len(), 0);
+    let size = after.machines.len();
+    let everywhere = alone.running.len();
+    let mut surely = 0;
     for (demand, (count, same)) in kinds {
         if !budget.spend(30 * (size + everywhere) as u64) {
             break;
@@ -225,7 +230,8 @@ fn surely_waiting(found: &Settled, daemons: &Daemons, budget: &Budget) -> usize 
     }
     tasks.retain(|_, count| *count > 0);
     // This search is short and gives the usual reason, so it also runs after the budget has ended.
-    let (mut least, mut enough) = (0, found.left.len().saturating_sub(surely));
+    let mut least = 0;
+    let mut enough = found.left.len().saturating_sub(surely);
     while least < enough {
         let _ = budget.spend(100 * size as u64);
         let middle = usize::midpoint(least, enough);
@@ -254,12 +260,13 @@ fn too_few(after: &Snapshot, applications: &BTreeSet<&Arc<str>>) -> Vec<TooFew> 
             }
         }
     }
-    let found = found.into_iter();
-    let found = found.map(|((field, needs, left), applications)| TooFew {
-        field,
-        needs,
-        left,
-        applications,
-    });
+    let found = found
+        .into_iter()
+        .map(|((field, needs, left), applications)| TooFew {
+            field,
+            needs,
+            left,
+            applications,
+        });
     found.collect()
 }

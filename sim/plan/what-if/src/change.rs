@@ -174,7 +174,8 @@ impl Loss {
             Ok(known) => known,
             Err(error) => return error,
         };
-        let (count, some) = (known.len(), known[..known.len().min(10)].join(", "));
+        let count = known.len();
+        let some = known[..known.len().min(10)].join(", ");
         PlanError::Mismatch(format!(
             "no machine has {self}: there are {count}, such as {some}"
         ))
@@ -200,10 +201,11 @@ impl FromStr for Addition {
     fn from_str(text: &str) -> Result<Addition, String> {
         let (what, count) = text.rsplit_once('*').unwrap_or((text, "1"));
         let count = count.trim().parse().ok();
-        let count = count.filter(|count| (1..=COUNT_MAX).contains(count));
-        let count = count.ok_or_else(|| {
-            format!("'{text}' adds nothing: write MACHINE*3, TYPE*3 or cpus=32,mem=65536*3")
-        })?;
+        let count = count
+            .filter(|count| (1..=COUNT_MAX).contains(count))
+            .ok_or_else(|| {
+                format!("'{text}' adds nothing: write MACHINE*3, TYPE*3 or cpus=32,mem=65536*3")
+            })?;
         Ok(Addition {
             what: what.trim().to_owned(),
             count,
@@ -281,8 +283,9 @@ fn amount(text: &str) -> Result<(Dimension, i64), String> {
     let wrong = || format!("'{text}' is no amount: write cpus=1.5 or mem=2048");
     let (name, value) = text.split_once('=').ok_or_else(wrong)?;
     let mut all = Dimension::ALL.into_iter();
-    let resource = all.find(|resource| resource.name() == name.trim());
-    let resource = resource.ok_or_else(wrong)?;
+    let resource = all
+        .find(|resource| resource.name() == name.trim())
+        .ok_or_else(wrong)?;
     let value: f64 = value.trim().parse().map_err(|_| wrong())?;
     if !(0.0..=1e12).contains(&value) {
         return Err(format!("'{text}' is too small or too large"));
@@ -296,7 +299,8 @@ impl FromStr for Growth {
     fn from_str(text: &str) -> Result<Growth, String> {
         let wrong = || format!("'{text}' grows nothing: write web*1.5 or web+10");
         let (at, _) = text.rmatch_indices(['*', '+']).next().ok_or_else(wrong)?;
-        let (application, by) = (text[..at].trim(), text[at + 1..].trim());
+        let application = text[..at].trim();
+        let by = text[at + 1..].trim();
         let by = match &text[at..=at] {
             "*" => GrowBy::Factor(by.parse().map_err(|_| wrong())?),
             _ => GrowBy::More(by.parse().map_err(|_| wrong())?),

@@ -94,7 +94,8 @@ impl Cluster {
             // Ids decide between equal shares, and frameworks subscribe in any order.
             let id = format!("{:x}-{number}", cluster.random.draw());
             let id = FrameworkId::new(&id).expect("numbers are an id");
-            let (index, roles) = (FrameworkIndex::nth(number), std::slice::from_ref(role));
+            let index = FrameworkIndex::nth(number);
+            let roles = std::slice::from_ref(role);
             let added = cluster.allocator.add_framework(index, id, roles, roles);
             let activated = added.and_then(|()| cluster.allocator.activate_framework(index));
             activated.map_err(broken)?;
@@ -111,13 +112,19 @@ impl Cluster {
     }
 
     pub(super) fn add_agent(&mut self, machine: usize) -> Result<(), PlanError> {
-        let (plan, agent) = (&self.plan, AgentIndex::nth(machine));
-        let used = plan.used.get(machine).into_iter().flatten();
-        let used = used.map(|(framework, resources)| {
-            let role = plan.frameworks[*framework].clone();
-            (FrameworkIndex::nth(*framework), role, resources.clone())
-        });
-        let (total, used) = (plan.totals[machine].clone(), used.collect::<Vec<_>>());
+        let plan = &self.plan;
+        let agent = AgentIndex::nth(machine);
+        let used = plan
+            .used
+            .get(machine)
+            .into_iter()
+            .flatten()
+            .map(|(framework, resources)| {
+                let role = plan.frameworks[*framework].clone();
+                (FrameworkIndex::nth(*framework), role, resources.clone())
+            });
+        let total = plan.totals[machine].clone();
+        let used = used.collect::<Vec<_>>();
         let id = AgentId::new(&format!("machine-{machine}")).expect("it is an id");
         let added = self.allocator.add_agent(agent, id, total, &used);
         added.map_err(broken)?;
@@ -192,8 +199,8 @@ impl Cluster {
             quota.guarantees.add_milli(&resource.name().into(), milli);
         }
         for (resource, amount) in &change.limits {
-            let limit = Scalar::from_milli(offered::scalar_milli(*resource, *amount));
-            let limit = limit.map_err(|why| why.to_string())?;
+            let limit = Scalar::from_milli(offered::scalar_milli(*resource, *amount))
+                .map_err(|why| why.to_string())?;
             quota.limits.set(resource.name(), limit);
         }
         if !quota.limits.contains(&quota.guarantees) {
@@ -211,10 +218,15 @@ impl Cluster {
 
     fn check_quota(&self, role: &Role, change: &QuotaChange) -> Result<(), String> {
         let consumed = self.allocator.consumed(role);
-        let others = self.roles.0.iter();
-        let others = others.filter(|(name, _)| ***name != change.role);
-        let guarantees = others.map(|(_, settings)| &settings.guarantees);
-        let guarantees: Vec<&BTreeMap<_, _>> = guarantees.chain([&change.guarantees]).collect();
+        let others = self
+            .roles
+            .0
+            .iter()
+            .filter(|(name, _)| ***name != change.role);
+        let guarantees: Vec<&BTreeMap<_, _>> = others
+            .map(|(_, settings)| &settings.guarantees)
+            .chain([&change.guarantees])
+            .collect();
         for resource in offered::SCALARS {
             let used = amount(&consumed, resource);
             if change.limits.get(&resource).is_some_and(|max| used > *max) {
@@ -224,7 +236,8 @@ impl Cluster {
             let sum: i64 = guarantees.iter().filter_map(|one| one.get(&resource)).sum();
             let total = amount(self.allocator.totals(), resource);
             if sum > total {
-                let (sum, total) = (resource.shown(sum), resource.shown(total));
+                let sum = resource.shown(sum);
+                let total = resource.shown(total);
                 return Err(format!(
                     "guarantees of {sum} {resource} exceed the cluster's {total}"
                 ));

@@ -123,7 +123,8 @@ impl Simulator<'_> {
         changes: &Changes,
         settings: &Settings,
     ) -> Result<Losses, PlanError> {
-        let (field, times) = (&any.field, any.times);
+        let field = &any.field;
+        let times = any.times;
         let plan = self.plan(changes)?;
         let values = values(&plan.empty.machines[..plan.present], field)?;
         if times == 0 || times > values.len() {
@@ -196,8 +197,11 @@ impl<'a> Check<'a> {
             }
         }
         let by_value = by_value(machines, &any.field);
-        let by_name = machines.iter().map(|one| one.name.as_str()).zip(0..);
-        let by_name: BTreeMap<&str, usize> = by_name.collect();
+        let by_name: BTreeMap<&str, usize> = machines
+            .iter()
+            .map(|one| one.name.as_str())
+            .zip(0..)
+            .collect();
         let domain = |value: &String| {
             let own = &by_value[value.as_str()];
             let loss = Loss {
@@ -276,7 +280,8 @@ impl<'a> Check<'a> {
         by_weight: &[usize],
         random: &mut SplitMix64,
     ) -> Result<Vec<Vec<usize>>, PlanError> {
-        let (count, times) = (self.domains.len(), self.any.times);
+        let count = self.domains.len();
+        let times = self.any.times;
         let most = DRAWS_MAX.min(MEMBERS_MAX / times);
         let draws = self.any.draws.unwrap_or(0);
         if possible <= draws.max(LISTED_MAX).min(most) as u64 {

@@ -57,7 +57,8 @@ impl Offer {
 impl Cluster {
     /// Offers resources to all frameworks with waiting tasks, until there are no more offers.
     pub(super) fn rest(&mut self) -> Result<(), PlanError> {
-        let (plan, all) = (self.plan.clone(), 0..self.waiting.len());
+        let plan = self.plan.clone();
+        let all = 0..self.waiting.len();
         let gpus = |unit: &usize| plan.demand(&plan.units[*unit]).shape.gpu_milli_total();
         for waiting in &mut self.waiting {
             waiting.sort_unstable_by_key(|unit| (Reverse(gpus(unit)), *unit));
@@ -104,7 +105,8 @@ impl Cluster {
 
     /// Runs one allocation cycle, and returns whether there were offers.
     pub(super) fn cycle(&mut self) -> bool {
-        let (plan, mut made) = (self.plan.clone(), Vec::new());
+        let plan = self.plan.clone();
+        let mut made = Vec::new();
         self.now = self.now + Duration::from_secs(1);
         self.allocator.update_typical(&self.mix);
         self.allocator.allocate(self.now, &mut made);
@@ -112,7 +114,8 @@ impl Cluster {
         made.sort_unstable_by_key(|one| one.agent.slot());
         let mut received: BTreeMap<u32, Vec<Offer>> = BTreeMap::new();
         for one in &made {
-            let (machine, all) = (one.agent.slot() as usize, &plan.empty.machines);
+            let machine = one.agent.slot() as usize;
+            let all = &plan.empty.machines;
             let offers = received.entry(one.framework.slot()).or_default();
             offers.push(Offer::new(machine, &one.resources, all));
         }
@@ -140,14 +143,15 @@ impl Cluster {
         offers: &mut [Offer],
         evened: &mut BTreeSet<Arc<str>>,
     ) {
-        let (plan, mut waiting) = (self.plan.clone(), self.waiting[framework].clone());
-        let (mut scored, mut scores, mut failed) = (None, Vec::new(), BTreeSet::new());
+        let plan = self.plan.clone();
+        let mut waiting = self.waiting[framework].clone();
+        let mut scored = None;
+        let mut scores = Vec::new();
+        let mut failed = BTreeSet::new();
         waiting.retain(|unit| {
             let number = plan.units[*unit].request;
-            let (request, shape) = (
-                &plan.requests[number],
-                &plan.demand(&plan.units[*unit]).shape,
-            );
+            let request = &plan.requests[number];
+            let shape = &plan.demand(&plan.units[*unit]).shape;
             if failed.contains(&number) {
                 return true;
             }
@@ -156,7 +160,8 @@ impl Cluster {
                 scores = offers.iter().map(|one| self.score(one, shape).0).collect();
             }
             let spread = self.rules.spread(&self.tenants[number]);
-            let (mut best, mut found) = (NOWHERE, None);
+            let mut best = NOWHERE;
+            let mut found = None;
             for (index, score) in scores.iter().enumerate() {
                 let allows = |spread: &Spread| spread.forbids(offers[index].machine).is_none();
                 if *score > best && spread.is_none_or(allows) {
@@ -187,7 +192,8 @@ impl Cluster {
     /// The policy's score for a task on an offer, and the GPUs to use.
     fn score(&mut self, offer: &Offer, shape: &Shape) -> (i64, Devices) {
         self.steps += 1;
-        let (free, measure) = (&offer.free, &self.plan.measure);
+        let free = &offer.free;
+        let measure = &self.plan.measure;
         match self.policy {
             _ if !offer.fits(shape) => (NOWHERE, Devices::default()),
             Policy::Random => ((self.random.draw() >> 1) as i64, free.usual_devices(shape)),
@@ -196,10 +202,13 @@ impl Cluster {
     }
 
     fn decline(&mut self, framework: usize, offers: &[Offer]) {
-        let (goes_on, index) = (self.can_launch(framework), FrameworkIndex::nth(framework));
-        let (role, refuse) = (&self.plan.frameworks[framework], goes_on.then_some(REFUSE));
+        let goes_on = self.can_launch(framework);
+        let index = FrameworkIndex::nth(framework);
+        let role = &self.plan.frameworks[framework];
+        let refuse = goes_on.then_some(REFUSE);
         for offer in offers.iter().filter(|one| !one.room.left().is_empty()) {
-            let (agent, left) = (AgentIndex::nth(offer.machine), offer.room.left().clone());
+            let agent = AgentIndex::nth(offer.machine);
+            let left = offer.room.left().clone();
             let back =
                 (self.allocator).recover_resources(self.now, index, role, agent, left, refuse);
             back.expect("it holds what it was offered");

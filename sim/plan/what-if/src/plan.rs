@@ -108,7 +108,8 @@ impl Plan {
             });
         }
         let demands = known.into_iter().map(|((role, application, shape), n)| {
-            let (role, application) = (Arc::from(role), Arc::from(application));
+            let role = Arc::from(role);
+            let application = Arc::from(application);
             let demand = Demand {
                 shape,
                 role,
@@ -163,7 +164,8 @@ impl Plan {
                 continue;
             };
             let usable = left[machine].allocatable_to(&self.frameworks[request.framework]);
-            let (mut room, shape) = (Room::new(&usable), &request.demand.shape);
+            let mut room = Room::new(&usable);
+            let shape = &request.demand.shape;
             if let Some(taken) = offered::cut(&mut room, &request.amounts, shape, devices) {
                 left[machine] = left[machine].checked_sub(&taken).expect("it was free");
                 let sum = used[machine].entry(request.framework).or_default();
@@ -184,7 +186,8 @@ impl Plan {
             plan.grow(growth)?;
         }
         plan.leave_out_nothing();
-        let (machines, tasks) = (plan.empty.machines.len(), plan.units.len());
+        let machines = plan.empty.machines.len();
+        let tasks = plan.units.len();
         if machines > MACHINES_MAX || tasks > TASKS_MAX {
             return Err(PlanError::Mismatch(format!(
                 "{machines} machines with {tasks} tasks are too many to simulate: at most \
@@ -217,8 +220,13 @@ impl Plan {
 
     fn grow(&mut self, growth: &Growth) -> Result<(), PlanError> {
         let is_like = |one: &&Unit| self.demand(one).application == growth.application;
-        let instances = self.units.iter().filter(|unit| !unit.to_come);
-        let instances: Vec<usize> = instances.filter(is_like).map(|one| one.request).collect();
+        let instances: Vec<usize> = self
+            .units
+            .iter()
+            .filter(|unit| !unit.to_come)
+            .filter(is_like)
+            .map(|one| one.request)
+            .collect();
         let (Some(more), false) = (growth.more(instances.len()), instances.is_empty()) else {
             return Err(PlanError::Mismatch(format!(
                 "no application '{}' runs that could grow: {}",
@@ -238,8 +246,12 @@ impl Plan {
     }
 
     fn known_applications(&self) -> String {
-        let all = self.requests.iter().map(|one| &*one.demand.application);
-        let all: BTreeSet<&str> = all.filter(|name| !name.is_empty()).collect();
+        let all: BTreeSet<&str> = self
+            .requests
+            .iter()
+            .map(|one| &*one.demand.application)
+            .filter(|name| !name.is_empty())
+            .collect();
         let some: Vec<&str> = all.iter().take(10).copied().collect();
         match some.is_empty() {
             true => "the tasks name none; in a list, a column 'application' does, or another one \

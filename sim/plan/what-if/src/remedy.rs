@@ -63,8 +63,7 @@ impl Simulator<'_> {
             when: "now".to_owned(),
             factor_milli: 1000,
         };
-        let found = best(&question, &[policy], &Arrange::ALL, &[moment]);
-        let found = found
+        let found = best(&question, &[policy], &Arrange::ALL, &[moment])
             .map_err(|why| PlanError::Mismatch(why.to_string()))?
             .plan;
         let bought = found.points.iter().flat_map(|point| &point.mix);
@@ -92,8 +91,9 @@ fn addition(kind: &MachineType, count: usize) -> Addition {
 /// The names of the attributes that these fields mean, spelt as on the machines.
 fn attributes<'a>(plan: &Plan, fields: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
     let fields: BTreeSet<&str> = fields.filter(|field| !is_host(field)).collect();
-    let names = attribute_names(&plan.empty.machines).into_iter();
-    let names = names.filter(|name| fields.iter().any(|field| same_name(name, field)));
+    let names = attribute_names(&plan.empty.machines)
+        .into_iter()
+        .filter(|name| fields.iter().any(|field| same_name(name, field)));
     names.map(str::to_owned).collect()
 }
 
@@ -108,14 +108,15 @@ fn candidates(
     waiting: &[Task],
 ) -> Vec<MachineType> {
     let applications: BTreeSet<&str> = waiting.iter().map(|task| &*task.application).collect();
-    let constraints = applications.into_iter();
-    let constraints = constraints.flat_map(|one| plan.empty.constraints_of(one));
+    let constraints = applications
+        .into_iter()
+        .flat_map(|one| plan.empty.constraints_of(one));
     let constrained = constraints.map(|constraint| &*constraint.field);
     let lost = attributes(plan, changes.lose.iter().map(|loss| loss.field.as_str()));
     let mut all_that_matter = attributes(plan, constrained);
     all_that_matter.extend(lost.iter().cloned());
-    let priced = plan.empty.machines[..plan.present].iter();
-    let priced = priced
+    let priced = plan.empty.machines[..plan.present]
+        .iter()
         .map(|one| one.price_milli)
         .all(|price| price.is_some());
     let mut all = Vec::new();
@@ -188,12 +189,14 @@ fn helpful(after: &Snapshot, waiting: &[Task], candidates: Vec<MachineType>) -> 
     let occupied = Occupied::of(&with_all);
     let first = after.machines.len();
     let kinds: BTreeSet<Demand> = waiting.iter().map(Demand::of).collect();
-    let chosen = kinds.iter().filter_map(|demand| {
-        let tenant = occupied.tenant(demand);
-        let mut all = 0..candidates.len();
-        all.find(|number| occupied.allows(first + number, &tenant))
-    });
-    let chosen: BTreeSet<usize> = chosen.collect();
+    let chosen: BTreeSet<usize> = kinds
+        .iter()
+        .filter_map(|demand| {
+            let tenant = occupied.tenant(demand);
+            let mut all = 0..candidates.len();
+            all.find(|number| occupied.allows(first + number, &tenant))
+        })
+        .collect();
     let all = candidates.into_iter().enumerate();
     let chosen = all.filter(|(number, _)| chosen.contains(number));
     chosen.map(|(_, kind)| kind).collect()

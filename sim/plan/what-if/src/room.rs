@@ -232,7 +232,9 @@ fn interacting(cluster: &Cluster) -> BTreeSet<Arc<str>> {
                 .entry(constraint.to_string())
                 .or_insert_with(is_per_host)
     };
-    let all = snapshot.constraints.iter();
-    let all = all.filter(|(_, constraints)| !constraints.iter().all(&mut is_local));
+    let all = snapshot
+        .constraints
+        .iter()
+        .filter(|(_, constraints)| !constraints.iter().all(&mut is_local));
     all.map(|(application, _)| application.clone()).collect()
 }

@@ -81,7 +81,8 @@ impl<'a> Simulator<'a> {
     /// # Errors
     /// The same errors as [`Simulator::what_if`].
     pub fn grown(&self, changes: &Changes) -> Result<BTreeMap<Demand, i64>, PlanError> {
-        let (plan, mut kinds) = (self.plan(changes)?, BTreeMap::new());
+        let plan = self.plan(changes)?;
+        let mut kinds = BTreeMap::new();
         for unit in plan.units.iter().filter(|unit| unit.to_come) {
             *kinds.entry(plan.demand(unit).clone()).or_default() += 1;
         }
@@ -137,7 +138,8 @@ impl<'a> Simulator<'a> {
             .iter()
             .filter(|one| one.home.is_some_and(is_lost));
         let (ended, hit): (Vec<&Unit>, Vec<&Unit>) = hit.partition(|unit| unit.ends);
-        let (mut notes, waits) = (plan.notes.clone(), stages[0].state.waits);
+        let mut notes = plan.notes.clone();
+        let waits = stages[0].state.waits;
         if waits > 0 {
             let wait = by_number(&waits, "task waits", "tasks wait");
             notes.push(format!("{waits} {wait} before anything changes"));
@@ -154,7 +156,8 @@ impl<'a> Simulator<'a> {
             refused,
             more_waiting: 0,
         };
-        let (before, after) = (&answer.best().applications, &answer.after().applications);
+        let before = &answer.best().applications;
+        let after = &answer.after().applications;
         assert_eq!(before.len(), after.len(), "each state lists all of them");
         let each = before.iter().zip(after);
         answer.more_waiting = each

@@ -87,7 +87,8 @@ impl State {
     /// The current state of a cluster. For each of `shapes`, it includes how many more such tasks
     /// fit.
     pub(super) fn of(cluster: &Cluster, shapes: &[Shape]) -> State {
-        let (applications, empty) = (applications(cluster), &cluster.plan.empty);
+        let applications = applications(cluster);
+        let empty = &cluster.plan.empty;
         // The constraints of the application without a name apply to all new tasks.
         let usual = empty.constraints_of("");
         let room = |shape: &Shape| {
@@ -143,30 +144,34 @@ fn fragmentation(cluster: &Cluster) -> Option<f64> {
         .flatten()
         .map(|one| measure.of(one))
         .sum();
-    let (capacity, count) = (
-        amount(cluster.allocator.totals(), Dimension::Gpu),
-        measure.count,
-    );
+    let capacity = amount(cluster.allocator.totals(), Dimension::Gpu);
+    let count = measure.count;
     (capacity > 0 && count > 0).then(|| 100.0 * fragment as f64 / count as f64 / capacity as f64)
 }
 
 /// The roles that have frameworks, settings or reservations, and the roles above them.
 fn roles(cluster: &Cluster, applications: &[ApplicationState]) -> Vec<RoleState> {
     let plan = &cluster.plan;
-    let machines = plan.empty.machines.iter().zip(&cluster.free);
-    let machines = machines.filter(|(_, free)| free.is_some());
+    let machines = plan
+        .empty
+        .machines
+        .iter()
+        .zip(&cluster.free)
+        .filter(|(_, free)| free.is_some());
     let reserving = machines.flat_map(|(machine, _)| machine.reserved.keys());
     let named: BTreeSet<_> = reserving.chain(cluster.roles.0.keys()).collect();
     let named = named.into_iter().filter_map(|name| Role::new(name).ok());
-    let all = named.chain(plan.frameworks.iter().cloned());
-    let all = all.flat_map(|role| std::iter::successors(Some(role), Role::parent));
-    let all: BTreeSet<Role> = all.collect();
+    let all: BTreeSet<Role> = named
+        .chain(plan.frameworks.iter().cloned())
+        .flat_map(|role| std::iter::successors(Some(role), Role::parent))
+        .collect();
     let state = |one| role(cluster, one, applications);
     all.iter().map(state).collect()
 }
 
 fn role(cluster: &Cluster, role: &Role, applications: &[ApplicationState]) -> RoleState {
-    let (allocator, name) = (&cluster.allocator, role.as_str());
+    let allocator = &cluster.allocator;
+    let name = role.as_str();
     let covered = applications.iter().filter(|one| covers(name, &one.role));
     let (runs, waits) = covered.fold((0, 0), |sum, one| (sum.0 + one.runs, sum.1 + one.waits));
     let mut allocated = Quantities::ZERO;
@@ -176,10 +181,8 @@ fn role(cluster: &Cluster, role: &Role, applications: &[ApplicationState]) -> Ro
         allocated.add(held.expect("it is subscribed"));
     }
     let share = |resource: Dimension| {
-        let (own, total) = (
-            amount(&allocated, resource),
-            amount(allocator.totals(), resource),
-        );
+        let own = amount(&allocated, resource);
+        let total = amount(allocator.totals(), resource);
         (own > 0).then(|| (100.0 * own as f64 / total as f64, resource.name()))
     };
     let dominant = SCALARS.into_iter().filter_map(share);
@@ -188,11 +191,15 @@ fn role(cluster: &Cluster, role: &Role, applications: &[ApplicationState]) -> Ro
     let consumed = |resource: &Dimension| amount(&allocator.consumed(role), *resource);
     // A guarantee is no lack while nothing waits.
     let guarantees = settings.guarantees.iter().filter(|_| waits > 0);
-    let lacks = guarantees.map(|(one, least)| (one.name(), one.shown(least - consumed(one))));
-    let lacks: BTreeMap<_, _> = lacks.filter(|(_, lacking)| *lacking > 0.0).collect();
+    let lacks: BTreeMap<_, _> = guarantees
+        .map(|(one, least)| (one.name(), one.shown(least - consumed(one))))
+        .filter(|(_, lacking)| *lacking > 0.0)
+        .collect();
     let is_guaranteed = settings.guarantees.values().any(|least| *least > 0);
-    let at_limit = settings.limits.iter();
-    let at_limit = at_limit.filter(|(one, most)| consumed(one) >= **most);
+    let at_limit = settings
+        .limits
+        .iter()
+        .filter(|(one, most)| consumed(one) >= **most);
     RoleState {
         role: name.to_owned(),
         weight: settings.weight_milli as f64 / 1000.0,

@@ -24,13 +24,13 @@ fn spelling(value: Option<&str>) -> Option<String> {
     let lower = value.to_lowercase();
     let parts = lower
         .as_bytes()
-        .chunk_by(|one, next| one.is_ascii_digit() == next.is_ascii_digit());
-    let parts = parts.map(|part| {
-        let part = String::from_utf8_lossy(part);
-        part.trim_start_matches('0')
-            .replace([' ', '-', '_', '.'], "")
-            + "/"
-    });
+        .chunk_by(|one, next| one.is_ascii_digit() == next.is_ascii_digit())
+        .map(|part| {
+            let part = String::from_utf8_lossy(part);
+            part.trim_start_matches('0')
+                .replace([' ', '-', '_', '.'], "")
+                + "/"
+        });
     (!is_blank).then(|| parts.collect())
 }
 

@@ -63,22 +63,27 @@ fn lack_name(lacks: Lacks) -> &'static str {
 
 /// The waiting tasks, grouped by role, application and shape.
 pub(super) fn waiting(cluster: &Cluster) -> Vec<Waiting> {
-    let (plan, mut all) = (&cluster.plan, Vec::new());
+    let plan = &cluster.plan;
+    let mut all = Vec::new();
     let counts = tally(cluster.waiting.iter().flatten().map(|unit| {
         let number = plan.units[*unit].request;
         let request = &plan.requests[number];
         (request.application, request.demand.shape, number)
     }));
     // Applications are sorted by role, so only the offers of one role are needed at a time.
-    let (mut last, mut offers, mut unreserved) = (None, Vec::new(), None);
+    let mut last = None;
+    let mut offers = Vec::new();
+    let mut unreserved = None;
     for ((_, shape, number), tasks) in counts {
-        let (request, mut kept) = (&plan.requests[number], 0);
+        let request = &plan.requests[number];
+        let mut kept = 0;
         let role = &plan.frameworks[request.framework];
         if last.replace(role) != Some(role) {
             offers = free_for(cluster, role);
         }
         let spread = cluster.rules.spread(&cluster.tenants[number]);
-        let (mut short, mut forbidden) = (Vec::<(Lacks, _)>::new(), Vec::<(&Constraint, _)>::new());
+        let mut short = Vec::<(Lacks, _)>::new();
+        let mut forbidden = Vec::<(&Constraint, _)>::new();
         for offer in &offers {
             match spread.and_then(|spread| spread.forbids(offer.machine)) {
                 Some(constraint) => count(&mut forbidden, constraint),

@@ -113,8 +113,11 @@ fn frame(plot: &Plot, names: &[(String, RGBColor)], rows: &[Row], look: Look) ->
     } else {
         top -= 6.0;
     }
-    let wide = rows.iter().map(|row| width_of(&row.name, TEXT));
-    let wide = wide.fold(0.0_f64, f64::max).min(NAME_WIDTH_MAX);
+    let wide = rows
+        .iter()
+        .map(|row| width_of(&row.name, TEXT))
+        .fold(0.0_f64, f64::max)
+        .min(NAME_WIDTH_MAX);
     let (left, above) = match look.narrow {
         true => (16.0, NAME_HEIGHT),
         false => (16.0 + wide + 10.0, 0.0),
@@ -122,7 +125,8 @@ fn frame(plot: &Plot, names: &[(String, RGBColor)], rows: &[Row], look: Look) ->
     let row_height = look.row_height + above;
     let bottom = top + rows.len() as f64 * row_height;
     sheet.height = bottom + 48.0;
-    let (values, places) = ((0.0, look.high), (left, sheet.width - 76.0));
+    let values = (0.0, look.high);
+    let places = (left, sheet.width - 76.0);
     let axis = match look.counts {
         true => Axis::counts(values, places),
         false => Axis::round(values, places),
@@ -235,7 +239,8 @@ impl Stacks {
             let mut before = 0.0;
             for (kind, value) in row.values.iter().enumerate() {
                 let color = self.color(kind);
-                let (from, to) = (axis.at(before), axis.at(before + value * scale));
+                let from = axis.at(before);
+                let to = axis.at(before + value * scale);
                 before += value * scale;
                 if to - from < 0.5 {
                     continue;

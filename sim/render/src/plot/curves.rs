@@ -54,8 +54,10 @@ impl Curves {
         let names = self.curves.iter().map(|curve| width_of(&curve.name, TEXT));
         let widest = names.fold(0.0_f64, f64::max).min(NAME_WIDTH_MAX);
         let points = || self.curves.iter().flat_map(|curve| curve.points.iter());
-        let (left, right) = (62.0, WIDTH - widest - 58.0);
-        let (top, bottom) = (66.0, HEIGHT - 48.0);
+        let left = 62.0;
+        let right = WIDTH - widest - 58.0;
+        let top = 66.0;
+        let bottom = HEIGHT - 48.0;
         let across = span(points().map(|point| point.0));
         let across = Axis {
             low: across.0,
@@ -141,9 +143,13 @@ impl Curves {
 
     /// Writes the name of each line as close to the line's end as the other names allow.
     fn name(&self, sheet: &mut Sheet, (across, up): (&Axis, &Axis), widest: f64) {
-        let ends = self.curves.iter().enumerate();
-        let ends = ends.filter_map(|(index, curve)| Some((curve.points.last()?, index)));
-        let mut ends: Vec<(f64, usize)> = ends.map(|(end, index)| (up.at(end.1), index)).collect();
+        let mut ends: Vec<(f64, usize)> = self
+            .curves
+            .iter()
+            .enumerate()
+            .filter_map(|(index, curve)| Some((curve.points.last()?, index)))
+            .map(|(end, index)| (up.at(end.1), index))
+            .collect();
         ends.sort_by(|left, right| left.0.total_cmp(&right.0).then(left.1.cmp(&right.1)));
         let wanted: Vec<f64> = ends.iter().map(|(y, _)| *y).collect();
         let places = spread(&wanted, NAME_HEIGHT, (up.to, up.from));

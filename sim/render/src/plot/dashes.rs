@@ -10,7 +10,8 @@ pub(super) fn dashes(points: &[(i32, i32)]) -> Vec<Vec<(i32, i32)>> {
     let mut start = 0.0;
     for pair in points.windows(2).filter(|pair| pair[0] != pair[1]) {
         let [(x, y), to] = [pair[0], pair[1]].map(|(x, y)| (f64::from(x), f64::from(y)));
-        let (dx, dy) = (to.0 - x, to.1 - y);
+        let dx = to.0 - x;
+        let dy = to.1 - y;
         let end = start + (dx * dx + dy * dy).sqrt();
         let at = |distance: f64| {
             let share = ((distance - start) / (end - start)).clamp(0.0, 1.0);

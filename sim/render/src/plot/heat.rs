@@ -51,8 +51,12 @@ impl Heat {
     pub(super) fn sheet(&self, plot: &Plot) -> Sheet {
         let mut sheet = Sheet::new(plot, 0.0);
         let top = self.legend(&mut sheet, if plot.y.is_empty() { 46.0 } else { 68.0 });
-        let widest = self.rows.iter().map(|row| width_of(row, TEXT));
-        let widest = widest.fold(0.0_f64, f64::max).min(260.0);
+        let widest = self
+            .rows
+            .iter()
+            .map(|row| width_of(row, TEXT))
+            .fold(0.0_f64, f64::max)
+            .min(260.0);
         let left = 16.0 + widest + 12.0;
         let row_height = if self.is_wide() { 24.0 } else { 34.0 };
         let names = if self.is_wide() { 22.0 } else { 0.0 };

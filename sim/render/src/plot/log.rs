@@ -27,7 +27,8 @@ impl Plot {
         B::ErrorType: Send + Sync + 'static,
     {
         let points = || series.iter().flat_map(|s| s.points.iter().copied());
-        let (x, y) = (range(points().map(|p| p.0))?, range(points().map(|p| p.1))?);
+        let x = range(points().map(|p| p.0))?;
+        let y = range(points().map(|p| p.1))?;
         let mut chart = ChartBuilder::on(area)
             .caption(&self.title, (FONT, 22))
             .margin(12)
@@ -144,12 +145,12 @@ fn emptiest_corner(series: &[Series], x: (f64, f64), y: (f64, f64)) -> SeriesLab
         let [from, to] = [pair[0], pair[1]].map(|point| (share(point.0, x), share(point.1, y)));
         for step in 0..=STEPS {
             let way = f64::from(step) / f64::from(STEPS);
-            let (across, up) = (
-                from.0 + way * (to.0 - from.0),
-                from.1 + way * (to.1 - from.1),
-            );
-            let (left, right) = (across < COVERED.0, across > 1.0 - COVERED.0);
-            let (bottom, top) = (up < COVERED.1, up > 1.0 - COVERED.1);
+            let across = from.0 + way * (to.0 - from.0);
+            let up = from.1 + way * (to.1 - from.1);
+            let left = across < COVERED.0;
+            let right = across > 1.0 - COVERED.0;
+            let bottom = up < COVERED.1;
+            let top = up > 1.0 - COVERED.1;
             let corners = [left && top, right && top, left && bottom, right && bottom];
             for (crowd, is_in) in crowds.iter_mut().zip(corners) {
                 *crowd += u32::from(is_in);
@@ -190,7 +191,8 @@ fn owners(bars: &[(String, f64)]) -> Vec<&str> {
 /// The range of an axis: from a whole power of ten below the smallest value to one above the
 /// largest.
 fn range(values: impl Iterator<Item = f64>) -> Result<(f64, f64), String> {
-    let (mut low, mut high) = (f64::INFINITY, 0.0_f64);
+    let mut low = f64::INFINITY;
+    let mut high = 0.0_f64;
     for value in values {
         if value <= 0.0 || !value.is_finite() {
             return Err(format!("{value} has no place on a logarithmic axis"));

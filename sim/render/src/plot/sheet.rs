@@ -242,7 +242,8 @@ impl Sheet {
     /// Draws a legend: coloured squares with names, from left to right, on as many lines as needed.
     /// Returns the position below it.
     pub(super) fn legend(&mut self, names: &[(String, RGBColor)], top: f64) -> f64 {
-        let (mut x, mut y) = (16.0, top);
+        let mut x = 16.0;
+        let mut y = top;
         for (name, color) in names {
             let wide = 20.0 + width_of(name, TEXT) + 22.0;
             if x > 16.0 && x + wide > self.width {

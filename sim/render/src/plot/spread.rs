@@ -45,7 +45,8 @@ impl Spread {
         };
         let names = widest(&mut self.rows.iter().map(|row| &row.name)).min(240.0);
         let notes = widest(&mut self.rows.iter().map(|row| &row.note)).min(260.0);
-        let (left, right) = (16.0 + names + 14.0, WIDTH - notes - 40.0);
+        let left = 16.0 + names + 14.0;
+        let right = WIDTH - notes - 40.0;
         let bottom = top + self.rows.len() as f64 * ROW;
         sheet.height = bottom + 48.0;
         let values = || self.rows.iter().flat_map(|row| row.values.iter().copied());

@@ -64,7 +64,8 @@ impl Page {
         }
         self.rows(schema, &mut rows);
         if rows.is_empty() {
-            let (form, meaning) = (self.form(schema), schema["description"].as_str());
+            let form = self.form(schema);
+            let meaning = schema["description"].as_str();
             let _ = writeln!(self.text, "{} Form: {form}.", meaning.expect(name));
         } else {
             let _ = writeln!(self.text, "| key | value | meaning |\n|---|---|---|");
@@ -78,8 +79,9 @@ impl Page {
     /// A row for each key, and for each word that may stand alone.
     fn rows(&mut self, schema: &Value, rows: &mut Vec<String>) {
         let row = |key: &str, form: &str, meaning: &Value| {
-            let meaning = meaning.as_str();
-            let meaning = meaning.unwrap_or_else(|| panic!("the key `{key}` needs a comment"));
+            let meaning = meaning
+                .as_str()
+                .unwrap_or_else(|| panic!("the key `{key}` needs a comment"));
             format!("| `{key}` | {form} | {} |\n", meaning.replace('|', "\\|"))
         };
         if let Some(word) = schema["const"].as_str() {
@@ -102,7 +104,8 @@ impl Page {
         }
         for choice in schema["oneOf"].as_array().into_iter().flatten() {
             if choice.get("allOf").is_some() {
-                let (form, meaning) = (self.form(choice), choice["description"].as_str());
+                let form = self.form(choice);
+                let meaning = choice["description"].as_str();
                 rows.push(format!("| | {form} | {} |\n", meaning.unwrap_or_default()));
             }
             self.rows(choice, rows);
@@ -158,8 +161,9 @@ impl Page {
 
     fn map(&mut self, schema: &Value) -> String {
         if let Some(keys) = schema["properties"].as_object() {
-            let keys = keys.iter();
-            let keys = keys.map(|(key, value)| format!("`{key}`: {}", self.form(value)));
+            let keys = keys
+                .iter()
+                .map(|(key, value)| format!("`{key}`: {}", self.form(value)));
             return format!("{{ {} }}", Vec::from_iter(keys).join(", "));
         }
         let names = schema.get("propertyNames");

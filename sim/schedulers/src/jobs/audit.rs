@@ -40,7 +40,8 @@ impl Model {
             self.pending.is_some() || *stored == self.job,
             "jobs.no-job-is-lost",
             || {
-                let (sent, stored) = (words::job(&self.job), words::job(stored));
+                let sent = words::job(&self.job);
+                let stored = words::job(stored);
                 format!("{sent} was acknowledged, but {stored} is stored")
             },
         )?;
@@ -131,19 +132,21 @@ impl Model {
     fn audit_record(&self, record: &Record) -> Result<(), Broken> {
         let job = &self.job;
         let found = || {
-            let (name, result, count) = (&job.name, words::record(record), record.attempts.len());
+            let name = &job.name;
+            let result = words::record(record);
+            let count = record.attempts.len();
             let ran = words::starts(self.starts_of(record.due.0));
             format!("{name}, {result} after {count} attempts; its processes were: {ran}")
         };
-        let endings = record
+        let endings: Vec<Option<Ending>> = record
             .attempts
             .iter()
-            .map(|one| one.end.as_ref().map(|end| end.how));
-        let endings: Vec<Option<Ending>> = endings.collect();
+            .map(|one| one.end.as_ref().map(|end| end.how))
+            .collect();
         let successes = endings
             .iter()
-            .filter(|how| **how == Some(Ending::Succeeded));
-        let successes = successes.count();
+            .filter(|how| **how == Some(Ending::Succeeded))
+            .count();
         let is_plausible = match &record.outcome {
             Outcome::Succeeded => {
                 successes == 1 && endings.last() == Some(&Some(Ending::Succeeded))
@@ -193,7 +196,8 @@ impl Model {
         let is_right =
             (is_over || !is_given_up) && (may_catch_up || record.cause != Cause::CatchUp);
         require(is_right, "jobs.nothing-is-early", || {
-            let (name, at) = (&self.job.name, time(record.at.0));
+            let name = &self.job.name;
+            let at = time(record.at.0);
             format!("{name} records at {at}: {}", words::record(record))
         })
     }
@@ -214,7 +218,8 @@ impl Model {
     }
 
     fn audit_totals(&self, status: &JobStatus) -> Result<(), Broken> {
-        let (mut totals, mut errors) = (Totals::default(), 0);
+        let mut totals = Totals::default();
+        let mut errors = 0;
         for record in status.history().rev() {
             match record.outcome {
                 Outcome::Succeeded => {
@@ -280,8 +285,11 @@ impl Model {
                 [counted, recorded].map(|(good, bad)| format!("{good} successes and {bad} errors"));
             format!("{} counts {counted}, but has {recorded}", self.job.name)
         })?;
-        let causes = status.runs().iter().map(|run| run.cause);
-        let causes = causes.chain(status.history().map(|record| record.cause));
+        let causes = status
+            .runs()
+            .iter()
+            .map(|run| run.cause)
+            .chain(status.history().map(|record| record.cause));
         let manual = causes.filter(|cause| *cause == Cause::Manual).count();
         let starts = self
             .starts

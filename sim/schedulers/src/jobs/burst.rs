@@ -126,10 +126,12 @@ impl Users for Burst {
     }
 
     fn missing(&self, cx: &Context<'_>) -> Option<String> {
-        let (metrics, started) = (cx.leader()?.metrics(), self.started.len());
+        let metrics = cx.leader()?.metrics();
+        let started = self.started.len();
         let is_done =
             (metrics.jobs, started, metrics.running) == (self.settings.jobs, self.settings.due, 0);
-        let (jobs, running) = (metrics.jobs, metrics.running);
+        let jobs = metrics.jobs;
+        let running = metrics.running;
         (!is_done).then(|| format!("{started} of {jobs} jobs have started, and {running} run"))
     }
 }

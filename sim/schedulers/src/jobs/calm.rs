@@ -115,7 +115,8 @@ impl Model {
             let is_once = matches!(starts, [only] if only.at <= self.window_end(due)
                 && only.end.is_none_or(|(_, status)| status == Some(0)));
             require(is_once || starts.is_empty() && !must_start, MISSED, || {
-                let (due, starts) = (time(due), words::starts(starts));
+                let due = time(due);
+                let starts = words::starts(starts);
                 format!("{} at {due} has these starts: {starts}", self.job.name)
             })?;
         }
@@ -134,7 +135,9 @@ impl Model {
         let is_free = is_idle && !self.fits_nowhere && !self.is_in_doubt;
         let is_stuck = is_free && cx.wall().0 - since > PROGRESS_WITHIN;
         require(!is_stuck, "jobs.no-run-is-stuck", || {
-            let (name, since, due) = (&self.job.name, time(since), time(due));
+            let name = &self.job.name;
+            let since = time(since);
+            let due = time(due);
             format!("{name} has done nothing since {since} for the run due at {due}")
         })
     }

@@ -64,7 +64,8 @@ pub(super) struct Cluster {
 impl Cluster {
     /// No master marks an agent as unreachable before it was away for `agent_timeout`.
     pub(super) fn sample(&mut self, cx: &Context<'_>, agent_timeout: i64) {
-        let (now, usable) = (cx.wall().0, cx.usable_agents());
+        let now = cx.wall().0;
+        let usable = cx.usable_agents();
         self.now = now;
         for (agent_id, hostname) in &usable {
             let entry = self.agents.entry(AgentId::clone(agent_id));

@@ -137,7 +137,8 @@ impl Experiment {
 
     fn mark_success(&mut self, before: &JobStatus) -> Result<(), Broken> {
         let name = &before.job().name;
-        let (children, tasks) = (self.children(name), self.jobs.tasks());
+        let children = self.children(name);
+        let tasks = self.jobs.tasks();
         self.request(Request::MarkSuccess { name: name.clone() })?;
         self.expect(name, "count a success", |after| {
             let counters = after.counters();
@@ -176,7 +177,8 @@ impl Experiment {
 
     fn delete(&mut self, before: &JobStatus) -> Result<(), Broken> {
         let name = &before.job().name;
-        let (children, tasks) = (self.children(name), self.jobs.tasks());
+        let children = self.children(name);
+        let tasks = self.jobs.tasks();
         self.request(Request::Delete {
             name: name.clone(),
             orphans: Orphans::Inherit,
@@ -291,7 +293,8 @@ impl Experiment {
             }));
             refused("a cycle through", matches!(answer, Err(Error::Cycle(_))))?;
             if child.job().trigger.parents().count() == 1 {
-                let (name, orphans) = (name.clone(), Orphans::Refuse);
+                let name = name.clone();
+                let orphans = Orphans::Refuse;
                 let answer = self.answer(Request::Delete { name, orphans });
                 refused("the deletion of the only parent", answer.is_err())?;
             }

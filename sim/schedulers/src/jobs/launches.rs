@@ -30,7 +30,8 @@ pub(super) struct Launch {
 
 impl Model {
     pub(super) fn settle_launches(&mut self, cx: &Context<'_>, cluster: &Cluster) {
-        let (now, has_leader) = (cluster.now, cx.is_subscribed());
+        let now = cluster.now;
+        let has_leader = cx.is_subscribed();
         self.launches.retain(|task_id, launch| {
             let is_usable = cluster.usable_for(&launch.agent_id).is_some();
             if !is_usable || !has_leader || cx.processes().contains_key(task_id) {
@@ -99,7 +100,8 @@ pub(super) fn check_blind<'a>(
     });
     let is_careless = launch.is_blind && has_choice && warning.is_some();
     require(!is_careless, "jobs.silent-agent-is-avoided", || {
-        let (agent, first) = (&launch.agent_id, list(warning.map(|one| time(one.at))));
+        let agent = &launch.agent_id;
+        let first = list(warning.map(|one| time(one.at)));
         format!("a launch goes to {agent}, which has not answered the launch at {first}")
     })
 }

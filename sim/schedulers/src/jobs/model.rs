@@ -116,8 +116,8 @@ impl Model {
         let limit = self.job.time_limit.map(|limit| (TIME_LIMIT, millis(limit)));
         let all = limit
             .into_iter()
-            .chain([(GENERATION, self.generation.into())]);
-        let all = all.map(|(name, value)| (name.to_owned(), value.to_string()));
+            .chain([(GENERATION, self.generation.into())])
+            .map(|(name, value)| (name.to_owned(), value.to_string()));
         self.job.environment = all.collect();
         let limits = self.least_time_limit.into_iter().chain(self.job.time_limit);
         self.least_time_limit = limits.min();

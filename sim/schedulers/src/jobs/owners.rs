@@ -413,7 +413,8 @@ impl Users for Owners {
         if !self.is_closing {
             return Some("the last audit has not taken place".into());
         }
-        let (jobs, processes) = (cx.leader()?.jobs().len(), cx.processes().len());
+        let jobs = cx.leader()?.jobs().len();
+        let processes = cx.processes().len();
         (jobs + processes > 0).then(|| format!("{jobs} jobs and {processes} processes are left"))
     }
 }

@@ -93,7 +93,8 @@ impl Model {
     }
 
     fn check_start(&self, process: &Process, due: i64, now: i64) -> Result<(), Broken> {
-        let (id, job) = (&process.task.task_id, &self.job);
+        let id = &process.task.task_id;
+        let job = &self.job;
         let earlier = self.starts_of(due);
         let is_repeated = earlier.iter().any(|start| start.task_id == *id);
         let is_extra = earlier.len() > job.retries as usize;
@@ -157,7 +158,9 @@ impl Model {
         };
         if let Some((first, limit)) = first.zip(limit) {
             require(first.launched.0 <= limit, "jobs.launches-in-window", || {
-                let (id, at, limit) = (&first.task_id, time(first.launched.0), time(limit));
+                let id = &first.task_id;
+                let at = time(first.launched.0);
+                let limit = time(limit);
                 format!("{id} is launched at {at}, but its window ended at {limit}")
             })?;
         }
@@ -171,7 +174,8 @@ impl Model {
                 .find(|one| one.task_id == pair[0].task_id)
                 .and_then(|one| one.end);
             let ended = end.map_or(pair[0].launched.0, |(at, _)| at);
-            let (waited, delay) = (pair[1].launched.0 - ended, self.retry_delay());
+            let waited = pair[1].launched.0 - ended;
+            let delay = self.retry_delay();
             require(
                 waited >= delay - CLOCK_ERROR,
                 "jobs.definition-is-obeyed",
@@ -195,7 +199,8 @@ impl Model {
             _ => self.retry_delay(),
         };
         require(at <= now + delay, "jobs.nothing-is-late", || {
-            let (id, wait) = (&attempt.task_id, at - now);
+            let id = &attempt.task_id;
+            let wait = at - now;
             format!("the retry of {id} waits for {wait} ms, not {delay} ms")
         })
     }

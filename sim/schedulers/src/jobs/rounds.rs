@@ -29,23 +29,32 @@ pub(super) fn audit(model: &Model, jobs: &Jobs) -> Result<(), Broken> {
     };
     let open = status.runs().iter().map(|run| (run.cause, run.due.0));
     let all = open.chain(status.history().map(|record| (record.cause, record.due.0)));
-    let rounds = all.filter(|(cause, _)| *cause == Cause::Parents);
-    let mut rounds: Vec<i64> = rounds.map(|(_, due)| due).collect();
+    let mut rounds: Vec<i64> = all
+        .filter(|(cause, _)| *cause == Cause::Parents)
+        .map(|(_, due)| due)
+        .collect();
     rounds.sort_unstable();
 
-    let parents = model.job.trigger.parents();
-    let parents: Vec<_> = parents.filter_map(|one| jobs.job(one.as_str())).collect();
+    let parents: Vec<_> = model
+        .job
+        .trigger
+        .parents()
+        .filter_map(|one| jobs.job(one.as_str()))
+        .collect();
     let ends: Vec<Vec<i64>> = parents
         .iter()
         .map(|one| ends(one, model.job.after))
         .collect();
     for times in &ends {
         // Each round uses up one end of each parent, which lies after the round before.
-        let (mut unused, mut before, mut latest) = (times.iter(), 0, 0);
+        let mut unused = times.iter();
+        let mut before = 0;
+        let mut latest = 0;
         for round in &rounds {
             let used = unused.find(|at| **at >= before - SHIFT_MAX);
             require(used.is_some_and(|at| at <= round), ROUNDS, || {
-                let (rounds, times) = (words::times(&rounds), words::times(times));
+                let rounds = words::times(&rounds);
+                let times = words::times(times);
                 format!("{name} ran at {rounds}, but a parent ended at {times}")
             })?;
             // Rounds of one moment get consecutive scheduled times, of which only the first is

@@ -91,7 +91,8 @@ impl Timeouts {
         let Some(attempt) = run.current() else {
             let is_wanted = !run.is_killed && !status.job().disabled;
             return require(is_wanted, "jobs.requests-achieve-their-purpose", || {
-                let (name, due) = (&status.job().name, time(run.due.0));
+                let name = &status.job().name;
+                let due = time(run.due.0);
                 format!("{name} is killed or disabled, but its run of {due} is queued")
             });
         };
@@ -145,7 +146,8 @@ impl Timeouts {
 }
 
 fn due_times_are_handled(jobs: &Jobs, status: &JobStatus, now: Now) -> Result<(), Broken> {
-    let (job, passed) = (status.job(), now.wall.0 - millis(SLACK));
+    let job = status.job();
+    let passed = now.wall.0 - millis(SLACK);
     let name = &job.name;
     if let Some(due) = status.next_run().filter(|due| due.0 < passed) {
         let is_busy = !status.runs().is_empty() || has_task(jobs, status);

@@ -114,9 +114,11 @@ impl Customers {
 
     /// Compares the state of a leader with the answers so far.
     fn audit(&self, ledger: &Ledger) -> Result<(), (&'static str, String)> {
-        let (count, receipts) = (ledger.count(), ledger.receipts());
+        let count = ledger.count();
+        let receipts = ledger.receipts();
         if ledger.totals() != (count, count) || receipts.len() as u64 != count.min(RECEIPTS_KEPT) {
-            let (totals, receipts) = (ledger.totals(), receipts.len());
+            let totals = ledger.totals();
+            let receipts = receipts.len();
             let found = format!("{count} transfers, {receipts} receipts, totals {totals:?}");
             return Err(("ledger.steps-are-atomic", found));
         }
@@ -216,7 +218,8 @@ impl Users for Customers {
             return Some(format!("{invariant}: {found}"));
         }
         if !self.open.is_empty() || self.answered.is_empty() {
-            let (open, answered) = (self.open.len(), self.answered.len());
+            let open = self.open.len();
+            let answered = self.answered.len();
             return Some(format!(
                 "{open} requests are open, {answered} were answered"
             ));

@@ -126,8 +126,10 @@ fn why(cx: &Context<'_>, name: &str, due: Wall) -> String {
     match history.find(|record| (record.due..=record.last_due).contains(&due)) {
         Some(record) => record.outcome.to_string(),
         None => {
-            let reasons = leader.why_waiting(name).into_iter();
-            let reasons = reasons.filter(|why| !matches!(why, Waiting::DueTime(_)));
+            let reasons = leader
+                .why_waiting(name)
+                .into_iter()
+                .filter(|why| !matches!(why, Waiting::DueTime(_)));
             Vec::from_iter(reasons.take(2).map(|why| why.to_string())).join("; ")
         }
     }
@@ -174,7 +176,8 @@ impl JobUsers {
                 window.kept += 1;
             } else {
                 window.missed += 1;
-                let (at, why) = (format_utc(due), why(cx, name.as_str(), due));
+                let at = format_utc(due);
+                let why = why(cx, name.as_str(), due);
                 let found = format!("the run of {name} at {at} has not started in time: {why}");
                 cx.note(|| found.clone());
                 window.first_miss.get_or_insert((cx.now(), found));

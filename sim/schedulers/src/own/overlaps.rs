@@ -27,7 +27,8 @@ impl Overlaps {
     /// Returns a description if this is the job's first overlap.
     pub fn on_start(&mut self, job: &str, process: &Process) -> Option<String> {
         let watched = self.0.get_mut(job)?;
-        let (task_id, host) = (&process.task.task_id, &process.hostname);
+        let task_id = &process.task.task_id;
+        let host = &process.hostname;
         let mut found = None;
         if watched.first_overlap.is_none()
             && let Some((other, there)) = watched.running.first_key_value()

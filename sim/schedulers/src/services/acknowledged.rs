@@ -84,11 +84,13 @@ impl Acknowledged {
     pub fn compare(&mut self, leader: &Services, is_request_open: bool) -> Verdict {
         let root = leader.group(&PathId::root()).expect("the root exists");
         let views = leader.apps(&PathId::root()).into_iter();
-        let apps = views.map(|view| (view.definition.app.id.clone(), view.definition));
-        let apps: BTreeMap<_, _> = apps.collect();
+        let apps: BTreeMap<_, _> = views
+            .map(|view| (view.definition.app.id.clone(), view.definition))
+            .collect();
         let is_ahead = root.version > self.version && (self.is_uncertain || is_request_open);
         if !is_ahead && (root.version, &apps) != (self.version, &self.apps) {
-            let (shown, expected) = (root.version, self.version);
+            let shown = root.version;
+            let expected = self.version;
             let found = format!("the apps of version {shown} are not those of {expected}");
             return Err((SURVIVES, found));
         }

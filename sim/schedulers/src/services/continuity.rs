@@ -78,7 +78,8 @@ pub(super) fn nothing_is_overlooked(live: &Services, now: Now) -> Result<(), Str
     if live.apps(&PathId::root()).iter().any(is_polled) {
         return Ok(());
     }
-    let (mut copy, mut step) = (live.clone(), Step::default());
+    let mut copy = live.clone();
+    let mut step = Step::default();
     copy.on_event(now, &subscribed(framework_id.clone()), &mut step);
     copy.on_event(now, &Event::Reconciled, &mut step);
     if !step.writes.is_empty() {
@@ -118,7 +119,8 @@ fn compare_waits(
             && let Some(other) = next.queue_entry(now, id)
             && one.delay_left.abs_diff(other.delay_left) > DRIFT_MAX
         {
-            let (one, other) = (one.delay_left, other.delay_left);
+            let one = one.delay_left;
+            let other = other.delay_left;
             return Err(format!(
                 "{id} is delayed for {one:?}, and after a failover for {other:?}"
             ));

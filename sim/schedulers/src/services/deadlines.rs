@@ -65,7 +65,8 @@ fn losses(view: &AppView, earlier: &Tasks) -> usize {
 
 impl Watch {
     fn new(leader: &Services, view: &AppView, now: Now) -> Option<Watch> {
-        let (id, app) = (view.deployment.as_ref()?, &view.definition.app);
+        let id = view.deployment.as_ref()?;
+        let app = &view.definition.app;
         let mut all = leader.deployments().into_iter().map(|one| one.deployment);
         let plan = all.find(|one| one.id == *id)?;
         let replaces = |one: &Action| one.app == app.id && one.kind == ActionKind::Restart;
@@ -118,7 +119,8 @@ impl Watch {
         let is_due = (self.rules.deadline)
             .is_some_and(|deadline| stalled + SLACK >= deadline || self.losses >= CRASHES_MAX);
         if self.is_plain && !is_due {
-            let (rules, losses) = (self.rules, self.losses);
+            let rules = self.rules;
+            let losses = self.losses;
             let found = format!("{id} fails after {stalled:?} and {losses} crashes: {rules:?}");
             return Err((EARLY, found));
         }
@@ -126,7 +128,8 @@ impl Watch {
     }
 
     fn on_promotion(&self, id: &PathId, now: Now) -> Verdict {
-        let (served, wait) = (now.mono.since(self.phase_since), self.rules.auto_promote);
+        let served = now.mono.since(self.phase_since);
+        let wait = self.rules.auto_promote;
         if wait.is_none_or(|wait| served + SLACK < wait) {
             let found = format!("{id} is promoted after {served:?}; its time is {wait:?}");
             return Err((EARLY, found));

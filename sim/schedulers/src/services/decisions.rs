@@ -143,7 +143,8 @@ impl Decisions {
         if wanted.instances != view.instances {
             Arc::make_mut(&mut wanted).instances = view.instances;
         }
-        let (wanted, deployments) = (&*wanted, leader.deployments());
+        let wanted = &*wanted;
+        let deployments = leader.deployments();
         let mut all = deployments.iter();
         let deployment = all.find(|one| Some(&one.deployment.id) == view.deployment.as_ref());
         let is_held = deployment.is_some_and(|one| {
@@ -164,8 +165,12 @@ impl Decisions {
             truth.volumes.on_placed(task);
         }
         let was_alive = |task: &&Arc<Task>| earlier.get(&task.id).is_some_and(|t| t.kill.is_none());
-        let killed = view.tasks.values().filter(|task| task.kill.is_some());
-        let killed: Vec<_> = killed.filter(was_alive).collect();
+        let killed: Vec<_> = view
+            .tasks
+            .values()
+            .filter(|task| task.kill.is_some())
+            .filter(was_alive)
+            .collect();
         killed.iter().for_each(|task| announce(cx, task, truth));
         let scene = Scene {
             view,

@@ -195,7 +195,8 @@ impl Effects {
         change: &Change,
         changed: &Changed,
     ) -> Verdict {
-        let (root, plan) = (PathId::root(), &changed.deployment);
+        let root = PathId::root();
+        let plan = &changed.deployment;
         let versions = leader.group_versions(&root).unwrap_or_default();
         let expected_versions = match changed.is_unchanged {
             true => vec![before.version],

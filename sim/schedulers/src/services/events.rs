@@ -53,8 +53,11 @@ impl Subscriber {
                 return Err((PROMISE, format!("{id} has ended without an event")));
             }
         }
-        let open = leader.deployments().into_iter();
-        let open: BTreeSet<_> = open.map(|view| view.deployment.id.clone()).collect();
+        let open: BTreeSet<_> = leader
+            .deployments()
+            .into_iter()
+            .map(|view| view.deployment.id.clone())
+            .collect();
         if open != self.deployments {
             let found = format!("{open:?} are open, but events say {:?}", self.deployments);
             return Err((PROMISE, found));

@@ -24,7 +24,8 @@ fn count(view: &AppView, is_counted: impl Fn(&Task) -> bool) -> usize {
 
 /// Call this only while the leader has nothing to do. It kills no surplus until `is_reconciled`.
 pub(super) fn check(leader: &Services, now: Now, view: &AppView, is_reconciled: bool) -> Verdict {
-    let (app, wanted) = (&view.definition.app, view.instances as usize);
+    let app = &view.definition.app;
+    let wanted = view.instances as usize;
     let is_running = |task: &Task| task.state() == TaskState::Running;
     let is_staged = |task: &Task| matches!(task.state(), TaskState::Staging | TaskState::Starting);
     let counts = Counts {

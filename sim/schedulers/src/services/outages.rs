@@ -54,7 +54,8 @@ impl Outages {
         let (inactive_after, expunge_after) = limits(&view.definition.app);
         let is_wanted = |task: &Task| task.kill.is_none() && !truth.is_doomed(task);
         for before in earlier.values().filter(|task| is_wanted(task)) {
-            let (id, length) = (&before.id, self.length(&before.id, cx.now()));
+            let id = &before.id;
+            let length = self.length(&before.id, cx.now());
             let (what, limit) = match view.tasks.get(id) {
                 Some(task) if task.is_inactive && !before.is_inactive => {
                     ("replaced", inactive_after)

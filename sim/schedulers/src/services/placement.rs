@@ -18,7 +18,8 @@ fn beside(constraint: &Constraint, agent: &Agent, others: &[&Agent]) -> usize {
 /// What is wrong with a task on `agent`, if equal tasks are on `others`.
 pub(super) fn broken_constraint(app: &App, agent: &Agent, others: &[&Agent]) -> Option<String> {
     let is_broken = |constraint: &&Constraint| {
-        let (value, parameter) = (agent.field(&constraint.field), constraint.value.as_deref());
+        let value = agent.field(&constraint.field);
+        let parameter = constraint.value.as_deref();
         let equal = beside(constraint, agent, others);
         match constraint.operator {
             Operator::Unique => equal > 0,

@@ -16,13 +16,16 @@ pub(super) const SIDE: &str = "_side";
 
 /// Call [`arrange`] afterwards.
 pub(super) fn convert(app: &mut App) {
-    let (main, side) = (PodContainer::new("main"), PodContainer::new("side"));
+    let main = PodContainer::new("main");
+    let side = PodContainer::new("side");
     let mut pod = Pod::new(vec![main, side]);
     pod.containers[0].port_count = 1;
     pod.containers[1].cmd = Some("sleep infinity".into());
     pod.containers[1].amounts.cpus = pod.executor.cpus;
     for (name, _) in app.persistent_volumes() {
-        let (volume, path, read_only) = (name.clone(), name.clone(), false);
+        let volume = name.clone();
+        let path = name.clone();
+        let read_only = false;
         (pod.containers[0].mounts).push(PodMount {
             volume,
             path,

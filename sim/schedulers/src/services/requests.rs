@@ -149,7 +149,8 @@ impl Requests {
             },
             21 => Change::KillAndScale(self.task(id, leader)?),
             22 | 23 => {
-                let (tasks, wipe) = (self.task(id, leader)?, self.rng.chance(1, 4));
+                let tasks = self.task(id, leader)?;
+                let wipe = self.rng.chance(1, 4);
                 return Some(Request::Kill { tasks, wipe });
             }
             _ => return self.draw_rare(id, leader),
@@ -175,7 +176,8 @@ impl Requests {
             3 => {
                 let view = leader.app(&path(id))?;
                 let task = view.tasks.values().next()?;
-                let (id, host) = (path(id), Some(task.agent.hostname.clone()));
+                let id = path(id);
+                let host = Some(task.agent.hostname.clone());
                 let tasks = match self.rng.below(3) {
                     0 => Selection::Task(id, task.id.clone()),
                     1 => Selection::App { id, host },
@@ -234,7 +236,8 @@ impl Requests {
 
     /// Deploys a good build of every app whose definition, or one of whose tasks, does not work.
     pub fn repair(&mut self, leader: &Services) -> Option<Request> {
-        let (mut repaired, deployments) = (Vec::new(), leader.deployments());
+        let mut repaired = Vec::new();
+        let deployments = leader.deployments();
         for view in leader.apps(&PathId::root()) {
             let app = &view.definition.app;
             let works = |app: &App| Behaviour::of(app).works();

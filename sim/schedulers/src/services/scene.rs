@@ -67,8 +67,11 @@ impl Scene<'_> {
         };
         let mut all = (**earlier).clone();
         all.extend((*self.view.tasks).clone());
-        let others = all.values().filter(is_equal);
-        let others: Vec<&Agent> = others.map(|other| &*other.agent).collect();
+        let others: Vec<&Agent> = all
+            .values()
+            .filter(is_equal)
+            .map(|other| &*other.agent)
+            .collect();
         let found = || format!("{} must move, but breaks no constraint", task.id);
         let broken = broken_constraint(app, &task.agent, &others).map(drop);
         broken.ok_or_else(|| ("services.no-needless-restart", found()))
@@ -79,8 +82,11 @@ impl Scene<'_> {
     }
 
     fn is_upgrading(&self) -> bool {
-        let actions = self.deployment.map(|one| &one.deployment.steps[one.step]);
-        let mut actions = actions.into_iter().flatten();
+        let mut actions = self
+            .deployment
+            .map(|one| &one.deployment.steps[one.step])
+            .into_iter()
+            .flatten();
         let is_named = actions.any(|a| a.app == self.wanted.id && a.kind == ActionKind::Restart);
         is_named && self.count(|task| is_alive(task) && !self.is_current(task)) > 0
     }
@@ -113,9 +119,14 @@ impl Scene<'_> {
         }
         self.dependencies()?;
         let is_counted = |other: &&Arc<Task>| self.is_current(other) && !other.is_inactive;
-        let others = self.view.tasks.values().filter(is_counted);
-        let others = others.filter(|other| other.id != task.id && !other.is_misplaced);
-        let others: Vec<&Agent> = others.map(|other| &*other.agent).collect();
+        let others: Vec<&Agent> = self
+            .view
+            .tasks
+            .values()
+            .filter(is_counted)
+            .filter(|other| other.id != task.id && !other.is_misplaced)
+            .map(|other| &*other.agent)
+            .collect();
         if let Some(found) = broken_constraint(self.wanted, &task.agent, &others) {
             return Err(("services.constraints-hold", found));
         }

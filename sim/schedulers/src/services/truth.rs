@@ -232,7 +232,8 @@ impl Truth {
 
     /// Makes a check of a task. Returns whether it passes.
     pub fn probe(&mut self, cx: &mut Context<'_>, probe: &Probe) -> bool {
-        let (task_id, check) = (&probe.id.task_id, probe.id.check);
+        let task_id = &probe.id.task_id;
+        let check = probe.id.check;
         let Some(life) = self.lives.get_mut(task_id) else {
             return false;
         };
@@ -254,7 +255,8 @@ impl Truth {
         let passes = passes && life.hiccups == 0;
         life.hiccups = life.hiccups.saturating_sub(1);
         life.record_health(passes, cx.now());
-        let (failures, most) = (life.failed_after_grace, life.failures_max());
+        let failures = life.failed_after_grace;
+        let most = life.failures_max();
         if self.is_calm && most > 0 && failures > most {
             let found = format!("{task_id} has failed {failures} checks");
             cx.violate("services.unhealthy-tasks-are-replaced", found);

@@ -59,7 +59,10 @@ fn app_change(id: &PathId, change: &AppChange) -> String {
 }
 
 fn app(app: &App) -> String {
-    let (id, count, build, behaviour) = (&app.id, app.instances, build_of(app), Behaviour::of(app));
+    let id = &app.id;
+    let count = app.instances;
+    let build = build_of(app);
+    let behaviour = Behaviour::of(app);
     let labels = list(
         app.labels
             .iter()

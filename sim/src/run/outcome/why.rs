@@ -60,8 +60,10 @@ impl Run<'_> {
         let mut counts = Vec::from_iter(counts);
         counts.sort_by_key(|(count, _)| usize::MAX - count);
         if !all.is_empty() && counts.len() > 1 {
-            let most = counts.iter().take(SCHEDULERS_MAX);
-            let most = most.map(|(count, node)| format!("{} ({count})", observer.name(*node)));
+            let most = counts
+                .iter()
+                .take(SCHEDULERS_MAX)
+                .map(|(count, node)| format!("{} ({count})", observer.name(*node)));
             let text = format!("Most running tasks: {}.", Vec::from_iter(most).join(", "));
             all.push(Why { code: "", text });
         }

@@ -74,8 +74,8 @@ impl Builder<'_> {
             let why = "this program cannot read `apps` and `jobs`: use `tepui sim run`";
             return Err(self.bad("workload", why));
         };
-        let (all, directory) = (self.scenario, Path::new(self.file).parent());
-        let directory = directory.unwrap_or(Path::new(""));
+        let all = self.scenario;
+        let directory = Path::new(self.file).parent().unwrap_or(Path::new(""));
         let (name, count, role, logic) = match entry {
             Workload::Apps(a) => (&a.name, a.schedulers, &a.role, read_apps(all, a, directory)),
             Workload::Jobs(j) => (&j.name, j.schedulers, &j.role, read_jobs(all, j, directory)),
@@ -219,8 +219,10 @@ impl Builder<'_> {
     }
 
     fn own(&self, name: &str, entry: &scenario::OwnScheduler) -> Result<LogicSpec, Bad> {
-        let logic = self.schedulers.configure(&entry.logic, &entry.settings);
-        let logic = logic.map_err(|bad| self.bad_setting(name, &bad))?;
+        let logic = self
+            .schedulers
+            .configure(&entry.logic, &entry.settings)
+            .map_err(|bad| self.bad_setting(name, &bad))?;
         Ok(LogicSpec::Own(logic))
     }
 }

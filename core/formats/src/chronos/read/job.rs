@@ -131,8 +131,8 @@ fn job(name: JobName, fields: Fields, defaults: &Defaults, now: Wall) -> Result<
 
 fn trigger(fields: Fields, now: Wall) -> Result<Trigger, String> {
     let parents = fields.texts("parents")?;
-    let parents = parents.iter().map(|parent| JobName::new(parent));
-    let parents: Result<BTreeSet<JobName>, _> = parents.collect();
+    let parents: Result<BTreeSet<JobName>, _> =
+        parents.iter().map(|parent| JobName::new(parent)).collect();
     let parents = parents.map_err(|why| format!("'parents': {why}"))?;
     let scheduled = |text: &str, zone: &str| {
         let schedule = Schedule::parse(text, zone).map(Trigger::Schedule);
@@ -197,10 +197,10 @@ fn constraints(fields: Fields) -> Result<Vec<Constraint>, String> {
 }
 
 fn constraint(value: &Value) -> Result<Constraint, String> {
-    let parts = value
+    let parts: Vec<String> = value
         .as_array()
-        .and_then(|parts| parts.iter().map(text_of).collect());
-    let parts: Vec<String> = parts.ok_or(r#"write it as ["rack", "EQUALS", "r1"]"#)?;
+        .and_then(|parts| parts.iter().map(text_of).collect())
+        .ok_or(r#"write it as ["rack", "EQUALS", "r1"]"#)?;
     Constraint::parse(&parts).map_err(|error| error.to_string())
 }
 

@@ -46,8 +46,9 @@ fn read(job: Fields) -> Result<Secrets, String> {
         .into_iter()
         .flatten()
     {
-        let source = Fields::of(secret, "it").and_then(|one| one.required_text("source"));
-        let source = source.map_err(|why| format!("secrets.{alias}: {why}"))?;
+        let source = Fields::of(secret, "it")
+            .and_then(|one| one.required_text("source"))
+            .map_err(|why| format!("secrets.{alias}: {why}"))?;
         secrets.sources.insert(alias.clone(), source);
     }
     Ok(secrets)

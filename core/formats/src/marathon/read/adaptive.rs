@@ -17,7 +17,8 @@ const AUTOSCALE_KEYS: &str = "minInstances, maxInstances, cpu, requestsPerSecond
 
 /// Call it after the labels and the instances of `app` were read.
 pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
-    let (label, id) = (app.labels.remove(ROLLOUT_LABEL), &app.id);
+    let label = app.labels.remove(ROLLOUT_LABEL);
+    let id = &app.id;
     if let Some(rollout) = setting(json, (id, "rollout", ROLLOUT_KEYS), label, rollout) {
         app.rollout = rollout;
     }
@@ -62,8 +63,9 @@ fn setting<T>(
         json.at("labels")
             .invalid(format!("the label of {key}: {why}"));
     };
-    let value = serde_json::from_str(&label?);
-    let value = value.map_err(|why| refuse(why.to_string())).ok()?;
+    let value = serde_json::from_str(&label?)
+        .map_err(|why| refuse(why.to_string()))
+        .ok()?;
     let problems = Problems::default();
     let result = problems.root(&value).object().map(read);
     for problem in problems.into_list() {
@@ -97,10 +99,8 @@ fn autoscale(json: &Field<'_>) -> Option<Autoscale> {
         return None;
     }
     refuse_unknown(json, AUTOSCALE_KEYS);
-    let (min, sleep) = (
-        json.at("minInstances").count(),
-        json.at("sleepAfterSeconds"),
-    );
+    let min = json.at("minInstances").count();
+    let sleep = json.at("sleepAfterSeconds");
     if min != Some(0) && !sleep.is_missing() {
         sleep.invalid("needs minInstances 0");
     }

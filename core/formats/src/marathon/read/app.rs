@@ -79,7 +79,8 @@ fn replace<T>(list: &mut Vec<T>, field: &Field<'_>, read: impl Fn(&Field<'_>) ->
 }
 
 fn command(json: &Field<'_>, app: &mut App) {
-    let (cmd, args) = (json.at("cmd"), json.at("args"));
+    let cmd = json.at("cmd");
+    let args = json.at("args");
     // Elsewhere `null` leaves a field as it is. Here it is the only way from one form to the other.
     let is_null = |key| {
         json.value()
@@ -107,7 +108,8 @@ fn command(json: &Field<'_>, app: &mut App) {
 
 /// The variables with values, and those with the aliases of secrets.
 pub fn variables(env: &Field<'_>) -> (BTreeMap<String, String>, BTreeMap<String, String>) {
-    let (mut plain, mut secret) = (BTreeMap::new(), BTreeMap::new());
+    let mut plain = BTreeMap::new();
+    let mut secret = BTreeMap::new();
     for (name, value) in env.entries() {
         if value.value().get("secret").is_some() {
             let alias = value.at("secret").required().string().unwrap_or_default();
@@ -173,7 +175,8 @@ pub fn file(item: &Field<'_>) -> Fetch {
 }
 
 fn files(json: &Field<'_>, app: &mut App, current: Option<&App>) {
-    let (uris, fetch) = (json.at("uris"), json.at("fetch"));
+    let uris = json.at("uris");
+    let fetch = json.at("fetch");
     let old = |list: &Field<'_>| {
         list.strings()
             .iter()

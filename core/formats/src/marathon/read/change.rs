@@ -170,7 +170,8 @@ fn group(json: &Field<'_>, own: PathId, listed: &BTreeSet<PathId>) -> GroupUpdat
     let pod = |item: Field<'_>| pod::read(&item, id(&item, &own));
     let app = |item: Field<'_>| {
         let mut app = App::new(id(&item, &own));
-        let (current, listed) = (None, Some(listed));
+        let current = None;
+        let listed = Some(listed);
         app::apply(&item, &mut app, Surroundings { current, listed });
         app
     };

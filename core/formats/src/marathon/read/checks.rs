@@ -19,7 +19,8 @@ pub fn health(json: &Field<'_>) -> Option<HealthCheck> {
     json.object()?;
     let default = HealthCheck::default();
     let seconds = |key, default| json.at(key).seconds().unwrap_or(default);
-    let (command, failures) = (json.at("command"), json.at("maxConsecutiveFailures"));
+    let command = json.at("command");
+    let failures = json.at("maxConsecutiveFailures");
     let versions = [("IPv4", false), ("IPv6", true)];
     Some(HealthCheck {
         protocol: json

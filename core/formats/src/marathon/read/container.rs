@@ -68,7 +68,8 @@ pub fn secrets(json: &Field<'_>, secrets: &mut Secrets) {
 }
 
 pub fn linux(json: &Field<'_>) -> LinuxInfo {
-    let (seccomp, ipc) = (json.at("seccomp"), json.at("ipcInfo"));
+    let seccomp = json.at("seccomp");
+    let ipc = json.at("ipcInfo");
     for part in [json, &seccomp, &ipc] {
         part.object();
     }
@@ -91,7 +92,8 @@ pub fn linux(json: &Field<'_>) -> LinuxInfo {
 fn volume(json: &Field<'_>) -> Option<Volume> {
     let container_path = json.at("containerPath").required().string();
     let read_only = json.at("mode").choice(&[("RO", true), ("RW", false)]);
-    let (host_path, persistent) = (json.at("hostPath").string(), json.at("persistent"));
+    let host_path = json.at("hostPath").string();
+    let persistent = json.at("persistent");
     let source = match (host_path, persistent.object()) {
         _ if !json.at("external").is_missing() => {
             Err("External volumes are not supported: mount it on the agents, and use hostPath.")

@@ -50,8 +50,11 @@ impl Problems {
 
     /// All problems, as the API reports them.
     pub(super) fn into_list(self) -> Vec<Problem> {
-        let wrong_types = self.wrong_types.into_inner().into_iter();
-        let wrong_types = wrong_types.map(WrongType::into_problem);
+        let wrong_types = self
+            .wrong_types
+            .into_inner()
+            .into_iter()
+            .map(WrongType::into_problem);
         wrong_types.chain(self.invalid.into_inner()).collect()
     }
 
@@ -252,7 +255,8 @@ impl<'a> Field<'a> {
             .find(|(name, _)| name.eq_ignore_ascii_case(text));
         if found.is_none() {
             let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
-            let (text, names) = (excerpt(text), names.join(", "));
+            let text = excerpt(text);
+            let names = names.join(", ");
             self.invalid(format!("got '{text}', expected one of {names}"));
         }
         found.map(|(_, meaning)| *meaning)

@@ -78,7 +78,8 @@ fn drop_further_checks(checks: &mut Vec<HealthCheck>) -> bool {
     if probes.any(|other| Some(other) != first) {
         return false;
     }
-    let (count, mut has_one) = (checks.len(), false);
+    let count = checks.len();
+    let mut has_one = false;
     checks.retain(|check| !check.protocol.is_by_agent() || !core::mem::replace(&mut has_one, true));
     checks.len() < count
 }

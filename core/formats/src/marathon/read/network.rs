@@ -248,10 +248,8 @@ fn mappings(json: &Field<'_>, app: &App, current: Option<&App>) -> Option<Vec<Po
     };
     let read = |list: &Field<'_>| list.objects().map(with_defaults).collect();
     let container = json.at("container");
-    let (old, new) = (
-        container.at("docker").at("portMappings"),
-        container.at("portMappings"),
-    );
+    let old = container.at("docker").at("portMappings");
+    let new = container.at("portMappings");
     let given = lists((&old, read), (&new, read));
     either(given, current.map(|own| &own.ports), Vec::eq).unwrap_or_else(|ports| {
         new.conflict(
@@ -284,7 +282,8 @@ fn same_numbers(one: &[Port], other: &[Port]) -> bool {
 
 /// The ports of an app on the host's network.
 fn definitions(json: &Field<'_>, current: Option<&App>) -> Option<Vec<Port>> {
-    let (old, new) = (json.at("ports"), json.at("portDefinitions"));
+    let old = json.at("ports");
+    let new = json.at("portDefinitions");
     let given = lists((&old, numbers), (&new, port_definitions));
     if let (Some(ports), None) = &given {
         let mut fixed: Vec<u16> = ports.iter().map(|port| port.service_port).collect();
@@ -306,7 +305,8 @@ fn definitions(json: &Field<'_>, current: Option<&App>) -> Option<Vec<Port>> {
 /// Off the host's network, Marathon keeps only the number of `ports` or `portDefinitions`: the app
 /// gets at least as many mappings.
 fn drop_definitions(json: &Field<'_>, app: &mut App, current: Option<&App>) {
-    let (old, new) = (json.at("ports"), json.at("portDefinitions"));
+    let old = json.at("ports");
+    let new = json.at("portDefinitions");
     let (old, new) = lists((&old, numbers), (&new, port_definitions));
     // Answers repeat the service ports of mappings in both, as Marathon 1.4 does.
     let are_news = |ports: &Vec<Port>| {

@@ -78,7 +78,8 @@ fn member(json: &Field<'_>, app: &mut App) -> PodContainer {
     own.labels = json.at("labels").texts_by_name();
     own.amounts = amounts(&json.at("resources"), own.amounts);
     own.limits = app::limits(&json.at("resourceLimits"));
-    let (first, endpoints) = (app.ports.len(), json.at("endpoints"));
+    let first = app.ports.len();
+    let endpoints = json.at("endpoints");
     for item in endpoints.objects() {
         app.ports.push(endpoint(&item, &app.network));
     }
@@ -145,7 +146,8 @@ fn endpoint(json: &Field<'_>, network: &Network) -> Port {
 fn volume(json: &Field<'_>, app: &mut App) -> PodVolume {
     let name = json.at("name").required().string().unwrap_or_default();
     unsupported(&json.at("external"), "mount it on the agents, and use host");
-    let (host, secret) = (json.at("host").string(), json.at("secret").string());
+    let host = json.at("host").string();
+    let secret = json.at("secret").string();
     let source = match (host, secret, json.at("persistent").object()) {
         (None, None, None) => PodVolumeSource::Ephemeral,
         (Some(path), None, None) => PodVolumeSource::Host(path),
@@ -171,7 +173,8 @@ fn volume(json: &Field<'_>, app: &mut App) -> PodVolume {
 }
 
 fn scheduling(json: &Field<'_>, app: &mut App) {
-    let (backoff, placement) = (json.at("backoff"), json.at("placement"));
+    let backoff = json.at("backoff");
+    let placement = json.at("placement");
     for part in [json, &backoff, &placement] {
         part.object();
     }

@@ -157,8 +157,11 @@ pub(super) fn file(json: &mut Object<'_>, file: &Fetch) {
 }
 
 pub(super) fn secrets(json: &mut Object<'_>, app: &App) {
-    let sources = app.secrets.sources.iter();
-    let sources = sources.map(|(alias, source)| (alias, BTreeMap::from([("source", source)])));
+    let sources = app
+        .secrets
+        .sources
+        .iter()
+        .map(|(alias, source)| (alias, BTreeMap::from([("source", source)])));
     json.put("secrets", sources.collect::<BTreeMap<_, _>>());
 }
 

@@ -37,8 +37,9 @@ impl Edit<'_> {
             attempts.any(|attempt| attempt.task_id == *task_id)
         };
         // A late update of an earlier task with the same id would be taken for this one's.
-        let ids = (run.next_task..u32::MAX).map(|number| (number, spec::task_id(job, run, number)));
-        let mut ids = ids.filter(|(_, task_id)| !is_live(task_id) && !is_recorded(task_id));
+        let mut ids = (run.next_task..u32::MAX)
+            .map(|number| (number, spec::task_id(job, run, number)))
+            .filter(|(_, task_id)| !is_live(task_id) && !is_recorded(task_id));
         let (number, task_id) = ids.next()?;
         run.next_task = number + 1;
         status.state.used_ids.include(UsedIds {
@@ -91,7 +92,8 @@ impl Edit<'_> {
             None => Phase::Launched,
         };
         if is_first {
-            let (due, attempt) = (run.due, attempt.clone());
+            let due = run.due;
+            let attempt = attempt.clone();
             if run.failures == 0 {
                 self.metrics.add_start(due, self.around.now);
             }
@@ -219,14 +221,16 @@ impl Edit<'_> {
     /// Ends the attempt, and then the run unless it gets a retry.
     pub(in crate::scheduler) fn end_attempt(&mut self, task_id: &TaskId, end: AttemptEnd) {
         let job = Arc::clone(&self.status.job);
-        let (now, config) = (self.around.now, self.around.config);
+        let now = self.around.now;
+        let config = self.around.config;
         let Some(run) = self.run_of(task_id) else {
             return;
         };
         let Some(attempt) = run.attempts.last_mut() else {
             return;
         };
-        let (id, how) = (run.id, end.how);
+        let id = run.id;
+        let how = end.how;
         attempt.end = Some(end);
         if how == Ending::Succeeded {
             return self.close(id, Outcome::Succeeded);

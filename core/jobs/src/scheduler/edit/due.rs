@@ -142,13 +142,17 @@ impl Edit<'_> {
 
     /// Ends the queued runs that can no longer be launched. Returns whether there were any.
     pub(super) fn close_queued_runs(&mut self) -> bool {
-        let (status, now) = (&*self.status, self.around.now);
+        let status = &*self.status;
+        let now = self.around.now;
         let is_over = |run: &&Run| {
             let is_late = || launch_deadline(status, run).is_some_and(|last| last < now);
             run.is_queued() && (status.job.disabled || run.is_killed || is_late())
         };
-        let over = self.status.runs().iter().filter(is_over);
-        let over: Vec<_> = over
+        let over: Vec<_> = self
+            .status
+            .runs()
+            .iter()
+            .filter(is_over)
             .map(|run| (run.id, self.why_not_launched(run)))
             .collect();
         let has_any = !over.is_empty();

@@ -141,7 +141,8 @@ fn an_asynchronous_run_needs_both_its_report_and_the_end_of_its_task() {
         let task_id = bench.start();
         for is_report in [is_report_first, !is_report_first] {
             assert_eq!(bench.results("a"), []);
-            let (task_id, status) = (task_id.clone(), 7);
+            let task_id = task_id.clone();
+            let status = 7;
             match is_report {
                 true => drop(bench.request(Request::Complete { task_id, status })),
                 false => bench.update(&task_id, Finished),

@@ -72,8 +72,10 @@ impl Bench {
     }
 
     fn with(config: Config) -> Bench {
-        let (mono, wall) = (Time::ZERO, Wall(START));
-        let (now, entries) = (Now { mono, wall }, Entries::new());
+        let mono = Time::ZERO;
+        let wall = Wall(START);
+        let now = Now { mono, wall };
+        let entries = Entries::new();
         let mut bench = Bench {
             jobs: restore(&config, now, &entries),
             config,
@@ -90,7 +92,8 @@ impl Bench {
     /// Replaces the leader by one that starts so many seconds later.
     fn fail_over(&mut self, outage: u64) {
         self.move_clock(self.now.mono + seconds(outage));
-        let (old, old_bytes) = (self.jobs.table.clone(), self.jobs.history_bytes);
+        let old = self.jobs.table.clone();
+        let old_bytes = self.jobs.history_bytes;
         self.jobs = restore(&self.config, self.now, &self.entries);
         assert_eq!(self.jobs.table.len(), old.len());
         assert_eq!(self.jobs.history_bytes, old_bytes);
@@ -102,7 +105,8 @@ impl Bench {
     }
 
     fn subscribe(&mut self, framework_id: &str) {
-        let (id, address) = (MasterId(1), String::new());
+        let id = MasterId(1);
+        let address = String::new();
         self.event(&Event::Subscribed {
             framework_id: FrameworkId::new(framework_id).unwrap(),
             master: MasterInfo { id, address },
@@ -150,7 +154,8 @@ impl Bench {
     }
 
     fn run_now(&mut self, job: &str) {
-        let (name, arguments) = (name(job), String::new());
+        let name = name(job);
+        let arguments = String::new();
         self.request(Request::Run { name, arguments }).unwrap();
     }
 
@@ -175,8 +180,10 @@ impl Bench {
     /// Offers one agent for each text of resources. Returns the ids of the launched tasks.
     fn offer_agents(&mut self, resources: &[&str]) -> Vec<TaskId> {
         let before = self.launched.len();
-        let offers = resources.iter().enumerate();
-        let offers = offers.map(|(number, resources)| offer(number, resources));
+        let offers = resources
+            .iter()
+            .enumerate()
+            .map(|(number, resources)| offer(number, resources));
         self.event(&Event::Offers(offers.collect()));
         let new = self.launched[before..].iter();
         new.map(|task| task.task_id.clone()).collect()

@@ -111,7 +111,8 @@ fn children_choose_the_result_that_they_wait_for() {
     ];
     for (after, soft_error, state, started) in cases {
         let mut bench = Bench::new();
-        let (mut parent, mut job) = (scheduled("a", "R1//P1D"), child("b", &["a"]));
+        let mut parent = scheduled("a", "R1//P1D");
+        let mut job = child("b", &["a"]);
         (parent.retries, parent.soft_error, job.after) = (0, soft_error, after);
         bench.post(parent);
         bench.post(job);

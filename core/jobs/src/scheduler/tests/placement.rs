@@ -105,7 +105,8 @@ fn a_task_has_the_names_and_variables_of_chronos() {
     job.command = String::from("echo \"$X\"");
     job.environment = vec![("X".into(), "1".into()), ("HOST".into(), "mine".into())];
     bench.post(job);
-    let (name, arguments) = (name("a b"), String::from("-o /tmp"));
+    let name = name("a b");
+    let arguments = String::from("-o /tmp");
     bench.request(Request::Run { name, arguments }).unwrap();
     assert_eq!(bench.start().as_str(), format!("ct:{START}:0:a b:-o tmp"));
     assert_eq!(bench.launched[0].name, "ChronosTask:a b");

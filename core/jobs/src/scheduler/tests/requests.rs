@@ -4,7 +4,8 @@ use super::*;
 use TaskState::{Finished, Killed};
 
 fn delete(job: &str) -> Request {
-    let (name, orphans) = (name(job), Orphans::Refuse);
+    let name = name(job);
+    let orphans = Orphans::Refuse;
     Request::Delete { name, orphans }
 }
 

@@ -9,7 +9,8 @@ const SECOND: Duration = Duration::from_secs(1);
 
 impl Rules<'_> {
     pub(super) fn rollout(&mut self) {
-        let (app, rollout) = (self.app, self.app.rollout);
+        let app = self.app;
+        let rollout = self.app.rollout;
         let path = "/rollout/deadlineSeconds";
         if let Some(deadline) = rollout.deadline {
             let checks = app.health_checks.iter();

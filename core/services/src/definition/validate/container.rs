@@ -97,7 +97,8 @@ impl Rules<'_> {
     }
 
     pub(super) fn disk_constraints(&mut self, before: Option<&App>) {
-        let (all, path) = (&self.app.disk_constraints, "/container/volumes");
+        let all = &self.app.disk_constraints;
+        let path = "/container/volumes";
         if all.is_empty() || !self.at_most(all.len(), VOLUMES_MAX, path) {
             return;
         }

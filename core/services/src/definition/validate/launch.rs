@@ -59,8 +59,10 @@ fn problems(app: &App) -> Vec<Problem> {
     limit(check.map_or(0, |own| length(&own.command)), "has", &|| {
         "/check/exec".into()
     });
-    let passed = app.labels.iter();
-    let passed = passed.filter(|(key, value)| key.len().max(value.len()) < LABEL_BYTES_MAX);
+    let passed = app
+        .labels
+        .iter()
+        .filter(|(key, value)| key.len().max(value.len()) < LABEL_BYTES_MAX);
     let names: usize = passed.map(|(key, _)| key.chars().count() + 1).sum();
     // The app's own variable of this name would replace the list.
     if !app.env.contains_key("MARATHON_APP_LABELS") {

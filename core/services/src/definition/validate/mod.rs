@@ -128,7 +128,8 @@ impl Rules<'_> {
 
     fn command(&mut self) {
         let app = self.app;
-        let (has_cmd, has_args) = (app.cmd.is_some(), !app.args.is_empty());
+        let has_cmd = app.cmd.is_some();
+        let has_args = !app.args.is_empty();
         self.require(
             !(has_cmd && has_args) && (has_cmd || has_args || app.image().is_some()),
             "/",
@@ -214,10 +215,8 @@ impl Rules<'_> {
 
     fn policies(&mut self) {
         let app = self.app;
-        let (minimum, over) = (
-            app.upgrade.minimum_health_capacity,
-            app.upgrade.maximum_over_capacity,
-        );
+        let minimum = app.upgrade.minimum_health_capacity;
+        let over = app.upgrade.maximum_over_capacity;
         let message = "must be between 0 and 1";
         let path = "/upgradeStrategy/minimumHealthCapacity";
         self.require(minimum <= Ratio::ONE, path, message);

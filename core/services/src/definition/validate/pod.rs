@@ -68,7 +68,8 @@ impl Rules<'_> {
         for problem in &mut self.problems {
             rename(&mut problem.path, &POD_PATHS);
         }
-        let (app, containers) = (self.app, &pod.containers);
+        let app = self.app;
+        let containers = &pod.containers;
         self.require(!containers.is_empty(), "/containers", "must not be empty");
         if !self.at_most(containers.len(), CONTAINERS_MAX, "/containers")
             || !self.at_most(pod.volumes.len(), VOLUMES_MAX, "/volumes")
@@ -123,8 +124,12 @@ impl Rules<'_> {
     fn pod_volumes(&mut self, pod: &Pod) {
         let names = pod.volumes.iter().map(|volume| &volume.name);
         self.require(are_unique(names), "/volumes", "names must be unique");
-        let persistent = self.app.persistent_volumes().into_iter();
-        let persistent: Vec<String> = persistent.map(|(name, _)| name).collect();
+        let persistent: Vec<String> = self
+            .app
+            .persistent_volumes()
+            .into_iter()
+            .map(|(name, _)| name)
+            .collect();
         for (index, volume) in pod.volumes.iter().enumerate() {
             let path = |field: &str| format!("/volumes({index})/{field}");
             self.require(is_name(&volume.name), &path("name"), NAME_MESSAGE);

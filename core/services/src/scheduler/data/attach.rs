@@ -65,8 +65,10 @@ impl Services {
         for key in volumes {
             definitions.push(self.definition_of_unattached(key)?);
         }
-        let newest = definitions.iter().max_by_key(|one| one.version);
-        let newest = newest.ok_or_else(|| refusal("Name at least one volume.".into()))?;
+        let newest = definitions
+            .iter()
+            .max_by_key(|one| one.version)
+            .ok_or_else(|| refusal("Name at least one volume.".into()))?;
         let id = &newest.app.id;
         let app = &self.catalog.app(id).unwrap_or(newest).app;
         let suits = |one: &Arc<Definition>| {

@@ -213,8 +213,11 @@ impl Services {
     /// Deletes the volumes that a removed app still has. It has some only if the scheduler kept no
     /// volumes when the app was removed.
     pub(in super::super) fn delete_with_app(&mut self, id: &PathId, turn: &mut Turn<'_>) {
-        let own = self.services.get(id).into_iter();
-        let own = own.flat_map(Service::reservations);
+        let own = self
+            .services
+            .get(id)
+            .into_iter()
+            .flat_map(Service::reservations);
         let keys: Vec<Arc<str>> = own.map(|(key, _)| Arc::clone(key)).collect();
         for key in &keys {
             if self.services[id].is_unverified(key) {
@@ -272,7 +275,8 @@ impl Services {
     /// Ends the wait for volumes that their agent does not offer, as when an earlier leader has
     /// received the report of their deletion. The order stays, in case they appear again.
     pub(super) fn notice_missing_deletions(&mut self, turn: &mut Turn<'_>) {
-        let (deletions, pool) = (&self.data.deletions, &self.shared.pool);
+        let deletions = &self.data.deletions;
+        let pool = &self.shared.pool;
         let mut missing = Vec::new();
         for key in &deletions.pending {
             let order = &deletions.orders[key];

@@ -41,7 +41,8 @@ impl Services {
         offered: &OfferedReservation,
         turn: &mut Turn<'_>,
     ) -> bool {
-        let (agent, now) = (&offered.agent, turn.now);
+        let agent = &offered.agent;
+        let now = turn.now;
         let has_moved = (self.agent_with(key)).is_some_and(|former| !is_same_host(former, agent));
         // The rollback of a removal gives a kept volume back, without a look at its host.
         let is_timed = (self.kept.get(key)).is_some_and(|kept| kept.retention == Retention::Timed);

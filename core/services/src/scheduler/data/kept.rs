@@ -226,8 +226,10 @@ impl Services {
         agent_id: AgentId,
         turn: &mut Turn<'_>,
     ) -> Result<Arc<str>, Error> {
-        let definition = self.catalog.app(id);
-        let definition = definition.ok_or_else(|| Error::NoApp(id.clone()))?;
+        let definition = self
+            .catalog
+            .app(id)
+            .ok_or_else(|| Error::NoApp(id.clone()))?;
         if !definition.app.is_resident() {
             return Err(refusal(format!("{id} has no persistent volume.")));
         }
@@ -312,7 +314,8 @@ impl Services {
             let Some(definition) = self.catalog.archive.get(&kept.app, kept.version) else {
                 continue;
             };
-            let (needs, on) = (spare_needs(&definition, config), &kept.agent_id);
+            let needs = spare_needs(&definition, config);
+            let on = &kept.agent_id;
             let fit = pool.fit(now, (key, on), &needs, config.principal.as_deref());
             is_waiting |= matches!(fit, Fit::Exact | Fit::Changed);
             if matches!(fit, Fit::Exact | Fit::Changed) {

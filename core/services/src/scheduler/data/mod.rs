@@ -261,10 +261,12 @@ impl Services {
 
     /// The hold for the disputed volume of an app that was found last.
     fn dispute_of(&self, id: &PathId) -> Option<DataHold> {
-        let kept = of_app(&self.kept, id).filter(|(_, one)| one.retention == Retention::Disputed);
-        let kept = kept.filter_map(|(key, one)| Some((one.since.0, key, one.agent.as_ref()?)));
-        let strays = of_app(&self.data.strays, id).filter(|(_, one)| one.is_disputed());
-        let strays = strays.map(|(key, one)| (one.since, key, &one.agent));
+        let kept = of_app(&self.kept, id)
+            .filter(|(_, one)| one.retention == Retention::Disputed)
+            .filter_map(|(key, one)| Some((one.since.0, key, one.agent.as_ref()?)));
+        let strays = of_app(&self.data.strays, id)
+            .filter(|(_, one)| one.is_disputed())
+            .map(|(key, one)| (one.since, key, &one.agent));
         let (since, key, agent) = kept.chain(strays).max_by_key(|(since, ..)| *since)?;
         Some(DataHold::Disputed {
             key: Arc::clone(key),

@@ -43,7 +43,8 @@ impl CommandExecutor {
 /// The message for a task that was killed. It begins as in Mesos, because clients read the exit
 /// status there.
 pub(super) fn killed_with(task: &Task, status: i32) -> String {
-    let (ended, watched) = (ended_with(status), task.watched.as_deref());
+    let ended = ended_with(status);
+    let watched = task.watched.as_deref();
     match watched.is_some_and(Watched::has_failed_checks) {
         true => format!("{ended}: its health check failed"),
         false => ended,

@@ -121,7 +121,8 @@ fn race<A, B>(mut ours: impl FnMut() -> A, mut theirs: impl FnMut() -> B) -> [Du
 
 fn compare<T: Serialize + DeserializeOwned>(name: &str, value: &T) {
     let other = || postcard::to_extend(value, Vec::new()).unwrap();
-    let (bytes, others) = (wire::encode(value), other());
+    let bytes = wire::encode(value);
+    let others = other();
     eprintln!("{name}: {} bytes, postcard {}", bytes.len(), others.len());
     let written = race(|| wire::encode(value), other);
     let read = race(

@@ -22,7 +22,8 @@ impl Allocator {
             let slot = self.framework_slot(index).ok();
             let framework = slot.map(|slot| self.frameworks.at(slot));
             if !framework.is_some_and(|framework| framework.active) {
-                let (since, ends_at) = (None, None);
+                let since = None;
+                let ends_at = None;
                 let cause = Cause::Disconnected { since, ends_at };
                 causes.push((cause, Remedy::Subscribe));
             }
@@ -109,8 +110,10 @@ impl Allocator {
             Obstacle::Limits => self.limits_cause(asked),
             Obstacle::Guarantees => self.guarantees_cause(asked, add()),
             Obstacle::Reserved => {
-                let roles = tally.reserved.iter();
-                let roles = roles.map(|(role, amounts)| (role.clone(), amounts.clone()));
+                let roles = tally
+                    .reserved
+                    .iter()
+                    .map(|(role, amounts)| (role.clone(), amounts.clone()));
                 let agent = self.agents.at(near.slot);
                 let free = agent.free.iter().filter(|item| is_removable(item, asked));
                 let remedy = Remedy::Unreserve {
@@ -200,16 +203,20 @@ impl Allocator {
         }
         let mut holders: Vec<_> = tally.holders.iter().collect();
         holders.sort_by_key(|(_, (agents, _))| core::cmp::Reverse(*agents));
-        let holders = holders.into_iter().filter_map(|(index, (_, amounts))| {
-            Some(Holder {
-                framework_id: id(*index)?,
-                amounts: amounts.clone(),
-                since: None,
+        let holders: Vec<Holder> = holders
+            .into_iter()
+            .filter_map(|(index, (_, amounts))| {
+                Some(Holder {
+                    framework_id: id(*index)?,
+                    amounts: amounts.clone(),
+                    since: None,
+                })
             })
-        });
-        let holders: Vec<Holder> = holders.collect();
-        let frameworks = holders.iter().map(|holder| holder.framework_id.clone());
-        let frameworks = frameworks.collect();
+            .collect();
+        let frameworks = holders
+            .iter()
+            .map(|holder| holder.framework_id.clone())
+            .collect();
         let remedy = Remedy::Rescind { frameworks };
         (Cause::OthersOffers { holders }, Vec::from([remedy]))
     }
@@ -288,7 +295,8 @@ impl Allocator {
             }
             _ => {}
         }
-        let (free, most) = (tally.pieces.clone(), tally.most.clone());
+        let free = tally.pieces.clone();
+        let most = tally.most.clone();
         let need = asked.need.clone();
         let in_pieces =
             |(name, need): (&str, i64)| most.milli(name) < need && free.milli(name) >= need;

@@ -53,7 +53,8 @@ impl Wanted {
         if self.ports.is_empty() && self.more_ports == 0 {
             return true;
         }
-        let (mut found, mut count) = (0, 0_u64);
+        let mut found = 0;
+        let mut count = 0_u64;
         for there in items.filter_map(ports_of) {
             found += there.intersection(&self.ports).count();
             count = count.saturating_add(there.count());

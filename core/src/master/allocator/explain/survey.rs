@@ -125,8 +125,9 @@ impl Asked<'_> {
     pub(super) fn offers(&self, slot: u32, own: bool) -> impl Iterator<Item = &Unanswered<'_>> {
         let all = self.question.offers;
         let first = all.partition_point(|offer| offer.agent.slot() < slot);
-        let here = all[first..].iter();
-        let here = here.take_while(move |offer| offer.agent.slot() == slot);
+        let here = all[first..]
+            .iter()
+            .take_while(move |offer| offer.agent.slot() == slot);
         here.filter(move |offer| (Some(offer.framework) == self.question.framework) == own)
     }
 
@@ -280,8 +281,10 @@ impl Allocator {
             let sets = 1..1_u32 << CHANGES.len();
             for set in sets.filter(|set| set.count_ones() == size && set & !possible == 0) {
                 let mut next = trial.clone();
-                let chosen = CHANGES.iter().enumerate();
-                let chosen = chosen.filter(|(bit, _)| set >> bit & 1 == 1);
+                let chosen = CHANGES
+                    .iter()
+                    .enumerate()
+                    .filter(|(bit, _)| set >> bit & 1 == 1);
                 for (_, change) in chosen.clone() {
                     next.remove(*change, asked, slot);
                 }
@@ -355,8 +358,8 @@ impl Allocator {
         }
         if asked.quota.is_on() || !self.agents.at(slot).filters.groups.is_empty() {
             let parts = missing.iter().map(|(name, milli)| {
-                let amount = Scalar::from_milli(milli.min(Scalar::MAX.milli()));
-                let amount = amount.expect("capped, and never negative");
+                let amount = Scalar::from_milli(milli.min(Scalar::MAX.milli()))
+                    .expect("capped, and never negative");
                 Resource::new(ResourceKind::plain(name), Value::Scalar(amount))
             });
             let more = Resources::new(parts).expect("one item of each name");
@@ -444,7 +447,8 @@ impl Allocator {
         let surplus = free.saturating_sub(&quota.required);
         let mut result = Err(Failed::Amounts);
         for stage in [Stage::Guarantees, Stage::Everyone] {
-            let (bound, waived) = (asked.bound, trial.waived);
+            let bound = asked.bound;
+            let waived = trial.waived;
             let allowance = quota.allowance(&trial.free, bound, stage, &surplus, waived);
             if let Some(allowance) = allowance {
                 let fitting = self.fit(&terms, &allowance);

@@ -64,11 +64,15 @@ impl Explanation {
             ),
             Cause::TooLittle { .. } => {
                 let near = finding.nearest.iter().find(|near| near.only_cause);
-                let near = near.map(|near| {
-                    let (id, missing) = (&near.agent_id, amounts(&near.missing));
-                    format!(" Agent {id} lacks {missing}, and nothing else is in the way there.")
-                });
-                let near = near.unwrap_or_default();
+                let near = near
+                    .map(|near| {
+                        let id = &near.agent_id;
+                        let missing = amounts(&near.missing);
+                        format!(
+                            " Agent {id} lacks {missing}, and nothing else is in the way there."
+                        )
+                    })
+                    .unwrap_or_default();
                 format!("{agents} {have} too little free for the task.{near}")
             }
             Cause::InPieces { free, most } => format!(
@@ -115,8 +119,9 @@ fn of_framework(finding: &Finding, agents: &str, now: Wall) -> String {
     };
     match &finding.cause {
         Cause::Disconnected { since: at, ends_at } => {
-            let ends = ends_at.map(|at| format!(" Its tasks end in {}.", between(now, at)));
-            let ends = ends.unwrap_or_default();
+            let ends = ends_at
+                .map(|at| format!(" Its tasks end in {}.", between(now, at)))
+                .unwrap_or_default();
             format!(
                 "The framework's scheduler is disconnected{}.{ends}",
                 since(at)
@@ -154,7 +159,8 @@ fn of_framework(finding: &Finding, agents: &str, now: Wall) -> String {
             first,
         } => {
             let rival = |rival: &Rival| {
-                let (id, role) = (&rival.framework_id, &rival.role);
+                let id = &rival.framework_id;
+                let role = &rival.role;
                 format!("{id} (role {role}, {})", percent(rival.share))
             };
             format!(
@@ -167,7 +173,8 @@ fn of_framework(finding: &Finding, agents: &str, now: Wall) -> String {
         }
         Cause::OthersOffers { holders } => {
             let holder = |holder: &Holder| {
-                let (id, content) = (&holder.framework_id, amounts(&holder.amounts));
+                let id = &holder.framework_id;
+                let content = amounts(&holder.amounts);
                 format!("{id} was offered {content}{}", since(&holder.since))
             };
             let holders = joined(holders.iter().map(holder));
@@ -306,7 +313,8 @@ impl Remedy {
 }
 
 fn unmet(unmet: &Unmet) -> String {
-    let (role, guarantees) = (&unmet.role, amounts(&unmet.guarantees));
+    let role = &unmet.role;
+    let guarantees = amounts(&unmet.guarantees);
     let has = amounts(&unmet.consumed);
     format!("role {role}, which is guaranteed {guarantees} and has {has}")
 }

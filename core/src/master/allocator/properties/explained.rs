@@ -43,12 +43,14 @@ impl Case {
 
     fn explain(&self) -> Explanation {
         let offers = self.offers();
-        let offers = offers.iter().map(|offer| Unanswered {
-            agent: offer.agent,
-            framework: offer.framework,
-            resources: &offer.resources,
-        });
-        let offers: Vec<_> = offers.collect();
+        let offers: Vec<_> = offers
+            .iter()
+            .map(|offer| Unanswered {
+                agent: offer.agent,
+                framework: offer.framework,
+                resources: &offer.resources,
+            })
+            .collect();
         let question = Question {
             framework: Some(self.framework),
             role: &self.role,
@@ -76,7 +78,8 @@ impl Case {
             out.retain(|offer| (offer.framework, &offer.role) == (self.framework, &self.role));
             let is_served = out.iter().any(|offer| self.is_usable(&offer.resources));
             for offer in out {
-                let (now, refuse) = (self.pair.now, Some(Duration::from_secs(999)));
+                let now = self.pair.now;
+                let refuse = Some(Duration::from_secs(999));
                 let Allocation {
                     framework,
                     role,
@@ -94,8 +97,11 @@ impl Case {
     /// same top-level role, whose share then grows.
     fn is_order_fixed(&self) -> bool {
         let real = &self.pair.real;
-        let relatives = real.active.iter().map(|client| real.clients.at(client));
-        let relatives = relatives.filter(|client| client.role.top() == self.role.top());
+        let relatives = real
+            .active
+            .iter()
+            .map(|client| real.clients.at(client))
+            .filter(|client| client.role.top() == self.role.top());
         !real.has_quota() && relatives.count() == 1
     }
 
@@ -124,14 +130,16 @@ impl Case {
                 agent,
                 resources,
             } = gone;
-            let (real, now) = (&mut self.pair.real, self.pair.now);
+            let real = &mut self.pair.real;
+            let now = self.pair.now;
             real.recover_resources(now, framework, &role, agent, resources, None)
                 .unwrap();
         }
     }
 
     fn apply(&mut self, remedy: &Remedy) {
-        let (framework, role) = (self.framework, self.role.clone());
+        let framework = self.framework;
+        let role = self.role.clone();
         let real = &mut self.pair.real;
         match remedy {
             Remedy::AddAgents { each } => self.add_agent(each),
@@ -178,7 +186,8 @@ impl Case {
     }
 
     fn apply_amounts(&mut self, remedy: &Remedy) {
-        let (framework, role) = (self.framework, self.role.clone());
+        let framework = self.framework;
+        let role = self.role.clone();
         let real = &mut self.pair.real;
         match remedy {
             Remedy::ChangeConstraints => real.set_excluded(framework, &role, &[]).unwrap(),
@@ -196,8 +205,10 @@ impl Case {
             Remedy::Unreserve { agent_id, .. } => {
                 let agent = self.agent(agent_id);
                 let real = &mut self.pair.real;
-                let others = real.free(agent).unwrap();
-                let others = others.filter(|item| !item.kind.is_allocatable_to(&role));
+                let others = real
+                    .free(agent)
+                    .unwrap()
+                    .filter(|item| !item.kind.is_allocatable_to(&role));
                 let steps = [Conversion::new(others.clone(), others.flatten())];
                 real.convert(agent, None, &steps).unwrap();
             }

@@ -264,7 +264,8 @@ impl Tree {
         let mut node = leaf;
         while node != ROOT {
             let entry = self.nodes.at_mut(node);
-            let (before, parent) = (entry.active, entry.parent);
+            let before = entry.active;
+            let parent = entry.parent;
             entry.active = step(before);
             if before == 0 {
                 self.nodes.at_mut(parent).order.push_back(node);

@@ -186,7 +186,8 @@ impl Tree {
 
     /// The two nodes below the lowest common ancestor of two different clients that lead to them.
     pub(super) fn diverge(&self, a: u32, b: u32) -> (u32, u32) {
-        let (mut a, mut b) = (self.leaves[a as usize], self.leaves[b as usize]);
+        let mut a = self.leaves[a as usize];
+        let mut b = self.leaves[b as usize];
         while self.nodes.at(a).depth > self.nodes.at(b).depth {
             a = self.nodes.at(a).parent;
         }

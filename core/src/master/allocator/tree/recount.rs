@@ -28,7 +28,8 @@ impl Tree {
         let share = sort_key.share.compare_exactly(&fresh) == Ordering::Equal;
         let next = entry.order.iter().skip(1);
         let sorted = entry.order.iter().zip(next).all(|(a, b)| {
-            let (a, b) = (self.sort_keys[*a as usize], self.sort_keys[*b as usize]);
+            let a = self.sort_keys[*a as usize];
+            let b = self.sort_keys[*b as usize];
             a.compare(&b) == Ordering::Less
         });
         let active = entry

@@ -56,7 +56,8 @@ impl fmt::Display for Address<'_> {
 /// Both addresses, and what to do.
 impl fmt::Display for Conflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (registered, other) = (Address(&self.registered), Address(&self.other));
+        let registered = Address(&self.registered);
+        let other = Address(&self.other);
         match self.kind {
             ConflictKind::BothLive => write!(
                 f,

@@ -48,7 +48,8 @@ impl Leading {
             .iter()
             .map(|one| &self.tasks[*one]);
         let found = tasks.find(|task| {
-            let (own_id, is_live) = (&task.info.task_id, !task.state.is_terminal());
+            let own_id = &task.info.task_id;
+            let is_live = !task.state.is_terminal();
             let is_meant = match task_id {
                 Some(task_id) => own_id == task_id,
                 None => task.executor_id() == Some(executor_id),

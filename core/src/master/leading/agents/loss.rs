@@ -219,7 +219,8 @@ impl Leading {
     fn tell_end_for_the_agent(&mut self, task: TaskIndex, reason: Reason, out: &mut Out<'_>) {
         let record = &self.tasks[task];
         assert!(record.state.is_terminal(), "only an end is told so");
-        let (framework, state) = (record.framework, record.state);
+        let framework = record.framework;
+        let state = record.state;
         let message = "the agent left before this was acknowledged";
         let status = self.status_of(out.now, task, state, reason, message);
         self.tell(framework, Arc::new(status), out);

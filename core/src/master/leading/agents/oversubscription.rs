@@ -21,7 +21,8 @@ impl Leading {
         out: &mut Out<'_>,
     ) {
         let total = &self.agents[index].total;
-        let (before, estimate) = (total.filter(is_revocable), estimate.filter(is_revocable));
+        let before = total.filter(is_revocable);
+        let estimate = estimate.filter(is_revocable);
         if before == estimate {
             return;
         }

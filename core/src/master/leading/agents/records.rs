@@ -426,8 +426,9 @@ impl Agents {
     /// unreachable.
     pub fn queue_missing(&mut self) {
         let queued: BTreeSet<AgentId> = self.removals.values().cloned().collect();
-        let silent = self.recovered.keys();
-        let silent: Vec<AgentId> = silent
+        let silent: Vec<AgentId> = self
+            .recovered
+            .keys()
             .filter(|id| !self.pending.contains(id) && !queued.contains(*id))
             .cloned()
             .collect();

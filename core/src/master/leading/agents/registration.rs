@@ -68,7 +68,8 @@ impl Leading {
         admitted.id = Some(id.clone());
         let info = Arc::new(admitted);
         self.agents.remember_nonce(&id, nonce);
-        let (peer, kept) = (Some(peer), kept.clone());
+        let peer = Some(peer);
+        let kept = kept.clone();
         let pending = Pending::Admit { run, kept, peer };
         self.store(pending, Operation::AdmitAgent { info, nonce }, out);
     }

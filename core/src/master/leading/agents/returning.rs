@@ -89,8 +89,10 @@ impl Leading {
             }
         };
         self.greet_agent(index, message, out);
-        let ended = told.ended.into_iter();
-        let ended = ended.map(|framework_id| ToAgent::ShutdownFramework { framework_id });
+        let ended = told
+            .ended
+            .into_iter()
+            .map(|framework_id| ToAgent::ShutdownFramework { framework_id });
         for message in ended.chain(told.kills) {
             out.send_to_agent(peer, message);
         }
@@ -205,7 +207,8 @@ impl Leading {
         told: &mut Consequences,
         out: &mut Out<'_>,
     ) -> Option<TaskIndex> {
-        let (framework_id, task_id) = (&report.framework_id, &report.info.task_id);
+        let framework_id = &report.framework_id;
+        let task_id = &report.info.task_id;
         if self.frameworks.is_removed(framework_id) {
             told.ended.insert(framework_id.clone());
             return None;
@@ -266,7 +269,8 @@ impl Leading {
         told: &mut Consequences,
         out: &mut Out<'_>,
     ) {
-        let (framework_id, task_id) = (report.framework_id.clone(), report.info.task_id.clone());
+        let framework_id = report.framework_id.clone();
+        let task_id = report.info.task_id.clone();
         // Only an agent has reported the other task, and may have invented it to end this one.
         if self.is_guarded() && !self.tasks[known].is_launched && !told.was_marked {
             let other = &self.tasks[known].info.agent_id;
@@ -304,7 +308,8 @@ impl Leading {
 
     /// Applies a kill that was requested before the task's agent returned.
     fn take_early_kill(&mut self, task: TaskIndex, report: &TaskReport, told: &mut Consequences) {
-        let (framework, id) = (&report.framework_id, &report.info.task_id);
+        let framework = &report.framework_id;
+        let id = &report.info.task_id;
         if let Some(kill) = self.tasks.take_early_kill(framework, id) {
             self.tasks.keep_kill(task, kill);
             self.repeat_kill(task, report, told);
@@ -440,8 +445,10 @@ impl Leading {
         }
         // If an executor's launch is still on its way, its task is in the records but not in the
         // report.
-        let in_use = self.executors_in_use(agent);
-        let in_use: BTreeSet<_> = in_use.map(|(owner, id)| (owner, id.clone())).collect();
+        let in_use: BTreeSet<_> = self
+            .executors_in_use(agent)
+            .map(|(owner, id)| (owner, id.clone()))
+            .collect();
         let known: Vec<_> = self.agents[agent].executors.keys().cloned().collect();
         for key in known {
             let is_reported = seen.contains(&key);

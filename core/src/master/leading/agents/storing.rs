@@ -81,7 +81,8 @@ impl Leading {
 
     fn on_admitted(&mut self, index: AgentIndex, peer: Option<Peer>, out: &mut Out<'_>) {
         let agent = &self.agents[index];
-        let (agent_id, info) = (agent.id.clone(), agent.info.clone());
+        let agent_id = agent.id.clone();
+        let info = agent.info.clone();
         out.notice(Notice::AgentAdmitted {
             agent_id: agent_id.clone(),
             hostname: info.hostname.clone(),

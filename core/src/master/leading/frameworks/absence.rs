@@ -109,8 +109,9 @@ impl Leading {
     }
 
     pub(super) fn store_change(&mut self, change: Change, operation: Operation, out: &mut Out<'_>) {
-        let id = operation.framework_id();
-        let id = id.expect("a change is about a framework");
+        let id = operation
+            .framework_id()
+            .expect("a change is about a framework");
         self.frameworks.changes.begin(id, change);
         out.store(operation);
     }
@@ -145,7 +146,8 @@ impl Leading {
                 return false;
             }
         }
-        let (subscriber, message) = (subscriber.cloned(), message.clone());
+        let subscriber = subscriber.cloned();
+        let message = message.clone();
         let held = Held {
             subscriber,
             message,
@@ -262,8 +264,9 @@ impl Leading {
     /// Stores absences that have lasted long enough, and the total time that masters have led.
     pub(in super::super) fn on_absences_due(&mut self, out: &mut Out<'_>) {
         let led = self.led(out.now);
-        let away = self.frameworks.iter();
-        let away: Vec<(FrameworkId, Time, Time)> = away
+        let away: Vec<(FrameworkId, Time, Time)> = self
+            .frameworks
+            .iter()
             .filter_map(|(_, framework)| {
                 let ends_at = framework.ends_at?;
                 Some((framework.id.clone(), framework.away_since, ends_at))

@@ -55,7 +55,8 @@ impl Leading {
                 }
             }
             call if call.entries() > CALL_ENTRIES_MAX => {
-                let (entries, most) = (call.entries(), CALL_ENTRIES_MAX);
+                let entries = call.entries();
+                let most = CALL_ENTRIES_MAX;
                 let why = format!("{entries} entries in one call: send at most {most} at a time");
                 Err(Reject::Invalid(why))
             }

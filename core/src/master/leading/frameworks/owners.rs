@@ -81,8 +81,10 @@ impl Leading {
             return true;
         }
         // Spark's dispatcher names each of its drivers by its own id and a suffix.
-        let parents = id.as_str().match_indices('-');
-        let mut parents = parents.filter_map(|(end, _)| FrameworkId::new(&id.as_str()[..end]).ok());
+        let mut parents = id
+            .as_str()
+            .match_indices('-')
+            .filter_map(|(end, _)| FrameworkId::new(&id.as_str()[..end]).ok());
         if self.frameworks.find(id).is_none()
             && parents.any(|parent| self.frameworks.owner(&parent) == Some(&subscriber.principal))
         {

@@ -289,8 +289,7 @@ impl Frameworks {
     /// Counts a task or executor of the framework that is no longer on an agent.
     pub fn leave(&mut self, index: FrameworkIndex, agent: AgentIndex) {
         let presence = &mut self.arena[index].presence;
-        let count = presence.get_mut(&agent);
-        let count = count.expect("only what arrived leaves");
+        let count = presence.get_mut(&agent).expect("only what arrived leaves");
         *count -= 1;
         if *count == 0 {
             presence.remove(&agent);

@@ -51,7 +51,8 @@ pub(super) fn describe_as(
 }
 
 fn check_roles(subscriber: &Subscriber, roles: &[Role], out: &mut Out<'_>) -> Result<(), Reject> {
-    let (action, rights) = (Action::RegisterFrameworks, &subscriber.rights);
+    let action = Action::RegisterFrameworks;
+    let rights = &subscriber.rights;
     let mut roles = roles.iter();
     let what = match roles.find(|role| !rights.allows(action, &Object::role(role.as_str()))) {
         Some(role) => format!("use role '{role}'"),
@@ -116,7 +117,8 @@ impl Leading {
         let launch = launch.map_err(|why| format!("launch what cannot be checked: {why}"));
         let allowed = launch.and_then(|launch| subscriber.rights.may_launch(&launch));
         allowed.map_err(|what| {
-            let (id, principal) = (&task.task_id, &subscriber.principal);
+            let id = &task.task_id;
+            let principal = &subscriber.principal;
             let why = format!(
                 "Task '{id}' is not authorized to launch: the principal '{principal}' may not \
                  {what:.1024}"
@@ -141,7 +143,8 @@ impl Leading {
                 .rights
                 .allows(action, &Object::resource(action, item))
             {
-                let (name, principal) = (action.name(), &subscriber.principal);
+                let name = action.name();
+                let principal = &subscriber.principal;
                 let why =
                     format!("the principal '{principal}' is not authorized to {name}: {item}");
                 return Err(deny(subscriber, action, why, out).to_string());

@@ -28,8 +28,11 @@ pub(super) fn framework(info: &FrameworkInfo) -> Result<(), String> {
         });
     }
     let mut seen = BTreeSet::new();
-    let twice = info.roles.iter().filter(|role| !seen.insert(*role));
-    let twice: BTreeSet<&Role> = twice.collect();
+    let twice: BTreeSet<&Role> = info
+        .roles
+        .iter()
+        .filter(|role| !seen.insert(*role))
+        .collect();
     if !twice.is_empty() {
         let roles = listed(&twice);
         return Err(format!(
@@ -78,7 +81,8 @@ pub(super) fn same_framework(old: &FrameworkInfo, new: &FrameworkInfo) -> Result
         return changed("user", &old.user, &new.user);
     }
     if old.checkpoint != new.checkpoint {
-        let (from, to) = (old.checkpoint.to_string(), new.checkpoint.to_string());
+        let from = old.checkpoint.to_string();
+        let to = new.checkpoint.to_string();
         return changed("checkpoint", &from, &to);
     }
     Ok(())

@@ -9,7 +9,8 @@ impl Leading {
     /// Enables offers to a subscribed framework, according to its current description.
     pub(super) fn offer_to(&mut self, index: FrameworkIndex) {
         let framework = &self.frameworks[index];
-        let (info, suppressed) = (&framework.info, &framework.suppressed);
+        let info = &framework.info;
+        let suppressed = &framework.suppressed;
         self.allocation.put_framework(index, info, suppressed, true);
         self.note_wants(index);
     }

@@ -116,12 +116,20 @@ impl Leading {
     /// Frameworks that have tasks, executors or offers on an agent, and may be asked to leave it
     /// now.
     fn whom_to_ask(&self, now: Now, agent: AgentIndex) -> BTreeSet<FrameworkIndex> {
-        let tasks = self.tasks.on_agent(agent).iter();
-        let tasks = tasks.map(|task| self.tasks[*task].framework);
-        let executors = self.agents[agent].executors.keys();
-        let executors = executors.map(|(framework, _)| *framework);
-        let offers = self.offers.of_agent(agent).iter();
-        let offers = offers.map(|number| self.offers[*number].framework);
+        let tasks = self
+            .tasks
+            .on_agent(agent)
+            .iter()
+            .map(|task| self.tasks[*task].framework);
+        let executors = self.agents[agent]
+            .executors
+            .keys()
+            .map(|(framework, _)| *framework);
+        let offers = self
+            .offers
+            .of_agent(agent)
+            .iter()
+            .map(|number| self.offers[*number].framework);
         let may = |framework: &FrameworkIndex| {
             let subscribed = self.frameworks[*framework].peer.is_some();
             subscribed && self.inverse.may_ask(agent, *framework, now.mono)

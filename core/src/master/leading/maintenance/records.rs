@@ -93,8 +93,11 @@ impl InverseOffers {
     pub fn next_due(&mut self, max: usize) -> Vec<AgentIndex> {
         let after = self.last.map_or(Bound::Unbounded, Bound::Excluded);
         let later = self.due.range((after, Bound::Unbounded));
-        let earlier = self.last.map(|last| self.due.range(..=last));
-        let earlier = earlier.into_iter().flatten();
+        let earlier = self
+            .last
+            .map(|last| self.due.range(..=last))
+            .into_iter()
+            .flatten();
         let agents = later.chain(earlier).map(|(agent, _)| *agent);
         let next: Vec<AgentIndex> = agents.take(max).collect();
         self.last = next.last().copied();
@@ -127,8 +130,10 @@ impl InverseOffers {
 
     /// Adds an inverse offer. Returns when the agent's machine will be down.
     pub fn insert(&mut self, number: u64, asked: Asked) -> Unavailability {
-        let due = self.due.get_mut(&asked.agent);
-        let due = due.expect("only of agents on the schedule");
+        let due = self
+            .due
+            .get_mut(&asked.agent)
+            .expect("only of agents on the schedule");
         due.standing.insert(asked.framework, number);
         due.filters.remove(&asked.framework);
         self.by_number.insert(number, asked);

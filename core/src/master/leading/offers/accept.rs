@@ -65,7 +65,8 @@ impl Leading {
         let mut left = Resources::EMPTY;
         for (id, number) in offer_ids.iter().zip(&numbers) {
             let offered = &self.offers[*number];
-            let (agent, role) = (offered.agent, &offered.offer.role);
+            let agent = offered.agent;
+            let role = &offered.offer.role;
             let (first, first_role) = basis.get_or_insert_with(|| (agent, role.clone()));
             if first_role != role {
                 return Err(alloc::format!(
@@ -74,7 +75,8 @@ impl Leading {
                 ));
             }
             if *first != agent {
-                let (one, other) = (&self.agents[agent].id, &self.agents[*first].id);
+                let one = &self.agents[agent].id;
+                let other = &self.agents[*first].id;
                 return Err(alloc::format!(
                     "Aggregated offers must belong to one single agent. Offer {id} uses agent \
                      {one} and agent {other}"
@@ -112,8 +114,10 @@ impl Leading {
         }
         let mut numbers = Vec::with_capacity(offer_ids.len());
         for id in offer_ids {
-            let found = self.offers.find(id);
-            let found = found.ok_or_else(|| alloc::format!("Offer {id} is no longer valid"));
+            let found = self
+                .offers
+                .find(id)
+                .ok_or_else(|| alloc::format!("Offer {id} is no longer valid"));
             numbers.push(found?.0);
         }
         for (id, number) in offer_ids.iter().zip(&numbers) {
@@ -345,8 +349,9 @@ impl Leading {
     }
 
     fn send_run(&self, pool: &Pool, tasks: Vec<Arc<TaskInfo>>, group: bool, out: &mut Out<'_>) {
-        let peer = self.agents[pool.agent].peer;
-        let peer = peer.expect("only agents that are connected have offers");
+        let peer = self.agents[pool.agent]
+            .peer
+            .expect("only agents that are connected have offers");
         let framework = self.frameworks[pool.framework].info.clone();
         let message = ToAgent::Run {
             framework,

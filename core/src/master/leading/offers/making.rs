@@ -58,8 +58,9 @@ impl Leading {
         }
         for (framework, offers) in by_framework {
             let framework = &self.frameworks[framework];
-            let peer = framework.peer;
-            let peer = peer.expect("only frameworks that are subscribed are active");
+            let peer = framework
+                .peer
+                .expect("only frameworks that are subscribed are active");
             out.notice(Notice::Offered {
                 framework_id: framework.id.clone(),
                 agents: offers.iter().map(|offer| offer.agent_id.clone()).collect(),
@@ -70,7 +71,8 @@ impl Leading {
 
     fn make_offer(&mut self, grant: Allocation, now: Now) -> Arc<Offer> {
         let (number, id) = self.offers.next_id();
-        let (framework, agent) = (grant.framework, grant.agent);
+        let framework = grant.framework;
+        let agent = grant.agent;
         let host = &self.agents[agent];
         let executors = host.executors.keys();
         let executor_ids = executors.filter(|key| key.0 == framework);
@@ -148,7 +150,8 @@ impl Leading {
         let mut taken: BTreeMap<FrameworkIndex, Vec<AgentId>> = BTreeMap::new();
         for number in numbers {
             let offered = &self.offers[*number];
-            let (framework, offer_id) = (offered.framework, offered.offer.id.clone());
+            let framework = offered.framework;
+            let offer_id = offered.offer.id.clone();
             let agent_id = offered.offer.agent_id.clone();
             taken.entry(framework).or_default().push(agent_id);
             self.give_back(*number, filters.map(capped), outcome);

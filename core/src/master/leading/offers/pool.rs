@@ -57,9 +57,12 @@ impl Leading {
             all = sum.expect("both are parts of one agent");
         }
         let refused = all.intersection(&pool.offered);
-        let converted = all.checked_sub(&refused);
-        let converted = converted.expect("an intersection lies within both");
-        let (framework, agent, role) = (pool.framework, pool.agent, &pool.role);
+        let converted = all
+            .checked_sub(&refused)
+            .expect("an intersection lies within both");
+        let framework = pool.framework;
+        let agent = pool.agent;
+        let role = &pool.role;
         if !refused.is_empty() {
             let filters = Some(capped(filters));
             self.allocation

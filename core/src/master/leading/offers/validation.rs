@@ -83,8 +83,7 @@ impl Leading {
         let mut executor = None;
         if let Some(info) = &task.executor {
             let theirs = self.check_executor(place, info)?;
-            let both = own.checked_add(&theirs);
-            let both = both.map_err(|_| {
+            let both = own.checked_add(&theirs).map_err(|_| {
                 format!(
                     "There are overlapping resources in the task resources {own} and executor \
                      resources {theirs}"
@@ -102,7 +101,8 @@ impl Leading {
             }
         }
         if !pool.contains_single(&all) {
-            let (all, pool) = (all.allocated_to(place.role), pool.allocated_to(place.role));
+            let all = all.allocated_to(place.role);
+            let pool = pool.allocated_to(place.role);
             return Err(format!(
                 "Total resources {all} required by task and its executor is more than available \
                  {pool}"
@@ -167,7 +167,8 @@ impl Leading {
             first.executor = Some((executor.clone(), theirs));
         }
         if !pool.contains_single(&all) {
-            let (all, pool) = (all.allocated_to(place.role), pool.allocated_to(place.role));
+            let all = all.allocated_to(place.role);
+            let pool = pool.allocated_to(place.role);
             return Err(format!(
                 "Total resources {all} required by task group and its executor are more than \
                  available {pool}"
@@ -217,8 +218,8 @@ impl Leading {
                 info.framework_id
             ));
         }
-        let own = unmarked(&info.resources, place.role);
-        let own = own.map_err(|why| format!("Invalid executor resources: {why}"))?;
+        let own = unmarked(&info.resources, place.role)
+            .map_err(|why| format!("Invalid executor resources: {why}"))?;
         let key = (place.framework, info.executor_id.clone());
         if let Some(running) = self.agents[place.agent].executors.get(&key)
             && !(is_compatible(&running.info, info) && running.info.resources.unallocated() == own)

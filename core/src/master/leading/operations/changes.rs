@@ -175,8 +175,10 @@ impl Leading {
             agent_id: self.agents[record.agent].id.clone(),
             state,
         });
-        let owner = record.framework_id.as_ref();
-        let owner = owner.and_then(|id| self.frameworks.find(id));
+        let owner = record
+            .framework_id
+            .as_ref()
+            .and_then(|id| self.frameworks.find(id));
         let (Some(framework), true) = (owner, record.status.operation_id.is_some()) else {
             return;
         };

@@ -116,12 +116,15 @@ impl Leading {
             let record = &self.operations[*uuid];
             record.agent == agent && record.status.update_id == Some(update_id)
         };
-        let uuid = self.operations.named(&owner, operation_id).find(said);
-        let uuid = uuid.ok_or_else(|| {
-            alloc::format!(
-                "{update_id} was not said of an operation {operation_id} on agent {agent_id}"
-            )
-        })?;
+        let uuid = self
+            .operations
+            .named(&owner, operation_id)
+            .find(said)
+            .ok_or_else(|| {
+                alloc::format!(
+                    "{update_id} was not said of an operation {operation_id} on agent {agent_id}"
+                )
+            })?;
         if self.agents[agent].peer.is_none() {
             // The agent reports the status again when it is back.
             return Err(alloc::format!("agent {agent_id} is not connected"));

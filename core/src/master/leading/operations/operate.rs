@@ -108,8 +108,7 @@ impl Leading {
             let mut kinds = consumed.map(|item| &item.kind);
             kinds.any(|kind| resources.find(kind).is_some())
         };
-        let free = self.allocation.free(agent);
-        let mut free = free.cloned().unwrap_or_default();
+        let mut free = self.allocation.free(agent).cloned().unwrap_or_default();
         let mut numbers: Vec<u64> = Vec::new();
         let offered = self.offers.of_agent(agent).iter().copied();
         for number in offered {
@@ -136,8 +135,9 @@ impl Leading {
         requester: &Requester<'_>,
     ) -> Result<(ResourceOperation, Vec<Conversion>), String> {
         let role = requester.framework.map(|(_, role)| role);
-        let operation = operation.unmarked(role);
-        let operation = operation.map_err(|error| error.to_string())?;
+        let operation = operation
+            .unmarked(role)
+            .map_err(|error| error.to_string())?;
         operation.validate().map_err(|error| error.to_string())?;
         match &operation {
             ResourceOperation::Reserve { source, resources } => {
@@ -151,8 +151,7 @@ impl Leading {
             | ResourceOperation::Grow { .. }
             | ResourceOperation::Shrink { .. } => {}
         }
-        let steps = operation.conversions();
-        let steps = steps.map_err(|error| error.to_string())?;
+        let steps = operation.conversions().map_err(|error| error.to_string())?;
         Ok((operation, steps))
     }
 
@@ -232,8 +231,11 @@ impl Leading {
             let unmarked = used.unallocated();
             unmarked.find(&item.kind).is_some()
         };
-        let tasks = self.tasks.on_agent(agent).iter();
-        let mut tasks = tasks.map(|task| &self.tasks[*task]);
+        let mut tasks = self
+            .tasks
+            .on_agent(agent)
+            .iter()
+            .map(|task| &self.tasks[*task]);
         let mut executors = host.executors.values();
         tasks.any(|task| task.charged && within(&task.info.resources))
             || executors.any(|executor| executor.charged && within(&executor.info.resources))

@@ -31,12 +31,14 @@ impl Leading {
                     let why = alloc::format!("Agent '{agent_id}' not found");
                     return Err(Refusal::NotFound(why));
                 }
-                let (agent_id, at) = (agent_id.clone(), out.now.wall);
+                let agent_id = agent_id.clone();
+                let at = out.now.wall;
                 Operation::MarkGone { agent_id, at }
             }
             Request::DrainAgent { agent_id, config } => {
                 self.check_drain(agent_id)?;
-                let (agent_id, config) = (agent_id.clone(), *config);
+                let agent_id = agent_id.clone();
+                let config = *config;
                 Operation::DrainAgent { agent_id, config }
             }
             Request::DeactivateAgent { agent_id } => {

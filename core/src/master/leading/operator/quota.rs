@@ -56,8 +56,8 @@ fn scalars(amounts: &[Amount], kind: &str) -> Result<BTreeMap<String, Scalar>, S
         if let Some(flaw) = flaw(amount) {
             return Err(alloc::format!("{configuration}: {flaw}"));
         }
-        let scalar = Scalar::from_f64(*value);
-        let scalar = scalar.map_err(|why| alloc::format!("{configuration}: {why}"))?;
+        let scalar =
+            Scalar::from_f64(*value).map_err(|why| alloc::format!("{configuration}: {why}"))?;
         scalars.insert(name.clone(), scalar);
     }
     Ok(scalars)
@@ -101,12 +101,12 @@ impl Leading {
             }
             let role = Role::new(&config.role)
                 .map_err(|why| alloc::format!("Invalid 'QuotaConfig.role': {why}"));
-            let quota = role.and_then(|role| {
-                let quota = quota_of(&config.guarantees, &config.limits)?;
-                Ok((role, quota))
-            });
-            let quota =
-                quota.map_err(|why| invalid(alloc::format!("Invalid QuotaConfig: {why}")))?;
+            let quota = role
+                .and_then(|role| {
+                    let quota = quota_of(&config.guarantees, &config.limits)?;
+                    Ok((role, quota))
+                })
+                .map_err(|why| invalid(alloc::format!("Invalid QuotaConfig: {why}")))?;
             quotas.extend([quota]);
         }
         if !force {
@@ -149,8 +149,12 @@ impl Leading {
 
     /// Checks that the cluster has enough resources for all guarantees together.
     fn check_capacity(&self, quotas: &BTreeMap<Role, Quota>) -> Result<(), String> {
-        let before = self.operator.state().quotas.iter();
-        let before = before.filter(|(role, _)| !quotas.contains_key(*role));
+        let before = self
+            .operator
+            .state()
+            .quotas
+            .iter()
+            .filter(|(role, _)| !quotas.contains_key(*role));
         let mut total = Quantities::ZERO;
         for (_, quota) in before.chain(quotas) {
             total.add(&quota.guarantees);
@@ -177,9 +181,8 @@ impl Leading {
                 "Failed to validate set quota request: {why}"
             ))
         };
-        let known = Role::new(role);
-        let known =
-            known.map_err(|why| refuse(alloc::format!("QuotaInfo with invalid role: {why}")))?;
+        let known = Role::new(role)
+            .map_err(|why| refuse(alloc::format!("QuotaInfo with invalid role: {why}")))?;
         if guarantee.is_empty() {
             return Err(refuse("QuotaInfo with empty 'guarantee'".to_string()));
         }
@@ -219,11 +222,13 @@ impl Leading {
         role: &str,
         path: Option<&str>,
     ) -> Result<Operation, Refusal> {
-        let known = Role::new(role).ok();
-        let known = known.filter(|role| self.operator.state().quotas.contains_key(role));
+        let known = Role::new(role)
+            .ok()
+            .filter(|role| self.operator.state().quotas.contains_key(role));
         let Some(known) = known else {
-            let place = path.map(|path| alloc::format!(" for path '{path}'"));
-            let place = place.unwrap_or_default();
+            let place = path
+                .map(|path| alloc::format!(" for path '{path}'"))
+                .unwrap_or_default();
             return Err(invalid(alloc::format!(
                 "Failed to remove quota{place}: Role '{role}' has no quota set"
             )));
@@ -260,8 +265,10 @@ impl Leading {
 
     /// Rescinds offers of roles that exceed their limits.
     fn enforce_limits(&mut self, out: &mut Out<'_>) {
-        let beyond = self.allocation.allocator().beyond_limits();
-        let beyond: Vec<(Role, Limits)> = beyond
+        let beyond: Vec<(Role, Limits)> = self
+            .allocation
+            .allocator()
+            .beyond_limits()
             .map(|(role, limits)| (role.clone(), limits.clone()))
             .collect();
         for (role, limits) in beyond {

@@ -41,8 +41,9 @@ impl Leading {
             Ok(Course::Begun) => {}
             Ok(Course::Done) => out.answer(id, Ok(Answer::Done)),
             Ok(Course::Wait) => {
-                let agent_id = agent_of(&request).cloned();
-                let agent_id = agent_id.expect("only what is about an agent waits for one");
+                let agent_id = agent_of(&request)
+                    .cloned()
+                    .expect("only what is about an agent waits for one");
                 self.operator.wait_for(&agent_id, id, request);
             }
             Err(refusal) => out.answer(id, Err(refusal)),
@@ -212,8 +213,12 @@ impl Leading {
     /// How many requests of operators are waiting or being stored.
     #[must_use]
     pub fn requests(&self) -> usize {
-        let stored = self.agents.pending.values();
-        let stored = stored.filter(|pending| pending.asked().is_some()).count();
+        let stored = self
+            .agents
+            .pending
+            .values()
+            .filter(|pending| pending.asked().is_some())
+            .count();
         let changes = self.frameworks.changes.values();
         let askers = changes.flat_map(|change| &change.askers);
         let ends = askers.filter(|asker| matches!(asker, Asker::Operator(_)));

@@ -26,8 +26,12 @@ impl Leading {
                 refuse,
             } => {
                 let framework = self.framework_named(framework_id)?;
-                let numbers = self.offers.of_framework(framework).iter().copied();
-                let numbers: Vec<u64> = numbers.collect();
+                let numbers: Vec<u64> = self
+                    .offers
+                    .of_framework(framework)
+                    .iter()
+                    .copied()
+                    .collect();
                 let filters = (!refuse.is_zero()).then_some(Filters { refuse: *refuse });
                 self.take_back(&numbers, filters, OfferOutcome::Rescinded, out);
                 Ok(())

@@ -22,11 +22,14 @@ impl Leading {
 
     /// Replaces the whitelist. Visits every agent once.
     pub(in super::super) fn on_whitelist(&mut self, hosts: Whitelist, out: &mut Out<'_>) {
-        let changed = self.agents.iter().filter_map(|(index, agent)| {
-            let listed = hosts.contains(&agent.info.hostname);
-            (listed == self.is_unlisted(index)).then_some((index, listed))
-        });
-        let changed: Vec<_> = changed.collect();
+        let changed: Vec<_> = self
+            .agents
+            .iter()
+            .filter_map(|(index, agent)| {
+                let listed = hosts.contains(&agent.info.hostname);
+                (listed == self.is_unlisted(index)).then_some((index, listed))
+            })
+            .collect();
         self.whitelist = Some(hosts);
         for (index, listed) in changed {
             let active = self.agents[index].peer.is_some() && !self.is_set_aside(index);

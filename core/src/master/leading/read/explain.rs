@@ -31,12 +31,15 @@ impl Leading {
             Some(id) => Some(self.frameworks.find(id)?),
             None => None,
         };
-        let offers = self.offers.iter().map(|(_, offered)| Unanswered {
-            agent: offered.agent,
-            framework: offered.framework,
-            resources: &offered.offer.resources,
-        });
-        let mut offers: Vec<Unanswered<'_>> = offers.collect();
+        let mut offers: Vec<Unanswered<'_>> = self
+            .offers
+            .iter()
+            .map(|(_, offered)| Unanswered {
+                agent: offered.agent,
+                framework: offered.framework,
+                resources: &offered.offer.resources,
+            })
+            .collect();
         offers.sort_by_key(|offer| offer.agent.slot());
         let question = Question {
             framework,

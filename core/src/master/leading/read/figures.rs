@@ -51,12 +51,14 @@ impl Leading {
     /// first.
     #[must_use]
     pub fn framework_figures(&self) -> Vec<FrameworkFigures> {
-        let known = self.frameworks.by_id();
-        let known = known.map(|(_, framework)| FrameworkFigures {
-            info: framework.info.clone(),
-            subscribed: framework.peer.is_some(),
-            suppressed: framework.suppressed.iter().cloned().collect(),
-        });
+        let known = self
+            .frameworks
+            .by_id()
+            .map(|(_, framework)| FrameworkFigures {
+                info: framework.info.clone(),
+                subscribed: framework.peer.is_some(),
+                suppressed: framework.suppressed.iter().cloned().collect(),
+            });
         let ended = self.frameworks.ended().iter();
         let ended = ended.map(|ended| FrameworkFigures {
             info: ended.info.clone(),

@@ -136,8 +136,9 @@ impl Leading {
             };
             // Child roles are sorted after their parent, but others may be in between: `a`, `a-b`,
             // `a/c`.
-            let alike = sums.range(&view.role..);
-            let alike = alike.take_while(|(role, _)| role.as_str().starts_with(view.role.as_str()));
+            let alike = sums
+                .range(&view.role..)
+                .take_while(|(role, _)| role.as_str().starts_with(view.role.as_str()));
             for (role, sums) in alike.filter(|(role, _)| view.role.covers(role)) {
                 if *role == view.role {
                     view.frameworks = sums.frameworks.iter().cloned().collect();
@@ -173,12 +174,18 @@ impl Leading {
                     add(&mut sums.entry(role.clone()).or_default().reserved, item);
                 }
             }
-            let tasks = self.tasks.on_agent(index).iter();
-            let tasks = tasks.map(|task| &self.tasks[*task]);
-            let tasks = tasks.filter(|task| task.charged);
-            let tasks = tasks.map(|task| (task.framework, &task.info.resources));
-            let executors = agent.executors.iter().filter(|(_, e)| e.charged);
-            let executors = executors.map(|(key, e)| (key.0, &e.info.resources));
+            let tasks = self
+                .tasks
+                .on_agent(index)
+                .iter()
+                .map(|task| &self.tasks[*task])
+                .filter(|task| task.charged)
+                .map(|task| (task.framework, &task.info.resources));
+            let executors = agent
+                .executors
+                .iter()
+                .filter(|(_, e)| e.charged)
+                .map(|(key, e)| (key.0, &e.info.resources));
             for (framework, resources) in tasks.chain(executors) {
                 let framework = &self.frameworks[framework];
                 let role = role_of(resources, &framework.info);

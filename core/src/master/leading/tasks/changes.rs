@@ -109,7 +109,8 @@ impl Leading {
         if task.charged {
             return self.release_task(index);
         }
-        let (framework, info) = (task.framework, &task.info);
+        let framework = task.framework;
+        let info = &task.info;
         let agent = task.agent.expect("only tasks on an agent have an account");
         let role = role_of(&info.resources, &self.frameworks[framework].info);
         let resources = info.resources.unallocated();

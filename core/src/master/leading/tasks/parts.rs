@@ -60,7 +60,8 @@ mod tests {
     #[test]
     fn a_volume_stays_where_its_task_mounts_it() {
         let mut parts = Parts::default();
-        let (mut first, mut second) = (mounted_at("a"), mounted_at("b"));
+        let mut first = mounted_at("a");
+        let mut second = mounted_at("b");
         assert_eq!(first, second);
         parts.share(&mut first);
         parts.share(&mut second);

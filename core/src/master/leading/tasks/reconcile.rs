@@ -46,7 +46,8 @@ impl Ends {
         });
         let completed = tasks.ended(framework).iter().map(|ended| {
             let agent = Some(ended.info.agent_id.clone());
-            let (state, is_told) = (ended.state, ended.is_told);
+            let state = ended.state;
+            let is_told = ended.is_told;
             (
                 &ended.info.task_id,
                 End {
@@ -163,7 +164,8 @@ impl Leading {
     /// its update follows.
     fn answer(&mut self, framework: FrameworkIndex, task: TaskIndex, out: &mut Out<'_>) {
         let record = &self.tasks[task];
-        let (state, waits) = (record.reported, record.awaiting.is_some());
+        let state = record.reported;
+        let waits = record.awaiting.is_some();
         let agent_id = &record.info.agent_id;
         let unconfirmed = self.agents.is_unconfirmed(agent_id);
         let is_back = state == TaskState::Unreachable && self.agents.find(agent_id).is_some();
@@ -237,7 +239,9 @@ impl Leading {
         if let Some(end) = end.filter(waits) {
             agent_id = end.agent.as_ref();
         } else if let Some(end) = end {
-            let (id, state, reason) = (task_id.clone(), end.state, Reason::Reconciliation);
+            let id = task_id.clone();
+            let state = end.state;
+            let reason = Reason::Reconciliation;
             let message = match (&end.agent, end.was_known) {
                 // An earlier answer, which is repeated.
                 (Some(_), false) => NOT_ON_AGENT,

@@ -112,7 +112,8 @@ impl Leading {
         out: &mut Out<'_>,
     ) {
         self.remember_rejection(framework, rejection);
-        let (id, state) = (info.task_id.clone(), rejection.state);
+        let id = info.task_id.clone();
+        let state = rejection.state;
         let mut status = generated_status(out.now, id, state, rejection.reason, &rejection.message);
         status.agent_id = Some(info.agent_id.clone());
         self.tell(framework, Arc::new(status), out);

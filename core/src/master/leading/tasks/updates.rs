@@ -156,7 +156,8 @@ impl Leading {
                     out.ignored(what);
                     return Ok(());
                 }
-                let (agent, is_over) = (record.agent, record.reported.is_terminal());
+                let agent = record.agent;
+                let is_over = record.reported.is_terminal();
                 self.tasks.acknowledge(task);
                 if is_over {
                     self.remove_task(task, out);
@@ -216,7 +217,8 @@ impl Leading {
     /// while a task was on its way to it, and the executor uses resources again (MESOS-1466).
     fn find_executor(&mut self, task: TaskIndex, out: &mut Out<'_>) {
         let record = &self.tasks[task];
-        let (framework, executor) = (record.framework, record.info.executor.clone());
+        let framework = record.framework;
+        let executor = record.info.executor.clone();
         if let (Some(agent), Some(executor)) = (record.agent, executor) {
             let key = (framework, executor.executor_id.clone());
             if self.agents[agent].executors.contains_key(&key) {

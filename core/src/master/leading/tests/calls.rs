@@ -139,7 +139,8 @@ fn calls_of_unknown_and_of_disconnected_frameworks_differ() {
     for named in ["nope", id.as_str()] {
         let mut fx = crate::outbox::Outbox::new(10);
         let now = harness.at();
-        let (peer, message) = (peer(3), message(named));
+        let peer = peer(3);
+        let message = message(named);
         let input = Input::FromScheduler { peer, message };
         harness.leading.handle(now, input, &mut fx);
         answers.extend(fx.drain());

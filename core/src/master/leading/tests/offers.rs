@@ -339,8 +339,7 @@ fn a_decline_filters_and_a_revive_lifts_it() {
     harness.subscribe(2, framework_info(None));
     for (revive, expected) in [(false, 0), (true, 1)] {
         let offer = harness.offers().pop();
-        let offer = offer.map(|offer| offer.id.clone());
-        let offer = offer.or_else(|| {
+        let offer = offer.map(|offer| offer.id.clone()).or_else(|| {
             harness
                 .leading
                 .standing_offers()
@@ -447,7 +446,8 @@ fn what_cannot_be_counted_is_not_offered() {
             kept: crate::resources::Resources::EMPTY,
             work_dir: None,
         };
-        let (now, leading) = (harness.at(), &mut harness.leading);
+        let now = harness.at();
+        let leading = &mut harness.leading;
         let peer = super::harness::peer(number);
         leading.handle(now, Input::FromAgent { peer, message }, &mut fx);
         let stored: Vec<_> = fx.drain().collect();
@@ -460,8 +460,7 @@ fn what_cannot_be_counted_is_not_offered() {
         }
     }
     let agents = harness.leading.snapshot().agents;
-    let offered = agents.iter().filter(|agent| !agent.free.is_empty());
-    let offered = offered.count();
+    let offered = agents.iter().filter(|agent| !agent.free.is_empty()).count();
     assert!((9_000..9_300).contains(&offered), "{offered}");
     assert_eq!(harness.leading.check(Cost::Linear), []);
 }

@@ -422,7 +422,8 @@ fn frameworks_are_asked_to_leave_machines_of_the_schedule() {
         (&asked[0].agent_id, &asked[0].framework_id),
         (&id, &framework_id)
     );
-    let (offer_ids, filters) = (vec![asked[0].id.clone()], Filters::DEFAULT);
+    let offer_ids = vec![asked[0].id.clone()];
+    let filters = Filters::DEFAULT;
     harness.call(11, Call::DeclineInverseOffers { offer_ids, filters });
     harness.wait(Duration::from_secs(3));
     assert!(inverse_offers(&harness.take()).is_empty(), "filtered");

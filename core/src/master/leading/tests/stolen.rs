@@ -144,7 +144,8 @@ fn no_host_takes_over_the_agent_of_another_by_its_id_or_nonce() {
 #[test]
 fn a_revoked_host_and_an_agent_without_a_certificate_are_refused() {
     let (mut harness, _, stolen, _) = cluster();
-    let (id, key) = (HostId(2), Bytes::default());
+    let id = HostId(2);
+    let key = Bytes::default();
     let host = Host {
         names: Vec::new(),
         master: None,
@@ -215,7 +216,8 @@ fn a_scheduler_receives_nothing_about_the_tasks_of_another_agent() {
                 status("t", agent, TaskState::Failed, Some(1)),
             );
         }
-        let (framework_id, executor_id) = (framework.clone(), ExecutorId::new("t").unwrap());
+        let framework_id = framework.clone();
+        let executor_id = ExecutorId::new("t").unwrap();
         let data = Arc::default();
         harness.agent(
             2,

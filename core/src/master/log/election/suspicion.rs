@@ -114,7 +114,8 @@ impl Election {
         if news {
             self.meet(ballot);
             self.following = ballot;
-            let (low, high) = (config.election_timeout_min, config.election_timeout_max);
+            let low = config.election_timeout_min;
+            let high = config.election_timeout_max;
             self.timeout = self.rng.between(low, high);
         }
         self.heard = Some(now);
@@ -166,7 +167,8 @@ impl Election {
 
     /// Ends the open pre-vote, and starts another one after a random time.
     pub fn retry_soon(&mut self, now: Time, config: &Config) {
-        let (low, high) = (config.campaign_retry / 2, config.campaign_retry);
+        let low = config.campaign_retry / 2;
+        let high = config.campaign_retry;
         self.suspect_at = now + self.rng.between(low, high);
         self.pre_vote = None;
     }
@@ -203,7 +205,8 @@ impl Election {
     /// Opens a new pre-vote and returns its number.
     pub fn ask(&mut self, now: Time, config: &Config) -> u64 {
         self.attempt += 1;
-        let (low, high) = (config.campaign_retry / 2, config.campaign_retry);
+        let low = config.campaign_retry / 2;
+        let high = config.campaign_retry;
         self.pre_vote = Some(PreVote {
             votes: Votes::default(),
             give_up_at: now + self.rng.between(low, high),

@@ -48,7 +48,8 @@ fn a_silent_leader_is_suspected_within_bounds_and_a_broken_link_hastens_it() {
     let mut election = election(&config);
     assert!(election.hear(at(1000), &config, ballot(1)));
     assert!(!election.hear(at(1050), &config, ballot(1)));
-    let (low, high) = (config.election_timeout_min, config.election_timeout_max);
+    let low = config.election_timeout_min;
+    let high = config.election_timeout_max;
     assert!(election.deadline() >= at(1050) + low && election.deadline() < at(1050) + high);
     assert!(election.hears_leader(at(1349), &config));
     assert!(!election.hears_leader(at(1350), &config));

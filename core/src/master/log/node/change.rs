@@ -72,12 +72,16 @@ impl Node {
     fn lacks_quorum(&self, next: &Membership, out: &Out<'_>) -> Option<Waiting> {
         let leading = self.coordinator.as_ref()?.leading()?;
         let length = self.config.lease_timeout;
-        let alive = next.masters().iter().filter(|master| {
-            master.id == out.me
-                || leading.learners.contains_key(&master.id)
-                || leading.lease.answered_since(master.id, out.now, length)
-        });
-        let (alive, needed) = (alive.count() as u32, next.quorum() as u32);
+        let alive = next
+            .masters()
+            .iter()
+            .filter(|master| {
+                master.id == out.me
+                    || leading.learners.contains_key(&master.id)
+                    || leading.lease.answered_since(master.id, out.now, length)
+            })
+            .count() as u32;
+        let needed = next.quorum() as u32;
         (alive < needed).then_some(Waiting::Quorum { alive, needed })
     }
 
@@ -100,7 +104,8 @@ impl Node {
         let Some(coordinator) = &mut self.coordinator else {
             return ChangeState::NotLeading { leader: None };
         };
-        let (membership, lives) = (&self.replica.membership, coordinator.lives.clone());
+        let membership = &self.replica.membership;
+        let lives = coordinator.lives.clone();
         let next = match change {
             Change::Add(master) => membership.with(master.clone(), lives),
             Change::Remove(id) => membership.without(*id, lives),

@@ -73,7 +73,8 @@ impl Node {
         let many = through.beyond(compaction.through()) >= self.config.snapshot_every;
         let due = many || self.replica.applied_bytes >= SNAPSHOT_AFTER_BYTES;
         if due && compaction.taking.is_none() && compaction.writing.is_none() {
-            let (membership, digest) = (&self.replica.membership, self.replica.history.last());
+            let membership = &self.replica.membership;
+            let digest = self.replica.history.last();
             compaction.taking = Some((through, membership.clone(), digest));
             self.replica.applied_bytes = 0;
             out.fx.push(Effect::TakeSnapshot { through });

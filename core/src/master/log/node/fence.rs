@@ -40,7 +40,8 @@ impl Node {
         }
         // Another incarnation of that master has answered recently, so this is a delayed request of
         // an earlier one. Accepting it would void the votes of the current incarnation.
-        let (now, long) = (out.now, self.config.lease_timeout);
+        let now = out.now;
+        let long = self.config.lease_timeout;
         let latest = leading.latest.get(&from);
         if latest.is_some_and(|(sent, alive)| *alive != incarnation && now.since(*sent) < long) {
             return;

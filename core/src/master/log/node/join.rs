@@ -63,7 +63,8 @@ impl Node {
         if self.joining_deadline().is_none_or(|at| out.now < at) {
             return;
         }
-        let (low, high) = (self.config.recovery_retry / 2, self.config.recovery_retry);
+        let low = self.config.recovery_retry / 2;
+        let high = self.config.recovery_retry;
         self.joiner.retry_at = out.now + self.rng.between(low, high);
         let incarnation = self.replica.incarnation;
         let request = Message::StatusRequest { incarnation };
@@ -171,8 +172,9 @@ impl Node {
         }
         let votes = statuses
             .values()
-            .filter(|status| **status == Status::Voting);
-        let (votes, needed) = (votes.count() as u32, membership.quorum() as u32);
+            .filter(|status| **status == Status::Voting)
+            .count() as u32;
+        let needed = membership.quorum() as u32;
         if votes < needed {
             self.joiner.has_warned = true;
             out.notice(Notice::TooFewVotes { votes, needed });

@@ -9,12 +9,14 @@ fn campaign(first: u64) -> Campaign {
 }
 
 fn promise(first: u64, entries: &[(u64, u64, &str)]) -> Promise {
-    let entries = entries.iter().map(|(position, round, text)| PromisedEntry {
-        position: Position(*position),
-        ballot: ballot(*round, PEER),
-        action: value(text),
-    });
-    let entries: Vec<PromisedEntry> = entries.collect();
+    let entries: Vec<PromisedEntry> = entries
+        .iter()
+        .map(|(position, round, text)| PromisedEntry {
+            position: Position(*position),
+            ballot: ballot(*round, PEER),
+            action: value(text),
+        })
+        .collect();
     let end = entries
         .last()
         .map_or(Position::ZERO, |entry| entry.position);

@@ -57,7 +57,8 @@ impl Alone {
             let effects: Vec<Effect> = self.fx.drain().collect();
             for effect in effects {
                 if let Effect::Persist { lane, sequence, .. } = &effect {
-                    let (lane, up_to) = (*lane, *sequence);
+                    let lane = *lane;
+                    let up_to = *sequence;
                     let now = Now {
                         mono: self.now,
                         wall: Wall(0),
@@ -91,8 +92,7 @@ impl Alone {
 
     fn change(&mut self, change: Change) -> ChangeState {
         self.input(Input::Change { token: 1, change });
-        let answers = self.done.iter().rev();
-        let mut answers = answers.filter_map(|effect| match effect {
+        let mut answers = self.done.iter().rev().filter_map(|effect| match effect {
             Effect::Changed { state, .. } => Some(state.clone()),
             _ => None,
         });

@@ -101,8 +101,12 @@ fn a_repeated_report_of_an_earlier_snapshot_does_not_end_the_next_one() {
     let first = lone.next_snapshot();
     lone.written(first);
     let begin = lone.node.begin();
-    let second = lone.snapshots.last().copied().filter(|last| *last > first);
-    let second = second.unwrap_or_else(|| lone.next_snapshot());
+    let second = lone
+        .snapshots
+        .last()
+        .copied()
+        .filter(|last| *last > first)
+        .unwrap_or_else(|| lone.next_snapshot());
     lone.written(first);
     assert_eq!(lone.node.begin(), begin);
     lone.written(second);

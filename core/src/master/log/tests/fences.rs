@@ -78,7 +78,8 @@ fn another_life_of_the_same_master_begins_anew_with_a_later_stamp() {
 #[test]
 fn a_joiner_takes_back_what_it_recorded_for_others() {
     let masters = membership(5);
-    let (a, b) = (MasterId(4), MasterId(5));
+    let a = MasterId(4);
+    let b = MasterId(5);
     let mut fences = Fences::default();
     let Joining::Fence(of_a) = join(&mut fences, a, 40) else {
         panic!("fenced in");

@@ -88,8 +88,9 @@ fn a_snapshot_is_put_together_from_its_pieces_in_order() {
     // The peer has taken another snapshot in the meantime, so the transfer starts again.
     none(&mut fetch, PEER, chunk(850, 0, 4, b"AB"), &mut out);
     none(&mut fetch, PEER, chunk(800, 2, 5, b"cde"), &mut out);
-    let whole = fetch.on_chunk(PEER, &chunk(850, 2, 4, b"CD"), &config, &mut out);
-    let whole = whole.expect("the last piece");
+    let whole = fetch
+        .on_chunk(PEER, &chunk(850, 2, 4, b"CD"), &config, &mut out)
+        .expect("the last piece");
     assert_eq!(
         (whole.through, &whole.state[..]),
         (Position(850), &b"ABCD"[..])

@@ -94,7 +94,8 @@ fn what_is_learned_stays_whatever_arrives() {
     let mut around = Around::new();
     let mut replica = voter(&mut around);
     let config = config(3);
-    let (two, three) = (ballot(2, PEER), ballot(3, OTHER));
+    let two = ballot(2, PEER);
+    let three = ballot(3, OTHER);
     let first = Position(1);
     let mut out = around.out();
     let accepted = replica.on_accept(PEER, two, first, &values(&["a"]), &config, &mut out);
@@ -123,7 +124,8 @@ fn only_what_was_accepted_at_the_leaders_ballot_is_learned_by_its_word() {
     let mut around = Around::new();
     let mut replica = voter(&mut around);
     let config = config(3);
-    let (two, three) = (ballot(2, PEER), ballot(3, OTHER));
+    let two = ballot(2, PEER);
+    let three = ballot(3, OTHER);
     let mut out = around.out();
     let old = replica.on_accept(PEER, two, Position(1), &values(&["a"]), &config, &mut out);
     let new = replica.on_accept(
@@ -204,7 +206,8 @@ fn a_new_life_keeps_what_is_learned_and_none_of_the_votes() {
 fn a_new_life_does_not_vouch_for_what_the_old_one_was_writing() {
     let mut around = Around::new();
     let mut replica = voter(&mut around);
-    let (two, config) = (ballot(2, PEER), config(3));
+    let two = ballot(2, PEER);
+    let config = config(3);
     let actions = values(&["a"]);
     let mut out = around.out();
     let accepted = replica.on_accept(PEER, two, Position(1), &actions, &config, &mut out);

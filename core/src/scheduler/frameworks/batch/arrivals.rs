@@ -180,7 +180,8 @@ impl Arrivals {
 fn exponential(mean: Duration, rng: &mut Rng) -> Duration {
     for whole in 0..ROUNDS_MAX {
         let first = rng.next_u64();
-        let (mut last, mut length) = (first, 1);
+        let mut last = first;
+        let mut length = 1;
         while length < ROUNDS_MAX {
             let next = rng.next_u64();
             if next >= last {

@@ -23,7 +23,8 @@ pub(super) const INVARIANTS: &[Invariant<Batch>] = &[
         why: "the number of outstanding jobs is bounded; further ones are not accepted yet",
         cost: Cost::Constant,
         holds: |batch| {
-            let (have, most) = (batch.outstanding.len(), batch.config.outstanding_max);
+            let have = batch.outstanding.len();
+            let most = batch.config.outstanding_max;
             if have <= most {
                 return Ok(());
             }

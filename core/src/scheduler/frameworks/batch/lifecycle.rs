@@ -115,8 +115,11 @@ impl Batch {
             let mut too_large: Vec<Resources> = Vec::new();
             let mut next = self.waiting.first().copied();
             while let Some(job) = next {
-                let wanted = self.config.arrivals.resources(job);
-                let wanted = wanted.unwrap_or(&self.config.task.resources);
+                let wanted = self
+                    .config
+                    .arrivals
+                    .resources(job)
+                    .unwrap_or(&self.config.task.resources);
                 let is_known = too_large.contains(wanted);
                 let taken = if is_known { None } else { room.take(wanted) };
                 if let Some(resources) = taken {

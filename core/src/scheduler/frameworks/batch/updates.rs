@@ -158,8 +158,10 @@ impl Batch {
         if self.unwanted.contains(&status.task_id) {
             return;
         }
-        let free = self.outstanding.get(&job);
-        let free = free.is_some_and(|outstanding| outstanding.run.is_none());
+        let free = self
+            .outstanding
+            .get(&job)
+            .is_some_and(|outstanding| outstanding.run.is_none());
         let (true, Some(agent_id)) = (free, &status.agent_id) else {
             self.kill(status, KillCause::Replaced, cx);
             return;

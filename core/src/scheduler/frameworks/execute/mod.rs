@@ -172,7 +172,8 @@ impl Execute {
 
     fn kill_all(&self, cx: &mut Context<'_>) {
         for (task_id, agent_id) in self.tasks() {
-            let (killed, why) = (task_id.clone(), KillCause::Requested);
+            let killed = task_id.clone();
+            let why = KillCause::Requested;
             cx.notice(Notice::Killing {
                 task_id: killed,
                 why,
@@ -370,8 +371,10 @@ impl Logic for Execute {
     fn on_tick(&mut self, now: Now, out: &mut Outbox<Action>) {
         let cx = &mut Context { now, fx: out };
         let waiting = self.unexplained.values();
-        let due = waiting.filter(|(until, _)| *until <= now.mono);
-        let due: Vec<_> = due.map(|(_, status)| Arc::clone(status)).collect();
+        let due: Vec<_> = waiting
+            .filter(|(until, _)| *until <= now.mono)
+            .map(|(_, status)| Arc::clone(status))
+            .collect();
         for status in due {
             self.accept_update(&status, cx);
         }

@@ -13,7 +13,8 @@ pub(super) const INVARIANTS: &[Invariant<Service>] = &[
         why: "there are exactly as many instances as requested, each with at most one task",
         cost: Cost::Constant,
         holds: |service| {
-            let (have, wanted) = (service.instances.len(), service.wanted);
+            let have = service.instances.len();
+            let wanted = service.wanted;
             let highest = service.instances.last_key_value();
             let fits = highest.is_none_or(|(number, _)| *number < wanted);
             if have == wanted as usize && fits {

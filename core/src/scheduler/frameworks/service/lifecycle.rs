@@ -100,8 +100,9 @@ impl Service {
         for number in numbers {
             self.unlocated.remove(&place(number));
             let instance = self.instances.get_mut(&number);
-            let run = instance.and_then(|instance| instance.run.as_mut());
-            let run = run.expect("an instance that loses its task is not listed any more");
+            let run = instance
+                .and_then(|instance| instance.run.as_mut())
+                .expect("an instance that loses its task is not listed any more");
             self.census.remove(&run.agent_id, &run.group);
             run.hostname.clone_from(&offer.hostname);
             run.group = group(offer, self.config.spread_by.as_deref());
@@ -123,8 +124,11 @@ impl Service {
         let mut tasks: Vec<Vec<Arc<TaskInfo>>> = vec![Vec::new(); offers.len()];
         let mut launches = Vec::with_capacity(places.len());
         for placement in places {
-            let number = self.waiting.first().copied();
-            let number = number.expect("no more places than instances that wait");
+            let number = self
+                .waiting
+                .first()
+                .copied()
+                .expect("no more places than instances that wait");
             let offer = &offers[placement.offer];
             let launch = Launch {
                 instance: number,

@@ -429,8 +429,11 @@ fn tasks_that_are_taken_back_count_for_their_racks() {
         bench.request(&wire::encode(&Request::Scale { instances: 3 }));
         let next = launched(&bench.offers(&[1, 3, 2].map(|n| offer(n, ENOUGH))));
         assert_eq!(next[0].agent_id.as_str(), "S2");
-        let hosts = bench.logic.instances().values();
-        let hosts = hosts.map(|instance| instance.run.as_ref().unwrap().hostname.as_str());
+        let hosts = bench
+            .logic
+            .instances()
+            .values()
+            .map(|instance| instance.run.as_ref().unwrap().hostname.as_str());
         assert_eq!(Vec::from_iter(hosts), ["host1", "host1", "host2"]);
     }
 }

@@ -173,8 +173,10 @@ impl Service {
         let Ok(instance) = u32::try_from(number) else {
             return false;
         };
-        let free = self.instances.get(&instance);
-        let free = free.filter(|instance| instance.run.is_none());
+        let free = self
+            .instances
+            .get(&instance)
+            .filter(|instance| instance.run.is_none());
         let (Some(free), Some(agent_id)) = (free, &status.agent_id) else {
             return false;
         };

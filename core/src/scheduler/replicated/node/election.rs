@@ -91,7 +91,8 @@ impl<L: Replicated> ReplicatedNode<L> {
             }
         };
         let sizes = entries.iter().map(|(key, value)| cost(key, value));
-        let (bytes, entries) = (sizes.sum(), entries.len() as u64);
+        let bytes = sizes.sum();
+        let entries = entries.len() as u64;
         self.role = Role::Leading(Box::new(Leader::new(logic, term, bytes)));
         cx.push(Effect::Notice(Notice::Leading {
             term,

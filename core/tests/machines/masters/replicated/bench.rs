@@ -123,7 +123,8 @@ impl Bench {
         let ids = self.cluster.ids().into_iter();
         let masters = ids.map(|id| format!("10.0.0.{}:5050", id.0)).collect();
         let rng = Rng::from_seed(self.instances.len() as u64, "instance");
-        let (info, now) = ((*framework).clone(), self.cluster.moment());
+        let info = (*framework).clone();
+        let now = self.cluster.moment();
         self.instances.push(Instance {
             node: ReplicatedNode::new(config, (), info, &rng, masters, now),
             answers: BTreeMap::new(),
@@ -159,7 +160,8 @@ impl Bench {
     }
 
     pub fn input(&mut self, number: usize, input: Input<Writes>) {
-        let (instance, cluster) = (&mut self.instances[number], &mut self.cluster);
+        let instance = &mut self.instances[number];
+        let cluster = &mut self.cluster;
         let mut fx = Outbox::new(ReplicatedNode::<Table>::EFFECTS_MAX);
         instance.node.handle(cluster.moment(), input, &mut fx);
         assert_eq!(instance.node.violations(Cost::Linear), []);
@@ -202,10 +204,12 @@ impl Bench {
             let instances = self.instances.iter_mut();
             for instance in instances.filter(|instance| !instance.is_cut_off) {
                 let input = instance.links.iter().find_map(|(own, (_, inbound))| {
-                    let (own, effect) = (*own, &said.effect);
+                    let own = *own;
+                    let effect = &said.effect;
                     match effect {
                         master::Effect::ToScheduler { peer, message } if peer == inbound => {
-                            let (peer, message) = (own, message.clone());
+                            let peer = own;
+                            let message = message.clone();
                             Some(Input::FromMaster { peer, message })
                         }
                         master::Effect::Close { peer } if peer == inbound => {

@@ -141,7 +141,8 @@ fn at_the_limits_requests_are_rejected_and_deletions_still_work() {
     bench.request(0, 1, entries("a", 1, 2_000));
     assert_eq!(bench.ask(0, entries("b", 1, 1)), Err(Failure::Busy));
     bench.run_until(|bench| bench.instances[0].node.is_stored());
-    let (bytes, limit) = (2_131, 1_000);
+    let bytes = 2_131;
+    let limit = 1_000;
     assert_eq!(
         bench.ask(0, entries("b", 1, 1)),
         Err(Failure::Full { bytes, limit })
@@ -160,7 +161,8 @@ fn what_other_schedulers_store_lowers_the_limit() {
     // The answer to a barrier follows the answer to a ping.
     bench.input(0, Input::Barrier { id: 1 });
     bench.run_until(|bench| bench.instances[0].barriers.contains_key(&1));
-    let (bytes, limit) = (1_131, 2_500 - 2_131);
+    let bytes = 1_131;
+    let limit = 2_500 - 2_131;
     let answer = bench.ask(0, entries("b", 1, 1));
     assert_eq!(answer, Err(Failure::Full { bytes, limit }));
 }

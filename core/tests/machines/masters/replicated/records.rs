@@ -30,8 +30,8 @@ fn elect(number: u64, framework: &str) -> Operation {
 fn parts(term: u64, first: u64, keys: &[&str]) -> [Operation; 2] {
     let writes = keys
         .iter()
-        .map(|key| ((*key).into(), Some(Value([1].into()))));
-    let writes = writes.collect();
+        .map(|key| ((*key).into(), Some(Value([1].into()))))
+        .collect();
     let bytes = wire::encode(&Transaction { writes });
     let (head, tail) = bytes.split_at(bytes.len() / 2);
     [(head, false), (tail, true)].map(|(bytes, is_last)| {
@@ -46,7 +46,8 @@ fn parts(term: u64, first: u64, keys: &[&str]) -> [Operation; 2] {
 
 /// A registry in which term 1 has begun.
 fn registry() -> Registry {
-    let (id, address) = (MasterId(1), "master:5050".into());
+    let id = MasterId(1);
+    let address = "master:5050".into();
     let master = MasterInfo { id, address };
     let ballot = Ballot {
         round: 1,
@@ -111,7 +112,8 @@ fn an_election_discards_staged_parts_and_ends_the_previous_term() {
 fn gaps_and_invalid_transactions_are_rejected() {
     let mut registry = registry();
     let [head, tail] = parts(1, 1, &["b", "a"]);
-    let (number, stored) = (2, 0);
+    let number = 2;
+    let stored = 0;
     assert_eq!(
         rejected(&mut registry, &tail),
         SchedulerReject::Gap { number, stored }
@@ -155,8 +157,8 @@ fn a_snapshot_of_the_first_builds_with_replicated_schedulers_is_read() {
     for operation in parts(1, 1, &["a"]).iter().chain(&parts(1, 3, &["b"])[..1]) {
         assert_eq!(operation.apply(&mut same), Ok(()));
     }
-    let read = snapshot::decode(include_bytes!("early_snapshot.bin"), &Format::PRESENT);
-    let mut read = read.unwrap();
+    let mut read =
+        snapshot::decode(include_bytes!("early_snapshot.bin"), &Format::PRESENT).unwrap();
     assert_eq!(read.schedulers()["table"].bytes(), ENTRY_BYTES + 2);
     for registry in [&mut read, &mut same] {
         assert_eq!(parts(1, 3, &["b"])[1].apply(registry), Ok(()));
@@ -211,8 +213,8 @@ fn all_schedulers_share_one_budget_and_a_full_store_can_be_emptied() {
 
     let large = vec![("10".into(), Some(value))];
     assert!(store(&mut registry, "table", large, PART_BYTES_MAX).is_err());
-    let deletions = (10..200_000).map(|key| (key.to_string(), None));
-    let deletions: std::collections::BTreeMap<_, _> = deletions.collect();
+    let deletions: std::collections::BTreeMap<_, _> =
+        (10..200_000).map(|key| (key.to_string(), None)).collect();
     let deletions = deletions.into_iter().collect();
     store(&mut registry, "other", deletions, PART_BYTES_MAX).unwrap();
     assert_eq!(registry.schedulers()["other"].bytes(), 0);
@@ -249,7 +251,8 @@ fn a_record_is_removed_only_in_the_term_that_the_operator_saw() {
     let mut registry = registry();
     elect(2, "f1").apply(&mut registry).unwrap();
     let remove = |term| change(SchedulerChange::Remove(term));
-    let (term, current) = (1, 2);
+    let term = 1;
+    let current = 2;
     let why = rejected(&mut registry, &remove(1));
     assert_eq!(why, SchedulerReject::Term { term, current });
     remove(2).apply(&mut registry).unwrap();

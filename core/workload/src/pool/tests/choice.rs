@@ -60,8 +60,10 @@ fn groups_are_even_although_offers_arrive_one_by_one() {
     let offers = sized(&[20, 20, 20]);
     let mut pool = pool(&offers);
     settle(&mut pool, 0, true);
-    let (needs, mut census) = (needs(1, &[]), census("rack:GROUP_BY"));
-    let (mut waiting, mut all) = (Waiting::new(at(0)), vec![]);
+    let needs = needs(1, &[]);
+    let mut census = census("rack:GROUP_BY");
+    let mut waiting = Waiting::new(at(0));
+    let mut all = vec![];
     for offer in offers {
         give(&mut pool, &[offer]);
         let demand = Demand::new(&needs, 10 - all.len());
@@ -86,7 +88,9 @@ fn a_full_or_missing_group_only_delays() {
     ];
     for (cpus, rule, at_once, later) in cases {
         let mut pool = pool(&sized(cpus));
-        let (needs, mut census, mut waiting) = (needs(1, &[]), census(rule), Waiting::new(at(0)));
+        let needs = needs(1, &[]);
+        let mut census = census(rule);
+        let mut waiting = Waiting::new(at(0));
         let mut all = pool.place(at(0), &Demand::new(&needs, 9), &mut census, &mut waiting);
         assert_eq!(counts(&all, "rack"), at_once);
         all.iter().for_each(|one| census.add(&one.agent));
@@ -206,7 +210,8 @@ fn five_thousand_placements_visit_few_of_ten_thousand_offers() {
         ("rack:GROUP_BY", 5_000),
     ];
     for (rules, count) in cases {
-        let (mut pool, visits) = (offered.clone(), core::cell::Cell::new(0));
+        let mut pool = offered.clone();
+        let visits = core::cell::Cell::new(0);
         let demand = Demand {
             needs: &needs(1, &[0]),
             count,

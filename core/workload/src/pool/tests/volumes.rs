@@ -64,7 +64,8 @@ fn apply(pool: &mut Pool, offer: &mut Offer, count: usize) -> Vec<&'static str> 
 #[test]
 fn a_volume_is_created_reused_and_destroyed() {
     let mut agent = offer("a", AGENT, "");
-    let (id, needs) = (agent.agent_id.clone(), resident(60, DiskKind::Root));
+    let id = agent.agent_id.clone();
+    let needs = resident(60, DiskKind::Root);
     let mut pool = pool(core::slice::from_ref(&agent));
     let placed = place(&mut pool, &needs, 1, "").remove(0);
     let first = pool.reserve(placed, &needs, "db.1", Some("ops")).unwrap();
@@ -90,7 +91,8 @@ fn a_volume_is_created_reused_and_destroyed() {
 #[test]
 fn a_lost_creation_is_repeated_and_other_frameworks_are_told_apart() {
     let mut agent = offer("a", AGENT, "");
-    let (id, needs) = (agent.agent_id.clone(), resident(60, DiskKind::Root));
+    let id = agent.agent_id.clone();
+    let needs = resident(60, DiskKind::Root);
     let mut pool = pool(&[agent.clone()]);
     let placed = place(&mut pool, &needs, 1, "").remove(0);
     let first = pool.reserve(placed, &needs, "db.1", None);

@@ -6,7 +6,8 @@ use crate::{Explanation, Reason};
 fn explained(offers: &[Offer], needs: &Needs, rules: &str) -> Explanation {
     let mut pool = pool(&[offer("full", "cpus:1", "")]);
     settle(&mut pool, 0, true);
-    let (demand, mut census) = (Demand::new(needs, 1), census(rules));
+    let demand = Demand::new(needs, 1);
+    let mut census = census(rules);
     let mut waiting = Waiting::new(at(10));
     for millis in [20, 30] {
         give(&mut pool, offers);
@@ -34,8 +35,10 @@ fn the_funnel_has_first_reasons_and_the_sentence_all() {
          (2 needed, at most 1.5 free); port 80 is not offered by 2 agents; no offer from 1 agent \
          (full, or held by other frameworks)."
     );
-    let rows = why.last_offers.iter().filter(|row| row.declined > 0);
-    let rows: Vec<_> = rows
+    let rows: Vec<_> = why
+        .last_offers
+        .iter()
+        .filter(|row| row.declined > 0)
         .map(|row| (row.reason, row.declined, row.processed))
         .collect();
     let expected = [

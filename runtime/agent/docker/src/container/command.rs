@@ -9,8 +9,12 @@ pub(super) fn apply(task: &Task<'_>, name: &str, draft: &mut Draft) -> Result<()
     let command = task.command;
     if command.shell == Some(false) {
         // The image's entrypoint stays. Without any arguments, so does its command.
-        let arguments = command.value.iter().chain(&command.arguments);
-        let arguments: Vec<String> = arguments.cloned().collect();
+        let arguments: Vec<String> = command
+            .value
+            .iter()
+            .chain(&command.arguments)
+            .cloned()
+            .collect();
         draft.body.cmd = (!arguments.is_empty()).then_some(arguments);
     } else {
         let value = command.value.clone();

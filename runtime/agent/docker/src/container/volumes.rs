@@ -158,13 +158,14 @@ fn from_source(
         }
         Some(Type::Secret) => {
             let secret = source.secret.as_ref();
-            let value = secret.and_then(|secret| secret.value.as_ref());
-            let value = value.ok_or_else(|| {
-                format!(
-                    "volume '{container_path}': the agent's --secrets_dir has no such secret, \
+            let value = secret
+                .and_then(|secret| secret.value.as_ref())
+                .ok_or_else(|| {
+                    format!(
+                        "volume '{container_path}': the agent's --secrets_dir has no such secret, \
                      and nor has the cluster"
-                )
-            })?;
+                    )
+                })?;
             Ok(Mounted::Secret(value.data.clone().unwrap_or_default()))
         }
         other => Err(format!(
@@ -219,11 +220,10 @@ fn named(volume: &DockerVolume, rules: &Rules) -> Result<Mount, String> {
             name.escape_debug()
         ));
     }
-    let options = volume
+    let options: HashMap<_, _> = volume
         .driver_options
         .iter()
-        .flat_map(|options| &options.parameter);
-    let options: HashMap<_, _> = options
+        .flat_map(|options| &options.parameter)
         .map(|option| {
             let key = option.key.clone().unwrap_or_default();
             (key, option.value.clone().unwrap_or_default())

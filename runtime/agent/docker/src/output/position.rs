@@ -100,7 +100,8 @@ pub(super) fn split_entry(entry: &[u8]) -> (Option<i64>, &[u8]) {
     let Some(blank) = entry.iter().take(40).position(|byte| *byte == b' ') else {
         return (None, entry);
     };
-    let (time, text) = (&entry[..blank], &entry[blank + 1..]);
+    let time = &entry[..blank];
+    let text = &entry[blank + 1..];
     match std::str::from_utf8(time).ok().and_then(parse_time) {
         Some(time) => (Some(time), text),
         None => (None, entry),

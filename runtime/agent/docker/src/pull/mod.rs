@@ -53,7 +53,8 @@ impl Engine {
     #[must_use]
     pub fn pull(&self, container: &Container, logins: &Logins) -> Pull {
         let (report, progress) = watch::channel(Progress::default());
-        let (engine, image) = (self.clone(), container.image.clone());
+        let engine = self.clone();
+        let image = container.image.clone();
         let logins = logins.clone();
         let force = container.force_pull;
         let pulling = tokio::spawn(async move {

@@ -72,7 +72,8 @@ mod tests {
 
     #[test]
     fn the_bytes_of_all_layers_are_added() {
-        let (mut ids, mut progress) = (LayerIds::default(), Progress::default());
+        let mut ids = LayerIds::default();
+        let mut progress = Progress::default();
         assert_eq!(progress.to_string(), "waiting for the registry");
         for (id, status, bytes) in [
             ("latest", "Pulling from library/a", None),

@@ -199,7 +199,8 @@ async fn volumes_are_mounted_and_links_refused() {
     );
 
     // The directory becomes a link as soon as the agent has made it.
-    let (made, old) = (case.path("c", "made/here"), case.path("c", "old"));
+    let made = case.path("c", "made/here");
+    let old = case.path("c", "old");
     let container = case.container("c", "cat /own/file", json!({}), volume("", "RO"));
     let swap = async {
         while fs::rename(&made, &old).is_err() {

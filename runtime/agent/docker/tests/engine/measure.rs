@@ -14,7 +14,9 @@ async fn containers() {
     let Some(case) = Case::alone("measure").await else {
         return;
     };
-    let (mut starts, mut statistics, mut ends) = (Vec::new(), Vec::new(), Vec::new());
+    let mut starts = Vec::new();
+    let mut statistics = Vec::new();
+    let mut ends = Vec::new();
     for _ in 0..20 {
         let start = Instant::now();
         let running = case.start("a", "while true; do usleep 100000; done").await;

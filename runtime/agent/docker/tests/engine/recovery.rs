@@ -32,7 +32,8 @@ async fn abandon(case: &Case, work: [(&str, &str, Value); 3]) {
         .enable_all()
         .build()
         .unwrap();
-    let (host, name) = (case.host, case.name);
+    let host = case.host;
+    let name = case.name;
     let work = work.map(|(id, script, docker)| {
         let container = case.container(id, script, docker, json!({}));
         (container, case.sandbox(id))

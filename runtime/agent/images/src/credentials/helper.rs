@@ -49,8 +49,9 @@ async fn run(program: &str, registry: &str, limit: Duration) -> Result<Option<Lo
         .map_err(|error| error.to_string())?;
     let _killer = Killer::new(&child);
     let answer = timeout(limit, exchange(&mut child, registry)).await;
-    let answer = answer.map_err(|_| format!("no answer within {limit:?}"))?;
-    let answer = answer.map_err(|error| error.to_string())?;
+    let answer = answer
+        .map_err(|_| format!("no answer within {limit:?}"))?
+        .map_err(|error| error.to_string())?;
     // The exit status is ignored: the agent's reaper may have collected it already.
     if answer.contains("credentials not found") {
         return Ok(None);
@@ -88,8 +89,10 @@ struct Killer(Option<std::os::fd::OwnedFd>);
 
 impl Killer {
     fn new(child: &Child) -> Killer {
-        let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
-        let pid = pid.and_then(Pid::from_raw);
+        let pid = child
+            .id()
+            .and_then(|pid| i32::try_from(pid).ok())
+            .and_then(Pid::from_raw);
         Killer(pid.and_then(|pid| pidfd_open(pid, PidfdFlags::empty()).ok()))
     }
 }

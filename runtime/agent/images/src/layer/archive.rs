@@ -119,7 +119,8 @@ impl<R: Read> Archive<R> {
             return Ok(None);
         }
         // The checksum is computed with spaces in its own field.
-        let (before, after) = (&block[..148], &block[156..]);
+        let before = &block[..148];
+        let after = &block[156..];
         let sum: u32 = before
             .iter()
             .chain(after)
@@ -142,7 +143,8 @@ impl<R: Read> Archive<R> {
     }
 
     fn skip(&mut self) -> io::Result<()> {
-        let (left, rest) = (self.left, self.left + self.padding);
+        let left = self.left;
+        let rest = self.left + self.padding;
         let skipped = io::copy(&mut (&mut self.source).take(rest), &mut io::sink())?;
         (self.left, self.padding) = (0, 0);
         // umoci writes no padding after the last member.
@@ -251,7 +253,8 @@ fn read_records(mut records: &[u8], extension: &mut Extension) -> io::Result<()>
             .iter()
             .position(|byte| *byte == b'=')
             .ok_or_else(invalid)?;
-        let (key, value) = (&record[..equals], &record[equals + 1..]);
+        let key = &record[..equals];
+        let value = &record[equals + 1..];
         records = &records[length..];
         match key {
             // An empty value removes the replacement.

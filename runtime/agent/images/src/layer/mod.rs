@@ -70,9 +70,12 @@ fn fenced<T: Send>(
     guard: &Guard<'_>,
     work: impl FnOnce(&Guard<'_>) -> Result<T, Error> + Send,
 ) -> Result<T, Error> {
-    let directory = fs::create_dir(target).and_then(|()| File::open(target));
-    let directory = directory.map_err(Error::storage("create a layer"))?;
-    let (directory, limits, cancelled) = (directory.as_fd(), guard.limits, guard.cancelled);
+    let directory = fs::create_dir(target)
+        .and_then(|()| File::open(target))
+        .map_err(Error::storage("create a layer"))?;
+    let directory = directory.as_fd();
+    let limits = guard.limits;
+    let cancelled = guard.cancelled;
     let ((ask, asked), (answer, answered)) = (sync_channel(1), sync_channel(1));
     let run = move || {
         fence::write_only_in(directory).map_err(Error::storage("set up Landlock"))?;

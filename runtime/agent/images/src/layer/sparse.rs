@@ -70,7 +70,8 @@ fn push(map: &mut Vec<u64>, text: &[u8]) -> io::Result<()> {
 
 /// Reads whole blocks with one number on each line. The first is the count of parts.
 fn read_map(content: &mut impl Read) -> io::Result<Vec<u64>> {
-    let (mut map, mut line) = (Vec::new(), Vec::new());
+    let mut map = Vec::new();
+    let mut line = Vec::new();
     // Each turn adds a number, and their count is limited.
     while line.len() < BLOCK {
         let mut block = [0; BLOCK];

@@ -112,7 +112,9 @@ pub(super) async fn download(
 ) -> Result<File, Error> {
     loop {
         let path = agent.store.download_path(&layer.diff_id, &layer.blob);
-        let (size, store, lock) = (layer.size, Arc::clone(&agent.store), Arc::clone(lock));
+        let size = layer.size;
+        let store = Arc::clone(&agent.store);
+        let lock = Arc::clone(lock);
         let partial = spawn_blocking(move || Partial::open(path, size, store, lock)).await;
         let partial = partial.map_err(Error::storage("open a download"))??;
         let continued = partial.length > 0;

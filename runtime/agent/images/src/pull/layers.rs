@@ -164,7 +164,8 @@ async fn unpack_one(
     let turn = turn.map_err(Error::storage("unpack a layer"))?;
     let cancel = Cancel(Arc::default());
     let cancelled = Arc::clone(&cancel.0);
-    let (store, limits) = (Arc::clone(&agent.store), agent.options.limits);
+    let store = Arc::clone(&agent.store);
+    let limits = agent.options.limits;
     let Layer {
         blob: name,
         diff_id,

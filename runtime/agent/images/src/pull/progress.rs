@@ -57,7 +57,8 @@ impl fmt::Display for Progress {
             .filter(|layer| layer.step == Step::Ready)
             .count();
         let megabytes = |bytes: u64| bytes.div_ceil(1_000_000);
-        let (received, total) = (megabytes(self.received()), megabytes(self.total()));
+        let received = megabytes(self.received());
+        let total = megabytes(self.total());
         write!(
             f,
             "{ready} of {} layers, {received} of {total} MB",

@@ -103,8 +103,8 @@ impl Pulls {
         let pulls = self.running.lock();
         let alive = pulls
             .iter()
-            .filter_map(|(key, running)| Some((key, running.upgrade()?)));
-        let alive = alive.filter(|(_, running)| running.outcome.borrow().is_none());
+            .filter_map(|(key, running)| Some((key, running.upgrade()?)))
+            .filter(|(_, running)| running.outcome.borrow().is_none());
         alive
             .map(|(key, running)| (key.0.clone(), running.progress.borrow().clone()))
             .collect()

@@ -214,8 +214,10 @@ impl Token<'_> {
         let target = &self.realm.target;
         let separator = if target.contains('?') { '&' } else { '?' };
         let target = format!("{target}{separator}{}", self.form(&self.scopes()));
-        let url = self.realm.with_target(&target);
-        let url = url.map_err(|error| Failure::permanent(self.realm, &error))?;
+        let url = self
+            .realm
+            .with_target(&target)
+            .map_err(|error| Failure::permanent(self.realm, &error))?;
         Ok((url, Request::get(headers)))
     }
 }

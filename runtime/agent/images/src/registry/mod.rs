@@ -309,8 +309,8 @@ impl Client {
         }
         let new = match (authentication::bearer(&challenges), &login) {
             (Some(challenge), _) => {
-                let realm = Url::parse(challenge.parameter("realm").unwrap_or_default());
-                let realm = realm.map_err(|error| Failure::permanent(url, &error))?;
+                let realm = Url::parse(challenge.parameter("realm").unwrap_or_default())
+                    .map_err(|error| Failure::permanent(url, &error))?;
                 self.check_scheme(url, &realm)?;
                 let token = authentication::Token {
                     realm: &realm,

@@ -96,7 +96,8 @@ impl Store {
 fn make(path: &Path, access: Access) -> io::Result<()> {
     fs::create_dir(path)?;
     let directory = File::open(path)?;
-    let (user, group) = (Uid::from_raw(access.user), Gid::from_raw(access.group));
+    let user = Uid::from_raw(access.user);
+    let group = Gid::from_raw(access.group);
     fchown(&directory, Some(user), Some(group))?;
     Ok(fchmod(&directory, Mode::from_raw_mode(access.mode))?)
 }

@@ -143,11 +143,12 @@ impl Store {
     /// Deletes the records and moves the layers to `staging`. Returns their new paths.
     fn delete(&self, index: &mut Index, choice: &Choice) -> std::io::Result<Vec<PathBuf>> {
         for digest in &choice.images {
-            let named = index
+            let named: Vec<String> = index
                 .references
                 .values()
-                .filter(|record| record.image == *digest);
-            let named: Vec<String> = named.map(|record| record.reference.clone()).collect();
+                .filter(|record| record.image == *digest)
+                .map(|record| record.reference.clone())
+                .collect();
             for reference in named {
                 self.references.remove(&reference)?;
                 index.references.remove(&reference);
@@ -217,10 +218,11 @@ fn choose(index: &Index, excluded: &BTreeSet<Digest>, wanted: u64) -> Choice {
     }
     // Deleting an image whose layers are all in use would free nothing.
     let runs = |layers: &[Digest]| layers.iter().all(|layer| in_use.contains(layer));
-    let unused = index.images.values();
-    let unused =
-        unused.filter(|(image, _)| !runs(&image.layers) && !excluded.contains(&image.digest));
-    let mut unused: Vec<_> = unused.collect();
+    let mut unused: Vec<_> = index
+        .images
+        .values()
+        .filter(|(image, _)| !runs(&image.layers) && !excluded.contains(&image.digest))
+        .collect();
     unused.sort_by_key(|(image, used)| (*used, image.digest));
     for (image, _) in unused {
         if choice.bytes >= wanted {

@@ -73,9 +73,12 @@ impl Index {
 
     /// Layers of leased images, running pulls and existing [`Image`](crate::Image) values.
     pub(super) fn layers_in_use(&self) -> BTreeSet<Digest> {
-        let leased = self.leases.values().flat_map(|lease| &lease.images);
-        let leased = leased.filter_map(|image| self.images.get(image));
-        let leased = leased.flat_map(|(image, _)| &image.layers);
+        let leased = self
+            .leases
+            .values()
+            .flat_map(|lease| &lease.images)
+            .filter_map(|image| self.images.get(image))
+            .flat_map(|(image, _)| &image.layers);
         leased.chain(self.holds.keys()).copied().collect()
     }
 

@@ -137,7 +137,8 @@ fn private_images_are_for_those_with_the_credentials() {
         return;
     };
     add_image(&store, "image", &["layer"]);
-    let (alice, bob) = (store.fingerprint(b"alice"), store.fingerprint(b"bob"));
+    let alice = store.fingerprint(b"alice");
+    let bob = store.fingerprint(b"bob");
     store.name(NAME, digest("image"), alice.clone()).unwrap();
     drop(store);
     let store = open(directory.path()).unwrap();

@@ -219,7 +219,8 @@ async fn an_index_leads_to_this_platform() {
         return;
     };
     let mut files = Files::default();
-    let (other, own) = (files.image("x", &[b"other"]), files.image("y", &[b"own"]));
+    let other = files.image("x", &[b"other"]);
+    let own = files.image("y", &[b"own"]);
     let architecture = match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",

@@ -65,7 +65,8 @@ impl Files {
     /// What a well-behaved registry answers.
     pub fn reply(&self, request: &Request) -> Reply {
         let mut parts = request.path.rsplit('/');
-        let (name, kind) = (parts.next().unwrap(), parts.next().unwrap_or_default());
+        let name = parts.next().unwrap();
+        let kind = parts.next().unwrap_or_default();
         let files = match kind {
             "manifests" => &self.manifests,
             "blobs" => &self.blobs,
@@ -74,13 +75,16 @@ impl Files {
         let Some(bytes) = files.get(name) else {
             return Reply::status(404);
         };
-        let start = request.header("range").strip_prefix("bytes=");
-        let start = start.and_then(|range| range.trim_end_matches('-').parse::<usize>().ok());
+        let start = request
+            .header("range")
+            .strip_prefix("bytes=")
+            .and_then(|range| range.trim_end_matches('-').parse::<usize>().ok());
         let reply = match start {
             Some(start) => {
                 let mut reply = Reply::ok(&bytes[start..]);
                 reply.status = 206;
-                let (last, all) = (bytes.len() - 1, bytes.len());
+                let last = bytes.len() - 1;
+                let all = bytes.len();
                 reply.with("Content-Range", &format!("bytes {start}-{last}/{all}"))
             }
             None => Reply::ok(bytes.as_slice()),

@@ -43,7 +43,8 @@ async fn an_insecure_registry_does_not_expose_the_login_for_another() {
     };
     let login = ["--dest-creds", "tester:secret"];
     second.push(Builder::new().write("/a", "1"), "a", &login);
-    let (name, config) = (format!("{}/a", first.address), login_for(&second.address));
+    let name = format!("{}/a", first.address);
+    let config = login_for(&second.address);
     let error = pull_with(&images, &name, &config).await;
     let error = error.unwrap_err().to_string();
     assert!(error.contains("--registry_certificates"), "{error}");
@@ -67,7 +68,8 @@ async fn an_image_stays_private_if_the_second_registry_needed_a_login() {
     };
     let second = with_password();
     let first = pointing_to(format!("http://{}", second.address));
-    let (name, config) = (format!("{}/a:1", first.address), login_for(&second.address));
+    let name = format!("{}/a:1", first.address);
+    let config = login_for(&second.address);
     let (with, without) = tokio::join!(pull_with(&images, &name, &config), pull(&images, &name));
     with.unwrap();
     assert!(matches!(without, Err(Error::Denied { .. })));

@@ -145,13 +145,15 @@ impl Server {
             stopped: Arc::default(),
         };
         let handler: Arc<Mutex<Handler>> = Arc::new(Mutex::new(handler));
-        let (requests, stopped) = (Arc::clone(&server.requests), Arc::clone(&server.stopped));
+        let requests = Arc::clone(&server.requests);
+        let stopped = Arc::clone(&server.stopped);
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 if stopped.load(Ordering::Relaxed) {
                     return;
                 }
-                let (handler, requests) = (Arc::clone(&handler), Arc::clone(&requests));
+                let handler = Arc::clone(&handler);
+                let requests = Arc::clone(&requests);
                 thread::spawn(move || serve(stream, &handler, &requests));
             }
         });

@@ -38,7 +38,8 @@ async fn one_pull_serves_all_and_ends_with_the_last() {
     let reference: Reference = format!("{}/a:1", server.address).parse().unwrap();
     let start = || images.pull(&reference, PullOptions::default());
 
-    let (first, second) = (start(), start());
+    let first = start();
+    let second = start();
     let mut progress = first.progress();
     let ready = |layer: &LayerProgress| layer.step == Step::Ready;
     let arrived =
@@ -56,7 +57,8 @@ async fn one_pull_serves_all_and_ends_with_the_last() {
 
     // What was downloaded by then is used, and the small layer is not fetched again.
     open_now.store(true, Ordering::Relaxed);
-    let (first, second) = (start(), start());
+    let first = start();
+    let second = start();
     assert_eq!(first.image().await.unwrap().digest, digest);
     assert_eq!(second.image().await.unwrap().digest, digest);
     let requests = server.requests().split_off(requests);
@@ -88,7 +90,8 @@ async fn images_with_common_layers_fetch_them_once() {
     let server = Server::start(move |request| files.reply(request));
     let names = [1, 2].map(|tag| format!("{}/a:{tag}", server.address));
     let (one, two) = tokio::join!(pull(&images, &names[0]), pull(&images, &names[1]));
-    let (one, two) = (one.unwrap(), two.unwrap());
+    let one = one.unwrap();
+    let two = two.unwrap();
     assert_eq!((one.layers.len(), two.layers.len()), (2, 2));
     assert_eq!(one.layers[1], two.layers[0]);
     assert_eq!(entries(directory.path(), "layers"), 3);

@@ -31,8 +31,9 @@ impl Bounds {
         let mut bounds = Bounds::default();
         for hierarchy in hierarchies {
             let own = hierarchy.own.as_deref().unwrap_or(&hierarchy.mount_point);
-            let visible = own.ancestors();
-            let visible = visible.filter(|directory| directory.starts_with(&hierarchy.mount_point));
+            let visible = own
+                .ancestors()
+                .filter(|directory| directory.starts_with(&hierarchy.mount_point));
             // The innermost group comes first, and the containers are in the outermost possible.
             let mut around: Vec<&Path> = visible.collect();
             let may_create = |directory: &&Path| {
@@ -69,8 +70,9 @@ impl Bounds {
         };
         let memory = memory.filter(|bytes| *bytes < UNLIMITED);
         self.memory_bytes = [self.memory_bytes, memory].into_iter().flatten().min();
-        let cpus = cpus.filter(|(_, period)| *period > 0);
-        let cpus = cpus.map(|(quota, period)| quota as f64 / period as f64);
+        let cpus = cpus
+            .filter(|(_, period)| *period > 0)
+            .map(|(quota, period)| quota as f64 / period as f64);
         let both = [self.cpus, cpus].into_iter().flatten();
         self.cpus = both.reduce(f64::min);
     }

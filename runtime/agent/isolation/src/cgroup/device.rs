@@ -59,8 +59,8 @@ impl Device {
     /// # Errors
     /// When there is no such device.
     pub fn at(path: &Path) -> Result<Device, String> {
-        let found = rustix::fs::stat(path);
-        let found = found.map_err(|error| format!("no device {}: {error}", path.display()))?;
+        let found = rustix::fs::stat(path)
+            .map_err(|error| format!("no device {}: {error}", path.display()))?;
         let kind = match FileType::from_raw_mode(found.st_mode) {
             FileType::CharacterDevice => DeviceKind::Character,
             FileType::BlockDevice => DeviceKind::Block,

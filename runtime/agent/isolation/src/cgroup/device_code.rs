@@ -96,8 +96,11 @@ fn allow(device: &Device) -> Vec<Instruction> {
         (device.read, READ),
         (device.write, WRITE),
     ];
-    let allowed = allowed.into_iter().filter(|(allowed, _)| *allowed);
-    let allowed = allowed.map(|(_, access)| access).sum();
+    let allowed = allowed
+        .into_iter()
+        .filter(|(allowed, _)| *allowed)
+        .map(|(_, access)| access)
+        .sum();
     let mut code = vec![
         with_number(UNLESS_EQUAL, KIND, kind),
         // No other access than the allowed ones may be requested.
@@ -130,7 +133,8 @@ pub fn object_file(devices: &[Device]) -> Result<Vec<u8>, write::Error> {
     };
     let mut code = Vec::new();
     for instruction in instructions(devices) {
-        let (target, source) = (instruction.target, instruction.source);
+        let target = instruction.target;
+        let source = instruction.source;
         let registers = if cfg!(target_endian = "big") {
             target << 4 | source
         } else {
@@ -171,7 +175,8 @@ mod tests {
         loop {
             let now = code[next];
             next += 1;
-            let (target, number) = (usize::from(now.target), i64::from(now.number));
+            let target = usize::from(now.target);
+            let number = i64::from(now.number);
             let source = registers[usize::from(now.source)];
             let jump = usize::try_from(now.offset).unwrap();
             match now.operation {

@@ -96,8 +96,9 @@ impl DevicePrograms {
             }
         };
         let program = program_in(object)?;
-        let link = program.attach(&opened, CgroupAttachMode::Single);
-        let link = link.map_err(|error| failed(&error))?;
+        let link = program
+            .attach(&opened, CgroupAttachMode::Single)
+            .map_err(|error| failed(&error))?;
         // A file of an earlier group with the same path keeps nothing attached any more.
         let pinned = detach(&path).and_then(|()| {
             let descriptor = link_to(id).map_err(|error| failed(&error))?;
@@ -167,8 +168,10 @@ fn load(devices: &[Device]) -> Result<Ebpf, String> {
         format!("cannot load a program that restricts devices: {reason}")
     };
     let object = object_file(devices).map_err(|error| failed(&error))?;
-    let loaded = EbpfLoader::new().btf(None).load(&object);
-    let mut loaded = loaded.map_err(|error| failed(&error))?;
+    let mut loaded = EbpfLoader::new()
+        .btf(None)
+        .load(&object)
+        .map_err(|error| failed(&error))?;
     program_in(&mut loaded)?
         .load()
         .map_err(|error| failed(&error))?;

@@ -184,8 +184,7 @@ fn with_inner(path: &Path) -> Vec<PathBuf> {
     let mut next = 0;
     while next < found.len() && found.len() < INNER_MAX {
         let inner = names(&found[next]);
-        let inner = inner.iter().map(|name| found[next].join(name));
-        let inner: Vec<PathBuf> = inner.collect();
+        let inner: Vec<PathBuf> = inner.iter().map(|name| found[next].join(name)).collect();
         found.extend(inner);
         next += 1;
     }

@@ -29,8 +29,10 @@ pub fn write_if_exists(path: &Path, value: &str) -> Result<(), String> {
 /// # Errors
 /// When the kernel refuses a value.
 pub fn write_each(path: &Path, values: impl Iterator<Item = String>) -> Result<(), String> {
-    let file = OpenOptions::new().write(true).open(path);
-    let mut file = file.map_err(|error| format!("cannot open {}: {error}", path.display()))?;
+    let mut file = OpenOptions::new()
+        .write(true)
+        .open(path)
+        .map_err(|error| format!("cannot open {}: {error}", path.display()))?;
     for value in values {
         let written = file.write_all(value.as_bytes());
         written.map_err(|error| refused(path, &value, &error))?;

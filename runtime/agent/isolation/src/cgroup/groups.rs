@@ -200,14 +200,19 @@ impl Groups {
     pub fn create(&self, id: &str, limits: &Limits) -> Result<Group, String> {
         check_name(id)?;
         if !self.is_usable() {
-            let reason = self.missing.values().next();
-            let reason = reason.map_or("the host has none", String::as_str);
+            let reason = self
+                .missing
+                .values()
+                .next()
+                .map_or("the host has none", String::as_str);
             return Err(format!("cannot create a cgroup: {reason}"));
         }
         let mut group = self.named(id);
         // systemd removes groups that are empty, so this one may be gone since the last container.
-        let outside = self.outside.iter();
-        let outside = outside.filter(|directory| make(&directory.path).is_ok());
+        let outside = self
+            .outside
+            .iter()
+            .filter(|directory| make(&directory.path).is_ok());
         group.shared.extend(outside.map(Directory::entry));
         self.fill(group, Some(limits))
     }
@@ -352,11 +357,12 @@ impl Groups {
     /// that it has no record of.
     #[must_use]
     pub fn all(&self) -> BTreeMap<String, Group> {
-        let ids = self
+        let ids: BTreeSet<String> = self
             .directories
             .iter()
-            .flat_map(|directory| names(&directory.path));
-        let ids: BTreeSet<String> = ids.filter(|id| check_name(id).is_ok()).collect();
+            .flat_map(|directory| names(&directory.path))
+            .filter(|id| check_name(id).is_ok())
+            .collect();
         let with_program = |id: String| {
             let mut group = self.named(&id);
             if let (Some(programs), Some(directory)) = (&self.programs, group.directories.first()) {
@@ -410,8 +416,11 @@ impl Groups {
         let flags = FsPickFlags::FSPICK_CLOEXEC;
         let changed = fspick(CWD, &unified.mount_point, flags).and_then(|hierarchy| {
             // The kernel switches off the options that are not repeated.
-            let kept = unified.options.iter().map(String::as_str);
-            let kept = kept.filter(|option| !["rw", "ro", "seclabel"].contains(option));
+            let kept = unified
+                .options
+                .iter()
+                .map(String::as_str)
+                .filter(|option| !["rw", "ro", "seclabel"].contains(option));
             for option in kept.chain(["favordynmods"]) {
                 fsconfig_set_flag(&hierarchy, option)?;
             }

@@ -124,7 +124,8 @@ fn all(mounts: &str, own: &str) -> Vec<Hierarchy> {
 fn parse(line: &str, own: &str) -> Option<Hierarchy> {
     let (mount, source) = line.split_once(" - ")?;
     let mount: Vec<&str> = mount.split(' ').collect();
-    let (root, mount_point) = (unescape(mount.get(3)?), unescape(mount.get(4)?));
+    let root = unescape(mount.get(3)?);
+    let mount_point = unescape(mount.get(4)?);
     let source: Vec<&str> = source.split(' ').collect();
     let options: Vec<String> = source
         .get(2)?

@@ -149,7 +149,8 @@ fn summary(is_own: bool, limit: Option<u64>, used: u64) -> String {
         "Killed because memory ran out outside of the container"
     };
     let limit = limit.unwrap_or(0);
-    let (limit, used) = (bytes_text(limit), bytes_text(used));
+    let limit = bytes_text(limit);
+    let used = bytes_text(used);
     format!("{cause}: Requested: {limit} Maximum Used: {used}\n")
 }
 

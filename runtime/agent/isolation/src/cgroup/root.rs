@@ -43,8 +43,9 @@ pub enum Intent {
 /// When this process may create groups nowhere.
 pub fn root(hierarchy: &Hierarchy, name: &str, intent: Intent) -> Result<PathBuf, String> {
     let own = hierarchy.own.as_deref().unwrap_or(&hierarchy.mount_point);
-    let visible = own.ancestors();
-    let visible = visible.filter(|directory| directory.starts_with(&hierarchy.mount_point));
+    let visible = own
+        .ancestors()
+        .filter(|directory| directory.starts_with(&hierarchy.mount_point));
     let parents: Vec<&Path> = visible.collect();
     let mut refused = None;
     for parent in parents.into_iter().rev() {
@@ -112,7 +113,8 @@ fn vacate(directory: &Path) -> Result<(), String> {
             let _ = try_write(&group.join("cgroup.subtree_control"), "-cpu -pids");
         }
     }
-    let (path, leaf) = (directory.display(), directory.join(MOVED));
+    let path = directory.display();
+    let leaf = directory.join(MOVED);
     let failed = |error| format!("cannot move the processes in {path} to {MOVED}: {error}");
     for _ in 0..MOVES_MAX {
         let pids = fs::read_to_string(directory.join("cgroup.procs")).map_err(failed)?;

@@ -25,8 +25,9 @@ impl Group {
     /// of its own.
     #[must_use]
     pub fn view(&self) -> Option<Vec<Mount>> {
-        let limited = self.with(Controller::Memory);
-        let limited = limited.or_else(|| self.with(Controller::Cpu))?;
+        let limited = self
+            .with(Controller::Memory)
+            .or_else(|| self.with(Controller::Cpu))?;
         let top = Path::new(TOP);
         if limited.version == Version::Two {
             // The processes are in a directory below this one, which has no limits.

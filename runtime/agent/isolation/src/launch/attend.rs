@@ -133,8 +133,9 @@ fn reap() -> bool {
 /// The children of this process. Their pids are not reused before it reaps them.
 fn children() -> Vec<Pid> {
     let listed = fs::read_to_string("/proc/thread-self/children").unwrap_or_default();
-    let pids = listed.split_ascii_whitespace();
-    let pids = pids.filter_map(|pid| Pid::from_raw(pid.parse().ok()?));
+    let pids = listed
+        .split_ascii_whitespace()
+        .filter_map(|pid| Pid::from_raw(pid.parse().ok()?));
     // A container that may mount file systems can replace /proc.
     let only_look = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
     pids.filter(|pid| waitid(WaitId::Pid(*pid), only_look).is_ok())

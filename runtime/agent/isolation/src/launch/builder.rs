@@ -158,7 +158,8 @@ fn write_protected(path: &Path) -> io::Result<OwnedFd> {
     let flags = OFlags::PATH | OFlags::CLOEXEC | OFlags::NOFOLLOW;
     let file = File::from(openat(&mount, name, flags, Mode::empty())?);
     // While this process runs, its file may have been replaced by another version.
-    let (found, expected) = (file.metadata()?, fs::metadata(path)?);
+    let found = file.metadata()?;
+    let expected = fs::metadata(path)?;
     match (found.ino(), found.len()) == (expected.ino(), expected.len()) {
         true => Ok(file.into()),
         false => Err(io::ErrorKind::NotFound.into()),

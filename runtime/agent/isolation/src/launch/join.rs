@@ -32,8 +32,8 @@ pub(super) fn open(process: Process) -> Result<(OwnedFd, Tree), String> {
     let opened = pidfd_open(pid.ok_or_else(gone)?, PidfdFlags::empty()).map_err(|_| gone())?;
     let tree = Tree::of_process(process.pid).map_err(|_| gone())?;
     // A program that is process 1 has another namespace than the init.
-    let pids = fs::File::open(format!("/proc/{}/ns/pid_for_children", process.pid));
-    let pids = pids.map_err(|_| gone())?;
+    let pids =
+        fs::File::open(format!("/proc/{}/ns/pid_for_children", process.pid)).map_err(|_| gone())?;
     // All three stay with the same process, so check its start time after opening them.
     if !process.exists() {
         return Err(gone());

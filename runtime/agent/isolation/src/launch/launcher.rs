@@ -82,7 +82,8 @@ impl Helper {
             return Ok(Arc::clone(launcher));
         }
         // Packets keep the requests of several threads apart.
-        let (kind, flags) = (SocketType::SEQPACKET, SocketFlags::CLOEXEC);
+        let kind = SocketType::SEQPACKET;
+        let flags = SocketFlags::CLOEXEC;
         let (ours, theirs) = socketpair(AddressFamily::UNIX, kind, flags, None)?;
         set_socket_timeout(&ours, Timeout::Send, Some(PATIENCE))?;
         let mut command = self.command(theirs);

@@ -147,8 +147,10 @@ impl Program {
         if let (Some(terminal), Some(to)) = (&terminal, stage.report()) {
             report::terminal(to, &terminal.master);
         }
-        let program_end = terminal.iter().map(|terminal| terminal.program_end.as_fd());
-        let program_end: Vec<_> = program_end.collect();
+        let program_end: Vec<_> = terminal
+            .iter()
+            .map(|terminal| terminal.program_end.as_fd())
+            .collect();
         let order = postcard::to_allocvec(&Order { account }).cannot("encode an order")?;
         // If the starter has ended, it has reported why.
         send(&self.line, &[0], &program_end).map_err(|_| String::new())?;

@@ -107,7 +107,8 @@ pub(super) fn boot_id() -> Result<&'static str, String> {
 
 /// Stores the exit status. It is of use only to an agent that was restarted meanwhile.
 pub(super) fn write_status(path: &Path, status: u8) -> io::Result<()> {
-    let (fresh, text) = (unfinished(path), format!("{status}\n"));
+    let fresh = unfinished(path);
+    let text = format!("{status}\n");
     let mut options = File::options();
     // Ext4 writes a file to the disk at once if it was emptied first.
     let mut file = options

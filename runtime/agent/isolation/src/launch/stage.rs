@@ -193,7 +193,8 @@ pub(super) fn fork(parent: Parent) -> Result<Option<Pid>, String> {
         Parent::This => libc::SIGCHLD,
         Parent::Same => libc::SIGCHLD | libc::CLONE_PARENT,
     };
-    let (flags, none) = (libc::c_long::from(flags), std::ptr::null_mut::<u8>());
+    let flags = libc::c_long::from(flags);
+    let none = std::ptr::null_mut::<u8>();
     // SAFETY: this process has a single thread, so no lock is held by another one, and the copy may
     // do all that this process may. The C library keeps the former thread id, which it only needs
     // for threads. Its own `fork` takes no flags, and writes to several pages to reset locks.

@@ -148,8 +148,9 @@ pub(super) fn start_sharing_memory(
 /// Enters the program's working directory.
 fn enter_directory(spec: &ContainerSpec) -> Result<(), String> {
     let directory = spec.program.working_dir.as_deref();
-    let what = directory.map(|directory| format!("enter {}", directory.display()));
-    let what = what.unwrap_or_default();
+    let what = directory
+        .map(|directory| format!("enter {}", directory.display()))
+        .unwrap_or_default();
     let mut mounts = spec.mounts.iter();
     let has_cover = mounts.any(|mount| matches!(mount, Mount::Cover { .. }));
     if spec.root.is_none() && spec.join.is_none() && !has_cover {

@@ -271,7 +271,8 @@ mod tests {
         }
         let directory = tempfile::tempdir().unwrap();
         let of = |layers: &Path| {
-            let (layers, written) = (layers.to_owned(), directory.path().to_owned());
+            let layers = layers.to_owned();
+            let written = directory.path().to_owned();
             let support = host_support(ImagePlaces { layers, written }, IDS);
             assert_eq!(support.of(Part::Overlay), Ok(()));
             support.of(Part::IdMaps)

@@ -82,8 +82,10 @@ pub fn resize(terminal: impl AsFd, size: TerminalSize) -> io::Result<()> {
 /// # Errors
 /// When the container has ended, or has no terminal.
 pub fn terminal_of(holder: Process) -> io::Result<OwnedFd> {
-    let pid = i32::try_from(holder.pid).ok().and_then(Pid::from_raw);
-    let pid = pid.ok_or(io::ErrorKind::NotFound)?;
+    let pid = i32::try_from(holder.pid)
+        .ok()
+        .and_then(Pid::from_raw)
+        .ok_or(io::ErrorKind::NotFound)?;
     let process = pidfd_open(pid, PidfdFlags::empty())?;
     if !holder.exists() {
         return Err(io::ErrorKind::NotFound.into());

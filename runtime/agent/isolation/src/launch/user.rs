@@ -53,22 +53,28 @@ fn look_up(text: &str, users: &str, groups: &str) -> Result<Account, String> {
     // A name may consist of digits, so look for names first.
     let named = entries().find(|entry| entry.name == user);
     let entry = named.or_else(|| entries().find(|entry| Some(entry.uid) == number));
-    let uid = entry.as_ref().map(|entry| entry.uid).or(number);
-    let uid = uid.ok_or_else(|| format!("the image has no user '{user}'"))?;
+    let uid = entry
+        .as_ref()
+        .map(|entry| entry.uid)
+        .or(number)
+        .ok_or_else(|| format!("the image has no user '{user}'"))?;
     let home = entry.as_ref().map(|entry| entry.home.to_owned());
     let home = home.filter(|home| !home.is_empty());
     let groups = || groups.lines().filter_map(GroupEntry::parse);
     let (gid, others) = if group.is_empty() {
         let name = entry.as_ref().map(|entry| entry.name);
-        let others = groups().filter(|group| group.members.split(',').any(|one| Some(one) == name));
-        let others = others.map(|group| group.gid).collect();
+        let others = groups()
+            .filter(|group| group.members.split(',').any(|one| Some(one) == name))
+            .map(|group| group.gid)
+            .collect();
         (entry.as_ref().map_or(0, |entry| entry.gid), others)
     } else {
         let named = groups()
             .find(|entry| entry.name == group)
             .map(|entry| entry.gid);
-        let gid = named.or(group.parse().ok());
-        let gid = gid.ok_or_else(|| format!("the image has no group '{group}'"))?;
+        let gid = named
+            .or(group.parse().ok())
+            .ok_or_else(|| format!("the image has no group '{group}'"))?;
         (gid, Vec::new())
     };
     let ids = Ids {

@@ -59,9 +59,11 @@ impl Interface {
 /// each kind.
 pub(super) fn addresses(result: &Value) -> Vec<IpAddr> {
     let list = result.get("ips").and_then(Value::as_array);
-    let new = list.into_iter().flatten();
-    let new = new.filter(|ip| is_inside(result, ip));
-    let new = new.filter_map(|ip| ip.get("address"));
+    let new = list
+        .into_iter()
+        .flatten()
+        .filter(|ip| is_inside(result, ip))
+        .filter_map(|ip| ip.get("address"));
     let old = ["ip4", "ip6"].into_iter();
     let old = old.filter_map(|kind| result.get(kind)?.get("ip"));
     let texts = new.chain(old).filter_map(Value::as_str);

@@ -61,13 +61,13 @@ impl Joined {
             return;
         }
         let all = self.config.plugins.iter();
-        let kinds = all.flat_map(|plugin| {
-            [
-                plugin.get("type"),
-                plugin.get("ipam").map(|ipam| &ipam["type"]),
-            ]
-        });
-        let kinds = kinds
+        let kinds = all
+            .flat_map(|plugin| {
+                [
+                    plugin.get("type"),
+                    plugin.get("ipam").map(|ipam| &ipam["type"]),
+                ]
+            })
             .flatten()
             .filter_map(Value::as_str)
             .filter(|kind| is_name(kind));

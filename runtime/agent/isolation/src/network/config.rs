@@ -57,8 +57,7 @@ impl Configurations {
     /// The networks of a directory, and the one that always exists.
     pub fn read(directory: &Path) -> Configurations {
         let mut found = Configurations::of_files(directory);
-        let bridge = parse(BRIDGE, Path::new("the agent"));
-        let bridge = bridge.expect("a constant that reads");
+        let bridge = parse(BRIDGE, Path::new("the agent")).expect("a constant that reads");
         found.networks.entry(bridge.name.clone()).or_insert(bridge);
         found
     }
@@ -74,8 +73,11 @@ impl Configurations {
                 return found;
             }
         };
-        let paths = entries.flatten().map(|entry| entry.path());
-        let mut paths: Vec<PathBuf> = paths.filter(|path| is_configuration(path)).collect();
+        let mut paths: Vec<PathBuf> = entries
+            .flatten()
+            .map(|entry| entry.path())
+            .filter(|path| is_configuration(path))
+            .collect();
         paths.sort();
         for path in paths {
             match read(&path) {

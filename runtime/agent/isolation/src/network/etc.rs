@@ -172,8 +172,9 @@ mod tests {
 
     #[test]
     fn the_networks_name_servers_go_first() {
-        let files = attached(&["10.0.0.1"]).etc_files("web-1", |_| Dns::default());
-        let files = files.unwrap();
+        let files = attached(&["10.0.0.1"])
+            .etc_files("web-1", |_| Dns::default())
+            .unwrap();
         assert_eq!(
             files.hosts,
             "127.0.0.1 localhost\n::1 localhost\n10.0.0.2 web-1\n"

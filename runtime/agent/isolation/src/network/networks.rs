@@ -144,8 +144,11 @@ impl Networks {
                 ));
             }
             let Some(config) = found.networks.remove(name) else {
-                let problems = found.problems.iter().map(|problem| format!("; {problem}"));
-                let problems: String = problems.collect();
+                let problems: String = found
+                    .problems
+                    .iter()
+                    .map(|problem| format!("; {problem}"))
+                    .collect();
                 return Err(format!("Unknown CNI network '{name}'{problems}"));
             };
             let mut joined = Joined {
@@ -289,8 +292,11 @@ impl Networks {
     #[must_use]
     pub fn leftovers(&self, is_over: impl Fn(&str) -> bool) -> Vec<Detaching> {
         let entries = fs::read_dir(&self.settings.state_dir);
-        let names = entries.into_iter().flatten().flatten();
-        let names = names.filter_map(|entry| entry.file_name().into_string().ok());
+        let names = entries
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(|entry| entry.file_name().into_string().ok());
         // Do not wait for another thread that detaches a container.
         let over = names.filter(|name| is_over(name) && !self.is_detaching(name));
         over.map(|name| Detaching::begin(self, &name)).collect()

@@ -43,8 +43,11 @@ mod tests {
     fn a_plugin_that_hangs_is_killed() {
         let container = format!("hangs-{}", std::process::id());
         let mut command = Command::new("sleep");
-        let plugin = command.arg("60").env("CNI_CONTAINERID", &container).spawn();
-        let mut plugin = plugin.unwrap();
+        let mut plugin = command
+            .arg("60")
+            .env("CNI_CONTAINERID", &container)
+            .spawn()
+            .unwrap();
         let variable = format!("CNI_CONTAINERID={container}");
         while processes_with(&variable).next().is_none() {
             thread::sleep(PAUSE);

@@ -59,7 +59,8 @@ impl Plugins<'_> {
             Action::Check => "check",
         };
         let failed = |reason: &str| {
-            let (container, network) = (target.container, text("name"));
+            let container = target.container;
+            let network = text("name");
             format!(
                 "the plugin '{kind}' cannot {task} container {container}, network '{network}': \
                  {reason}"
@@ -68,8 +69,8 @@ impl Plugins<'_> {
         let program = self.find(kind).map_err(|error| failed(&error))?;
         let command = self.command(&program, action, target);
         let input = Value::Object(config.clone()).to_string();
-        let output = run(self.children, command, &input, self.timeout);
-        let output = output.map_err(|error| failed(&error))?;
+        let output =
+            run(self.children, command, &input, self.timeout).map_err(|error| failed(&error))?;
         let answer: Option<Value> = serde_json::from_str(&output.stdout).ok();
         if let Some(reason) = answer.as_ref().and_then(refusal) {
             return Err(failed(&reason));
@@ -162,7 +163,8 @@ fn refusal(answer: &Value) -> Option<String> {
         _ => "",
     };
     let text = |name| answer.get(name).and_then(Value::as_str).unwrap_or_default();
-    let (message, details) = (text("msg"), text("details"));
+    let message = text("msg");
+    let details = text("details");
     let separator = if details.is_empty() { "" } else { ": " };
     let reason = format!("{cause}{message}{separator}{details}");
     Some(reason.trim().chars().take(QUOTE_CHARS_MAX).collect())

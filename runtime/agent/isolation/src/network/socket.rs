@@ -43,7 +43,8 @@ pub struct ClientSocket {
 /// # Errors
 /// When the kernel cannot be asked.
 pub fn client_socket(from: SocketAddr, to: SocketAddr) -> io::Result<Option<ClientSocket>> {
-    let (family, flags) = (AddressFamily::NETLINK, SocketFlags::CLOEXEC);
+    let family = AddressFamily::NETLINK;
+    let flags = SocketFlags::CLOEXEC;
     let kernel = socket_with(family, SocketType::RAW, flags, Some(SOCK_DIAG))?;
     send(&kernel, &question(from, to), SendFlags::empty())?;
     let mut answer = [0; 1_024];
@@ -91,7 +92,8 @@ fn parse(answer: &[u8]) -> Option<ClientSocket> {
     if *found.get(1)? == LISTENING || inode == 0 {
         return None;
     }
-    let (mut offset, mut cgroup_id) = (ANSWER_BYTES, None);
+    let mut offset = ANSWER_BYTES;
+    let mut cgroup_id = None;
     while let Some((length, kind)) = at(found, offset).zip(at(found, offset + 2)) {
         if u16::from_ne_bytes(kind) == CGROUP_ID {
             cgroup_id = at(found, offset + 4).map(u64::from_ne_bytes);

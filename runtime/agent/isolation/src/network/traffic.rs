@@ -35,8 +35,10 @@ fn parse(text: &str) -> Traffic {
     let mut sum = Traffic::default();
     let lines = text.lines().filter_map(|line| line.split_once(':'));
     for (_, numbers) in lines.filter(|(name, _)| name.trim() != "lo") {
-        let numbers = numbers.split_whitespace();
-        let numbers: Vec<u64> = numbers.filter_map(|number| number.parse().ok()).collect();
+        let numbers: Vec<u64> = numbers
+            .split_whitespace()
+            .filter_map(|number| number.parse().ok())
+            .collect();
         let number = |index: usize| numbers.get(index).copied().unwrap_or(0);
         sum.net_rx_bytes += number(0);
         sum.net_rx_packets += number(1);

@@ -98,8 +98,12 @@ impl DockerProfile {
             let action = action(&calls.action, calls.errno_ret)?;
             let refuses = !matches!(action, SeccompAction::Allow | SeccompAction::Log);
             for name in calls.names.iter().flatten().chain(&calls.name) {
-                let conditions = calls.args.iter().flatten().map(|one| one.condition(name));
-                let conditions = conditions.collect::<Result<Vec<_>, _>>()?;
+                let conditions = calls
+                    .args
+                    .iter()
+                    .flatten()
+                    .map(|one| one.condition(name))
+                    .collect::<Result<Vec<_>, _>>()?;
                 rules.add(name, scope, &action, &conditions)?;
                 if refuses {
                     refuse_multiplexed(&mut rules, name, scope, &action)?;
@@ -112,8 +116,11 @@ impl DockerProfile {
     /// As in Docker, 32-bit programs only run if the profile names their architecture.
     fn allowed(&self, abis: &[Abi]) -> Vec<Abi> {
         let own = abis[0].name;
-        let mapped = self.arch_map.iter().flatten();
-        let mapped = mapped.filter(|entry| entry.architecture == own);
+        let mapped = self
+            .arch_map
+            .iter()
+            .flatten()
+            .filter(|entry| entry.architecture == own);
         let others = mapped.flat_map(|entry| entry.others.iter().flatten());
         let names = others.chain(self.architectures.iter().flatten());
         let is_allowed = |abi: &&Abi| abi.name == own || names.clone().any(|name| name == abi.name);
@@ -378,8 +385,11 @@ mod tests {
     #[test]
     fn all_names_of_the_default_exist() {
         let known = [X86_64, X86, ARM].map(|abi| abi.calls());
-        let names = BY_CAPABILITY.iter().map(|(_, calls)| *calls).chain([NEVER]);
-        let names = names.flat_map(str::split_ascii_whitespace);
+        let names = BY_CAPABILITY
+            .iter()
+            .map(|(_, calls)| *calls)
+            .chain([NEVER])
+            .flat_map(str::split_ascii_whitespace);
         let unknown: Vec<_> = names
             .filter(|name| !known.iter().any(|calls| calls.contains_key(name)))
             .collect();

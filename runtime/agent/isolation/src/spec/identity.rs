@@ -35,8 +35,9 @@ impl User {
     /// When there is no such account.
     pub fn of_host(name: &str) -> Result<User, String> {
         let failed = |error: nix::Error| format!("cannot look up user '{name}': {error}");
-        let found = nix::unistd::User::from_name(name).map_err(failed)?;
-        let found = found.ok_or_else(|| format!("there is no user '{name}' on this host"))?;
+        let found = nix::unistd::User::from_name(name)
+            .map_err(failed)?
+            .ok_or_else(|| format!("there is no user '{name}' on this host"))?;
         let text = CString::new(name).map_err(|error| error.to_string())?;
         let groups = getgrouplist(&text, found.gid).map_err(failed)?;
         Ok(User::Ids(Ids {

@@ -38,8 +38,9 @@ impl Rlimit {
     /// When the name is unknown, when only one value is set, or when `soft` exceeds `hard`.
     pub fn named(name: &str, soft: Option<u64>, hard: Option<u64>) -> Result<Rlimit, String> {
         let kind = KINDS.iter().position(|(known, _)| *known == name);
-        let kind = kind.and_then(|kind| u8::try_from(kind).ok());
-        let kind = kind.ok_or_else(|| format!("there is no resource limit '{name}'"))?;
+        let kind = kind
+            .and_then(|kind| u8::try_from(kind).ok())
+            .ok_or_else(|| format!("there is no resource limit '{name}'"))?;
         match (soft, hard) {
             (Some(soft), Some(hard)) if soft > hard => Err(format!(
                 "the soft limit {soft} of {name} exceeds its hard limit {hard}"

@@ -170,8 +170,10 @@ impl Rules {
             let Some(number) = table.numbers.get(name) else {
                 continue;
             };
-            let all = conditions.iter().map(|one| one.compile(&table.abi));
-            let all = all.collect::<Result<Vec<_>, _>>()?;
+            let all = conditions
+                .iter()
+                .map(|one| one.compile(&table.abi))
+                .collect::<Result<Vec<_>, _>>()?;
             let condition = (!all.is_empty()).then(|| SeccompRule::new(all)).transpose();
             let rule = Rule {
                 scope,

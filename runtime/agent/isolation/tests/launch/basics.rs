@@ -62,10 +62,8 @@ fn a_program_that_cannot_be_started_is_reported() {
 fn the_program_ends_by_signals_and_its_status_is_stored() {
     for mut spec in both("trap 'echo bye; exit 3' TERM; echo up; while :; do sleep 0.01; done") {
         let directory = tempfile::tempdir().unwrap();
-        let (pid_file, status_file) = (
-            directory.path().join("pid"),
-            directory.path().join("status"),
-        );
+        let pid_file = directory.path().join("pid");
+        let status_file = directory.path().join("status");
         let fields = serde_json::json!({"sandbox": "/somewhere"});
         fs::write(&pid_file, "").unwrap();
         spec.pid_file = Some(PidFile::new(pid_file.clone(), &fields).unwrap());

@@ -210,14 +210,13 @@ fn mounts_of_a_container_do_not_appear_on_the_host() {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    let (source, point) = (
-        directory.path().join("source"),
-        directory.path().join("point"),
-    );
+    let source = directory.path().join("source");
+    let point = directory.path().join("point");
     for path in [source.join("a"), source.join("b"), point.clone()] {
         fs::create_dir_all(path).unwrap();
     }
-    let (source, point) = (source.to_str().unwrap(), point.to_str().unwrap());
+    let source = source.to_str().unwrap();
+    let point = point.to_str().unwrap();
     let mount = |arguments: &[&str]| {
         let done = Command::new(arguments[0]).args(&arguments[1..]).status();
         assert!(done.unwrap().success());
@@ -280,7 +279,9 @@ fn the_helper_is_protected_wherever_its_file_is() {
     supervisor.wait().unwrap();
     // While it runs, the kernel protects any file.
     let again = format!("/proc/self/fd/{}", file.as_raw_fd());
-    let written = OpenOptions::new().write(true).open(again);
-    let written = written.and_then(|mut file| file.write_all(b"x"));
+    let written = OpenOptions::new()
+        .write(true)
+        .open(again)
+        .and_then(|mut file| file.write_all(b"x"));
     assert!(written.is_err());
 }

@@ -51,7 +51,8 @@ fn measure(what: &str, mut spec: impl FnMut() -> ContainerSpec) {
         supervisor.wait().unwrap();
     }
     micros.sort_unstable();
-    let (least, median) = (micros[0], micros[ROUNDS / 2]);
+    let least = micros[0];
+    let median = micros[ROUNDS / 2];
     println!("{what}: running after {median} us (at best {least}), {kilobytes} KiB stay in memory");
 }
 

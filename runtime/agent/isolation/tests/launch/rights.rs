@@ -216,7 +216,9 @@ fn programs_with_32_bits_run_under_the_same_rules() {
         })
         .code
     };
-    let (sched_yield, socketcall, socket) = (158, 102, 359);
+    let sched_yield = 158;
+    let socketcall = 102;
+    let socket = 359;
     if code(None, sched_yield, 0) != 0 {
         return tepui_check::skip("needs a kernel that runs programs for 32-bit x86");
     }

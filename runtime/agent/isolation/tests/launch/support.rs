@@ -230,7 +230,8 @@ impl Running {
     pub fn finish(mut self) -> Outcome {
         let init = first_process(self.supervisor.id()).filter(|_| self.has_own_pids);
         let namespace = init.and_then(|init| namespace(init.pid));
-        let (mut stdout, mut stderr) = (String::new(), String::new());
+        let mut stdout = String::new();
+        let mut stderr = String::new();
         self.stdout.read_to_string(&mut stdout).unwrap();
         self.stderr.read_to_string(&mut stderr).unwrap();
         let status = self.supervisor.wait().unwrap();

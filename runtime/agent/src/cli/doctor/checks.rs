@@ -87,15 +87,17 @@ pub(super) fn work_dir(survey: &Survey<'_>) -> Result<(), String> {
     let failed = |error| format!("cannot examine {path}: {error}");
     let options = statvfs(&directory).map_err(failed)?.f_flag;
     let lacks = |option| !options.contains(option);
-    let (read_only, noexec) = (StatVfsMountFlags::RDONLY, StatVfsMountFlags::NOEXEC);
+    let read_only = StatVfsMountFlags::RDONLY;
+    let noexec = StatVfsMountFlags::NOEXEC;
     require(lacks(read_only), format!("{path} is read-only"))?;
     require(lacks(noexec), format!("{path} is mounted with noexec"))?;
     let kind = u32::try_from(statfs(&directory).map_err(failed)?.f_type);
     let is_in_memory = kind.is_ok_and(|kind| IN_MEMORY.contains(&kind));
     require(!is_in_memory, format!("{path} is in memory"))?;
     // The agent opens the work directory itself. Without root, all tasks have its own user.
-    let around = directory.ancestors();
-    let mut around = around.skip(usize::from(survey.flags.work_dir.is_dir()));
+    let mut around = directory
+        .ancestors()
+        .skip(usize::from(survey.flags.work_dir.is_dir()));
     let is_closed = |path: &&Path| fs::metadata(path).is_ok_and(|found| found.mode() & 1 == 0);
     match around.find(is_closed).filter(|_| geteuid().is_root()) {
         Some(closed) => Err(format!("other users cannot enter {}", closed.display())),

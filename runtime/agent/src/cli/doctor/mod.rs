@@ -37,7 +37,8 @@ pub struct Flags {
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     process::block_on(1, async {
         let survey = Survey::take(flags).await;
-        let (mut text, mut missing) = (String::new(), Vec::new());
+        let mut text = String::new();
+        let mut missing = Vec::new();
         for need in &NEEDS {
             let found = (need.check)(&survey);
             let word = match found {

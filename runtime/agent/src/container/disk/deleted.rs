@@ -37,12 +37,14 @@ pub(super) fn blocks_in(directory: &Path, holders: &Holders) -> u64 {
     let (Some(directory), Some(host)) = (place(directory), place(Path::new("/"))) else {
         return 0;
     };
-    let (mut tables, mut counted) = (BTreeMap::new(), BTreeSet::new());
+    let mut tables = BTreeMap::new();
+    let mut counted = BTreeSet::new();
     let blocks = deleted.filter_map(|(pid, (path, file))| {
         let theirs = tables.entry(pid).or_insert_with(|| Mounts::of(pid));
         // The agent has opened the files for the output, in its own mounts.
-        let found = theirs.place(file.stx_mnt_id, &path);
-        let found = found.or_else(|| own.place(file.stx_mnt_id, &path))?;
+        let found = theirs
+            .place(file.stx_mnt_id, &path)
+            .or_else(|| own.place(file.stx_mnt_id, &path))?;
         let is_inside = found.device == directory.device && found.path.starts_with(&directory.path);
         let is_in_image = found.is_on_root && found.device != host.device;
         let counts = is_inside || holders.with_images && is_in_image;
@@ -52,7 +54,8 @@ pub(super) fn blocks_in(directory: &Path, holders: &Holders) -> u64 {
 }
 
 pub(in crate::container) fn with_descendants(roots: &[u32]) -> BTreeSet<u32> {
-    let (mut reached, mut found) = (roots.to_vec(), BTreeSet::new());
+    let mut reached = roots.to_vec();
+    let mut found = BTreeSet::new();
     while let Some(pid) = reached.pop() {
         if !found.insert(pid) {
             continue;

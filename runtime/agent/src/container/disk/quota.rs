@@ -32,7 +32,8 @@ pub async fn enforce(interval: Duration, containers: Containers, node: Handle<Ag
             } else if volumes.any(|disk| exceeded(disk).is_some()) {
                 // A volume outlives its tasks: the result may be older than this container.
                 suspects.insert(container_id.clone());
-                let (measuring, id) = (containers.clone(), container_id.clone());
+                let measuring = containers.clone();
+                let id = container_id.clone();
                 let again = move || measuring.measure_volumes_again(&id);
                 let _ = tokio::task::spawn_blocking(again).await;
             }
@@ -50,7 +51,8 @@ pub async fn enforce(interval: Duration, containers: Containers, node: Handle<Ag
 
 /// The reason to end a container, in Mesos' words.
 fn exceeded(disk: &DiskStatistics) -> Option<Termination> {
-    let (used, limit) = (disk.used_bytes?, disk.limit_bytes?);
+    let used = disk.used_bytes?;
+    let limit = disk.limit_bytes?;
     if used <= limit {
         return None;
     }
@@ -68,7 +70,8 @@ fn exceeded(disk: &DiskStatistics) -> Option<Termination> {
         .as_ref()
         .and_then(|volume| volume.id.as_deref());
     let volume = volume.map_or_else(String::new, |id| format!(" for volume '{id}'"));
-    let (used, limit) = (megabytes(used), megabytes(limit));
+    let used = megabytes(used);
+    let limit = megabytes(limit);
     let message = format!("Disk usage ({used}MB) exceeds quota ({limit}MB){volume}");
     Some(limitation(
         Reason::ContainerLimitationDisk,

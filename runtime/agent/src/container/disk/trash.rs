@@ -98,8 +98,9 @@ impl Trash {
 
     fn next_entry(&self) -> Option<CString> {
         let entries = Dir::read_from(&self.directory).ok()?;
-        let names = entries.filter_map(|entry| Some(entry.ok()?.file_name().to_owned()));
-        let mut names = names.filter(|name| !is_itself(name));
+        let mut names = entries
+            .filter_map(|entry| Some(entry.ok()?.file_name().to_owned()))
+            .filter(|name| !is_itself(name));
         names.find(|name| !self.stuck.contains(name))
     }
 
@@ -120,7 +121,8 @@ impl Trash {
             open_directory(&self.directory, name)
         })?;
         // Go on after a file that cannot be deleted, and return the error at the end.
-        let (mut result, mut progress) = (Ok(()), false);
+        let mut result = Ok(());
+        let mut progress = false;
         for entry in Dir::read_from(&directory)? {
             let entry = entry?;
             let inner = entry.file_name();
@@ -320,8 +322,10 @@ mod tests {
         }
         let failed = bench.delete();
         let left = bench.directory.path().join("trash/0");
-        let names = fs::read_dir(&left).unwrap();
-        let names: Vec<_> = names.map(|entry| entry.unwrap().file_name()).collect();
+        let names: Vec<_> = fs::read_dir(&left)
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name())
+            .collect();
         change("-i", &left.join("7"));
         assert_eq!((failed, names), (1, vec!["7".into()]));
     }

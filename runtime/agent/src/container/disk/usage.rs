@@ -205,7 +205,8 @@ fn size_without(path: &Path, output: Option<&Registry>) -> io::Result<u64> {
     };
     let device = fstat(&top)?.st_dev;
     let mut open = vec![(Dir::read_from(&top)?, top)];
-    let (mut files, mut bytes) = (0, 0);
+    let mut files = 0;
+    let mut bytes = 0;
     // A file with several names counts once.
     let mut linked = BTreeSet::new();
     while let Some((entries, directory)) = open.last_mut() {

@@ -89,8 +89,9 @@ fn others(tree: &Tree, shell: &Process) -> Vec<Process> {
     if init.is_none_or(|init| init.start_ticks != tree.root_start_ticks) {
         return Vec::new();
     }
-    let pids = with_descendants(&[tree.root]).into_iter();
-    let pids = pids.filter(|pid| ![tree.root, shell.pid].contains(pid));
+    let pids = with_descendants(&[tree.root])
+        .into_iter()
+        .filter(|pid| ![tree.root, shell.pid].contains(pid));
     let processes = pids.filter_map(Process::read);
     processes.filter(|process| !process.zombie).collect()
 }

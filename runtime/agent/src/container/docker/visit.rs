@@ -38,12 +38,15 @@ impl Containers {
         (info, sandbox): (&CommandInfo, PathBuf),
     ) -> Result<Started, String> {
         let task = wanted.name.first();
-        let running = task.and_then(|task| self.running_in_docker(task));
-        let running = running.ok_or("the container has ended")?;
+        let running = task
+            .and_then(|task| self.running_in_docker(task))
+            .ok_or("the container has ended")?;
         let mut program = program_in_docker(info);
         program.variables.push(mark(id));
-        let terminal = wanted.container.as_ref();
-        let terminal = terminal.and_then(|info| info.tty_info.as_ref());
+        let terminal = wanted
+            .container
+            .as_ref()
+            .and_then(|info| info.tty_info.as_ref());
         let size = terminal.map(|info| size_of(info.window_size.as_ref()));
         // Do not give up when the start is cancelled: the program could not be ended then.
         let visiting = running.visit(program, size.map(in_docker));

@@ -162,8 +162,12 @@ impl Cache {
     pub(super) fn clear_unused(&self) -> u64 {
         let mut table = self.table.lock();
         let before = table.used_bytes;
-        let unused = table.files.iter().filter(|(_, entry)| !entry.is_used());
-        let unused: Vec<Key> = unused.map(|(key, _)| key.clone()).collect();
+        let unused: Vec<Key> = table
+            .files
+            .iter()
+            .filter(|(_, entry)| !entry.is_used())
+            .map(|(key, _)| key.clone())
+            .collect();
         unused.iter().for_each(|key| table.delete(key));
         before - table.used_bytes
     }
@@ -193,21 +197,24 @@ impl Table {
     /// Deletes unused files, the one first whose last use is the longest ago, until there are so
     /// many files and bytes less. If that is impossible, returns false and deletes none.
     fn evict(&mut self, files: usize, bytes: u64) -> bool {
-        let unused = self.files.iter().filter(|(_, entry)| !entry.is_used());
-        let mut unused: Vec<(u64, u64, Key)> = unused
+        let mut unused: Vec<(u64, u64, Key)> = self
+            .files
+            .iter()
+            .filter(|(_, entry)| !entry.is_used())
             .map(|(key, entry)| (entry.last_use, entry.bytes, key.clone()))
             .collect();
         unused.sort_unstable();
         let mut freed = 0;
-        let doomed = unused
+        let doomed: Vec<&Key> = unused
             .iter()
             .enumerate()
             .take_while(|(index, (_, size, _))| {
                 let needed = *index < files || freed < bytes;
                 freed += if needed { *size } else { 0 };
                 needed
-            });
-        let doomed: Vec<&Key> = doomed.map(|(_, (_, _, key))| key).collect();
+            })
+            .map(|(_, (_, _, key))| key)
+            .collect();
         if doomed.len() < files || freed < bytes {
             return false;
         }

@@ -166,7 +166,8 @@ pub(super) async fn download(
     partial: &mut Partial,
     observer: &mut impl Observer,
 ) -> Result<(), FetchError> {
-    let (mut failures, mut attempts) = (0, 0);
+    let mut failures = 0;
+    let mut attempts = 0;
     loop {
         let before = partial.length;
         let failure = match transfer(http, address, partial, observer).await {

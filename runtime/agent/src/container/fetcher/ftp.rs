@@ -26,7 +26,8 @@ impl Fetch {
         observer: &mut impl Observer,
     ) -> Result<(), FetchError> {
         let stall = self.fetcher.options.stall_timeout.as_secs().max(1);
-        let (stall, largest) = (stall.to_string(), FILE_BYTES_MAX.to_string());
+        let stall = stall.to_string();
+        let largest = FILE_BYTES_MAX.to_string();
         let mut failures = 0;
         loop {
             let start = partial.sync()?;
@@ -86,8 +87,12 @@ impl Fetch {
         partial: &mut Partial,
         observer: &mut impl Observer,
     ) -> Result<(), FetchError> {
-        let home = self.fetcher.options.hadoop_home.clone();
-        let home = home.or_else(|| std::env::var_os("HADOOP_HOME").map(PathBuf::from));
+        let home = self
+            .fetcher
+            .options
+            .hadoop_home
+            .clone()
+            .or_else(|| std::env::var_os("HADOOP_HOME").map(PathBuf::from));
         let paths = std::env::var_os("PATH").unwrap_or_default();
         let program = hadoop_in(home.as_deref(), &paths).ok_or_else(|| {
             let scheme = url.split(':').next().unwrap_or_default();

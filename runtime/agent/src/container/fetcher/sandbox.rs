@@ -219,9 +219,9 @@ impl Fetch {
         let partial = match unfinished {
             Some(partial) if matches!(source, Source::Http(_)) => partial,
             _ => {
-                let created = entry.create();
-                let created =
-                    created.map_err(|error| format!("cannot write the cache: {error}"))?;
+                let created = entry
+                    .create()
+                    .map_err(|error| format!("cannot write the cache: {error}"))?;
                 unfinished.insert(Partial::new(created))
             }
         };

@@ -49,8 +49,13 @@ impl Isolation {
 
     /// The real paths of the hidden files that exist now, without those within another one.
     fn hidden(&self) -> Vec<PathBuf> {
-        let real = self.options.hidden.iter().map(fs::canonicalize);
-        let mut real: Vec<PathBuf> = real.flatten().collect();
+        let mut real: Vec<PathBuf> = self
+            .options
+            .hidden
+            .iter()
+            .map(fs::canonicalize)
+            .flatten()
+            .collect();
         real.sort();
         real.dedup_by(|inner, outer| inner.starts_with(outer));
         real
@@ -87,7 +92,8 @@ impl Isolation {
     pub(in crate::container) fn covers(&self, points: &[PathBuf]) -> Vec<Mount> {
         let cover = |target: PathBuf| {
             let below = points.iter().flat_map(|point| point.strip_prefix(&target));
-            let (directories, text) = (below.map(Path::to_owned).collect(), String::new());
+            let directories = below.map(Path::to_owned).collect();
+            let text = String::new();
             match target.is_dir() {
                 true => Mount::Cover {
                     target,

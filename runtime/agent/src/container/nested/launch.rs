@@ -66,13 +66,15 @@ impl Nested {
         let around = wanted.around.as_deref().unwrap_or(settings.work_dir.root());
         let name = wanted.command.user.as_deref().or(Some(&wanted.user));
         let user = Arc::new(self.containers.owner(has_root, name)?);
-        let opened = settings.work_dir.enter(around);
-        let opened =
-            opened.map_err(|error| format!("cannot open {}: {error}", around.display()))?;
+        let opened = settings
+            .work_dir
+            .enter(around)
+            .map_err(|error| format!("cannot open {}: {error}", around.display()))?;
         let opened = create_inner(&opened, own, &user)?;
         // Tasks in the containers around it may replace the directories on the way to its sandbox
         // at any time, so use the directory that is open already.
-        let (sandbox, inside) = (inner_path(around, own), path_of(&opened));
+        let sandbox = inner_path(around, own);
+        let inside = path_of(&opened);
         let directory = (inside.as_path(), &user);
         self.containers
             .fetch(directory, None, &wanted.command.uris, &wanted.stop)?;

@@ -105,8 +105,9 @@ impl NestedTable {
 
     fn living_in<T>(&self, name: &[String], value: impl Fn(&Entry) -> T) -> Vec<T> {
         let stages = self.stages();
-        let within = stages.range(name.to_vec()..);
-        let within = within.take_while(|(other, _)| other.starts_with(name));
+        let within = stages
+            .range(name.to_vec()..)
+            .take_while(|(other, _)| other.starts_with(name));
         let entries = within.filter_map(|(_, stage)| stage.entry());
         let living = entries.filter(|entry| !entry.has_ended());
         living.map(value).collect()

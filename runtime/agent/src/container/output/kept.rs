@@ -151,7 +151,8 @@ fn append(
     (offsets, position): (&Range<u64>, u64),
     wanted: &Range<u64>,
 ) -> io::Result<()> {
-    let (start, end) = (wanted.start.max(offsets.start), wanted.end.min(offsets.end));
+    let start = wanted.start.max(offsets.start);
+    let end = wanted.end.min(offsets.end);
     if start >= end {
         return Ok(());
     }

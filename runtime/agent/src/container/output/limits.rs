@@ -86,8 +86,11 @@ impl Limit {
         let options = format!("CONTAINER_LOGGER_LOGROTATE_{stream}_OPTIONS");
         apply(&options, &mut |text| {
             let mut words = text.split_whitespace().skip_while(|word| *word != "rotate");
-            let count = words.nth(1).map(str::parse::<usize>).transpose();
-            let count = count.map_err(|_| "'rotate' needs a number, as in 'rotate 9'")?;
+            let count = words
+                .nth(1)
+                .map(str::parse::<usize>)
+                .transpose()
+                .map_err(|_| "'rotate' needs a number, as in 'rotate 9'")?;
             self.old_files = count.map_or(self.old_files, |count| count.clamp(1, OLD_FILES_MAX));
             Ok(())
         });

@@ -81,8 +81,10 @@ impl Registry {
         let Some(place) = STREAMS.iter().position(is_of) else {
             return 0;
         };
-        let entry = self.path(directory).ok();
-        let entry = entry.and_then(|path| record::read::<Entry>(&path).ok()?);
+        let entry = self
+            .path(directory)
+            .ok()
+            .and_then(|path| record::read::<Entry>(&path).ok()?);
         let limit = entry.map(|entry| entry.limits[place]).unwrap_or_default();
         let stream = STREAMS[place];
         let is_old = || (0..=limit.old_files).any(|number| name == old_name(stream, number));
@@ -112,8 +114,12 @@ impl Containers {
         let Some(rotation) = settings.output else {
             return Default::default();
         };
-        let all = settings.variables.iter().chain(variables);
-        let all: Vec<_> = all.map(|(name, value)| (&**name, &**value)).collect();
+        let all: Vec<_> = settings
+            .variables
+            .iter()
+            .chain(variables)
+            .map(|(name, value)| (&**name, &**value))
+            .collect();
         let (limits, ignored) = rotation.limits(&all);
         for line in ignored {
             // The container can run without this line.

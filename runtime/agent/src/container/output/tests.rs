@@ -66,7 +66,8 @@ fn a_reader_gets_the_right_bytes_while_they_are_written_and_rotated() {
     const END: u64 = 3_000_000;
     // The file system of the second directory cannot shorten a file.
     let temporary = std::env::temp_dir();
-    let (usual, memory) = (temporary.as_path(), Path::new("/dev/shm"));
+    let usual = temporary.as_path();
+    let memory = Path::new("/dev/shm");
     for (around, may_shorten) in [(usual, true), (usual, false), (memory, true)] {
         let sandbox = Sandbox::within(around);
         std::thread::scope(|scope| {
@@ -76,7 +77,8 @@ fn a_reader_gets_the_right_bytes_while_they_are_written_and_rotated() {
                     file.write_all(part).unwrap();
                 }
             });
-            let (mut offset, mut size) = (0, 0);
+            let mut offset = 0;
+            let mut size = 0;
             let sandbox = &sandbox;
             scope.spawn(move || {
                 while !writing.is_finished() {

@@ -95,7 +95,8 @@ pub(in crate::container) fn watch(run_dir: RunDir, work_dir: WorkDir) -> io::Res
         events,
         sandboxes: BTreeMap::new(),
     };
-    let (mut swept, mut written) = (None::<Instant>, BTreeSet::new());
+    let mut swept = None::<Instant>;
+    let mut written = BTreeSet::new();
     loop {
         let is_sweep = swept.is_none_or(|at| at.elapsed() >= SWEEP_INTERVAL);
         let mut ended = Vec::new();
@@ -120,7 +121,8 @@ impl Watcher {
             Vec::from_iter(self.events.iter().map(|fd| PollFd::new(fd, PollFlags::IN)));
         // A wait that is interrupted is like one that timed out.
         let _ = poll(&mut waiting, Some(&POLL));
-        let (mut written, mut added) = (BTreeSet::new(), Vec::new());
+        let mut written = BTreeSet::new();
+        let mut added = Vec::new();
         let mut is_complete = self.events.is_some();
         if let Some(events) = &self.events {
             let mut buffer = [MaybeUninit::uninit(); 4096];
@@ -143,8 +145,7 @@ impl Watcher {
 
     /// The entries that are not loaded.
     fn unknown(&self) -> Vec<PathBuf> {
-        let all = entries_of(&self.registry.directory);
-        let all = all.filter(|path| path.extension().is_none());
+        let all = entries_of(&self.registry.directory).filter(|path| path.extension().is_none());
         all.filter(|path| !self.sandboxes.contains_key(path))
             .collect()
     }
@@ -154,15 +155,18 @@ impl Watcher {
             return;
         };
         // An entry that is written again is that of a new container, even if it is equal.
-        let streams = STREAMS.into_iter().zip(entry.limits);
-        let streams = streams.filter(|(_, limit)| limit.file_bytes > 0);
-        let files = streams.map(|(name, limit)| Watched {
-            name,
-            path: entry.sandbox.join(name),
-            limit,
-            ..Watched::default()
-        });
-        let files = files.collect();
+        let streams = STREAMS
+            .into_iter()
+            .zip(entry.limits)
+            .filter(|(_, limit)| limit.file_bytes > 0);
+        let files = streams
+            .map(|(name, limit)| Watched {
+                name,
+                path: entry.sandbox.join(name),
+                limit,
+                ..Watched::default()
+            })
+            .collect();
         self.sandboxes.insert(path, (entry, files));
     }
 
@@ -215,7 +219,8 @@ impl Watcher {
                 let Ok(found) = fs::symlink_metadata(&file.path) else {
                     continue;
                 };
-                let (length, is_same) = (found.len(), file.identity == Some(identity(&found)));
+                let length = found.len();
+                let is_same = file.identity == Some(identity(&found));
                 match &mut file.fine {
                     Some(fine) if is_same && fine.contains(&length) => *fine = length..=*fine.end(),
                     // Many containers never write. The first check waits for the first byte.
@@ -329,8 +334,10 @@ mod tests {
     fn a_longer_file_in_place_of_the_output_is_read_from_its_start() {
         for may_shorten in [true, false] {
             let directory = tempfile::tempdir().unwrap();
-            let (sandbox, mut file) = (directory.path(), watched());
-            let (old, new) = (vec![b'a'; 10_000], vec![b'b'; 20_000]);
+            let sandbox = directory.path();
+            let mut file = watched();
+            let old = vec![b'a'; 10_000];
+            let new = vec![b'b'; 20_000];
             fs::write(sandbox.join("stdout"), &old).unwrap();
             assert!(check(&mut file, sandbox, may_shorten) == (0, old));
             fs::rename(sandbox.join("stdout"), sandbox.join("saved")).unwrap();
@@ -342,7 +349,8 @@ mod tests {
     #[test]
     fn the_output_of_a_new_container_with_the_same_id_is_left_alone() {
         let directory = tempfile::tempdir().unwrap();
-        let (sandbox, mut file) = (directory.path().join("sandbox"), watched());
+        let sandbox = directory.path().join("sandbox");
+        let mut file = watched();
         for (place, output) in ["the first container\n", "the next\n"].iter().enumerate() {
             fs::create_dir(&sandbox).unwrap();
             fs::write(sandbox.join("stdout"), output).unwrap();

@@ -63,8 +63,11 @@ impl Controller {
         now: Instant,
     ) -> Option<(ContainerId, String)> {
         self.known.retain(|id| revocable.contains(id));
-        let new = revocable.iter().filter(|id| !self.known.contains(id));
-        let new: Vec<ContainerId> = new.cloned().collect();
+        let new: Vec<ContainerId> = revocable
+            .iter()
+            .filter(|id| !self.known.contains(id))
+            .cloned()
+            .collect();
         self.known.extend(new);
         let pause = self.thresholds.pause.max(PAUSE_MIN);
         if self.ended.is_some_and(|at| now.duration_since(at) < pause) {

@@ -62,7 +62,8 @@ async fn lend(interval: Duration, containers: &Containers, node: &Handle<AgentNo
         );
     }
     let mut estimator = Estimator::new(interval * WARM_UP_INTERVALS);
-    let (began, mut told) = (Instant::now(), Instant::now());
+    let began = Instant::now();
+    let mut told = Instant::now();
     loop {
         tokio::time::sleep(SAMPLE_INTERVAL.min(interval)).await;
         let measuring = containers.clone();

@@ -52,7 +52,8 @@ async fn nobody_waits_for_an_attached_listener_that_does_not_read() {
     command.args(["-c", &BYTES.to_string(), "/dev/zero"]);
     let session = connect(&mut command);
     let attach = |bytes| session.listen(Listener::Attached(bytes)).unwrap();
-    let (mut small, mut large) = (attach(BYTES / 10), attach(BYTES * 10));
+    let mut small = attach(BYTES / 10);
+    let mut large = attach(BYTES * 10);
     let (mut owners, _cut) = session.listen(Listener::Owner).unwrap();
     let mut child = command.spawn().unwrap();
     drop(command);

@@ -71,12 +71,14 @@ impl Containers {
         &self,
     ) -> Vec<(ContainerId, Vec<v1::DiskStatistics>)> {
         let ids = self.table().ids().into_iter();
-        let subjects = ids.filter_map(|id| {
-            let has_disk = |share: &Share| share.requested.iter().any(|item| item.name() == "disk");
-            self.table().granted(&id).filter(has_disk)?;
-            Some((self.executor_to_measure(id.as_str())?, id))
-        });
-        let subjects: Vec<(Subject, ContainerId)> = subjects.collect();
+        let subjects: Vec<(Subject, ContainerId)> = ids
+            .filter_map(|id| {
+                let has_disk =
+                    |share: &Share| share.requested.iter().any(|item| item.name() == "disk");
+                self.table().granted(&id).filter(has_disk)?;
+                Some((self.executor_to_measure(id.as_str())?, id))
+            })
+            .collect();
         let directories = subjects
             .iter()
             .flat_map(|(subject, _)| self.directories_of(subject));
@@ -187,8 +189,10 @@ impl Containers {
         };
         let volumes =
             requested.filter_map(|item| Some((directory_of(root, item)?, holders(false))));
-        let written = subject.written.iter();
-        let written = written.map(|directory| (directory.clone(), Holders::default()));
+        let written = subject
+            .written
+            .iter()
+            .map(|directory| (directory.clone(), Holders::default()));
         let sandbox = (sandbox.clone(), holders(true));
         volumes.chain([sandbox]).chain(written).collect()
     }

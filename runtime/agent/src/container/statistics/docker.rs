@@ -38,14 +38,14 @@ pub(super) fn find_groups<'a>(subjects: impl Iterator<Item = &'a mut Subject>) {
 pub(super) fn ask_engine(
     subjects: &BTreeMap<&Name, Subject>,
 ) -> BTreeMap<Name, v1::ResourceStatistics> {
-    let hidden = subjects
+    let hidden: Vec<(Name, Running)> = subjects
         .iter()
-        .filter(|(_, subject)| subject.group.is_none());
-    let hidden = hidden.filter_map(|(name, subject)| {
-        let running = subject.docker.clone()?;
-        Some(((*name).clone(), running))
-    });
-    let hidden: Vec<(Name, Running)> = hidden.collect();
+        .filter(|(_, subject)| subject.group.is_none())
+        .filter_map(|(name, subject)| {
+            let running = subject.docker.clone()?;
+            Some(((*name).clone(), running))
+        })
+        .collect();
     if hidden.is_empty() {
         return BTreeMap::new();
     }

@@ -154,7 +154,8 @@ impl Directories {
             .volumes
             .entry(key(&self.root, volume_dir))
             .or_default();
-        let (id, path) = (id_of(volume_dir), volume_dir.display());
+        let id = id_of(volume_dir);
+        let path = volume_dir.display();
         let problem = match Directory::at(volume_dir) {
             Ok(None) if entry.state == State::Unused => {
                 self.problems.lock().remove(volume_dir);
@@ -223,7 +224,8 @@ impl Directories {
     /// path, which no operation has destroyed.
     fn begin(&self, ledger: &mut Ledger, volume_dir: &Path) {
         self.delete_if_back(ledger, volume_dir);
-        let (id, path) = (id_of(volume_dir), volume_dir.display());
+        let id = id_of(volume_dir);
+        let path = volume_dir.display();
         if Directory::at(volume_dir).is_ok_and(|found| found.is_some_and(|found| found.has_files)) {
             match set_aside(volume_dir) {
                 Ok(aside) => tracing::warn!(
@@ -240,7 +242,8 @@ impl Directories {
     }
 
     fn destroy(&self, ledger: &mut Ledger, volume_dir: &Path) {
-        let (id, path) = (id_of(volume_dir), volume_dir.display());
+        let id = id_of(volume_dir);
+        let path = volume_dir.display();
         let key = key(&self.root, volume_dir);
         let mut entry = ledger.volumes.remove(&key).unwrap_or_default();
         match Directory::at(volume_dir) {
@@ -280,7 +283,8 @@ impl Directories {
             }
         } else if found.has_files {
             // The entry may come from a backup that is older than this directory.
-            let (id, path) = (id_of(volume_dir), volume_dir.display());
+            let id = id_of(volume_dir);
+            let path = volume_dir.display();
             tracing::warn!("{path} stays: it is not the directory of the destroyed volume '{id}'");
             ledger.volumes.remove(&key);
         }
@@ -288,7 +292,8 @@ impl Directories {
 
     /// Returns whether the directory is gone.
     fn delete(&self, volume_dir: &Path) -> bool {
-        let (id, path) = (id_of(volume_dir), volume_dir.display());
+        let id = id_of(volume_dir);
+        let path = volume_dir.display();
         let Err(error) = delete(volume_dir) else {
             self.problems.lock().remove(volume_dir);
             self.audit(&format!("deleted volume {id} in {path}"));

@@ -139,8 +139,9 @@ impl Ledger {
             };
             let key = key(root, &directory);
             // The journal has the volume, so it is not deleted, whatever its entry says.
-            let stored = former.remove(&key);
-            let stored = stored.filter(|entry| entry.state != State::Destroyed);
+            let stored = former
+                .remove(&key)
+                .filter(|entry| entry.state != State::Destroyed);
             let entry = stored.unwrap_or_else(|| Entry {
                 state: presumed_state(item, states.get(&directory).copied()),
                 directory: None,

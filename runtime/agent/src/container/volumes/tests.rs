@@ -227,7 +227,8 @@ fn a_volume_on_another_disk_is_served_or_refused() {
     use DiskSourceKind::{Block, Mount, Raw};
     for (kind, is_served) in [(Mount, true), (Block, false), (Raw, false)] {
         let [root, disk] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-        let (root, user) = (root.path(), User::default());
+        let root = root.path();
+        let user = User::default();
         let source = DiskSource {
             kind,
             root: disk.path().to_str().filter(|_| is_served).map(Into::into),

@@ -111,8 +111,11 @@ impl Staged {
             bytes_max: volume.bytes,
         });
         // Opened before the writes, so that `syncfs` reports their errors.
-        let disks = staged.0.iter().map(|(around, _)| File::open(around));
-        let disks = disks.collect::<io::Result<Vec<File>>>()?;
+        let disks = staged
+            .0
+            .iter()
+            .map(|(around, _)| File::open(around))
+            .collect::<io::Result<Vec<File>>>()?;
         unpack(source, &Vec::from_iter(targets), is_trusted)?;
         disks.iter().try_for_each(syncfs)?;
         Ok(staged)

@@ -57,8 +57,7 @@ pub(super) fn part(kind: Type, call: Call) -> Result<Part, Refusal> {
 
 /// What a standalone container may use.
 fn share(call: &v1::agent::call::LaunchContainer) -> Result<Option<Share>, Refusal> {
-    let requested = to_core(&call.resources);
-    let requested = requested.map_err(|error| invalid(&error.to_string()))?;
+    let requested = to_core(&call.resources).map_err(|error| invalid(&error.to_string()))?;
     let is_limited = !requested.is_empty();
     Ok(is_limited.then(|| Share::new(requested, &call.limits)))
 }

@@ -96,8 +96,10 @@ impl Calls {
             let Ok(piece) = frame.into_data() else {
                 continue;
             };
-            let records = self.decoder.decode(&piece);
-            let records = records.map_err(|error| Refusal::bad(error.to_string()))?;
+            let records = self
+                .decoder
+                .decode(&piece)
+                .map_err(|error| Refusal::bad(error.to_string()))?;
             self.received.extend(records);
         }
         self.received

@@ -81,7 +81,8 @@ async fn forward(
 ) {
     let mut heartbeat = tokio::time::interval(interval);
     heartbeat.tick().await;
-    let (mut ended, mut pieces) = (pin!(ended), Some(pieces));
+    let mut ended = pin!(ended);
+    let mut pieces = Some(pieces);
     loop {
         let message = tokio::select! {
             () = sender.closed() => return,

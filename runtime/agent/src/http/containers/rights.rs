@@ -71,7 +71,8 @@ impl Sender {
             }
             // All other calls with a single id act on standalone containers.
             _ => {
-                let (action, whole) = (of_standalone, &Object::CLUSTER);
+                let action = of_standalone;
+                let whole = &Object::CLUSTER;
                 caller.decide(action, whole).map_err(forbidden)?;
                 return self.may_launch(action, whole, new);
             }
@@ -96,8 +97,9 @@ impl Sender {
             }
         }
         // A program in a container has that container's user, volumes, privileges and secrets.
-        let outer = (2..=name.len()).filter_map(|depth| agent.nested.needs(&name[..depth]));
-        let outer: Vec<Arc<Launch>> = outer.collect();
+        let outer: Vec<Arc<Launch>> = (2..=name.len())
+            .filter_map(|depth| agent.nested.needs(&name[..depth]))
+            .collect();
         let all = around.launches.iter().chain(outer.iter().map(|one| &**one));
         self.may_launch(action, &work.object(), all.chain(new))
     }
@@ -116,20 +118,25 @@ impl Sender {
     fn around(&self, agent: &AgentHttp, container_id: &str, enters: bool) -> Option<Around> {
         let history = agent.history.lock();
         let (framework, executor) = history.run_in(container_id)?;
-        let (info, executor) = (framework.info.clone(), executor.clone());
+        let info = framework.info.clone();
+        let executor = executor.clone();
         drop(history);
         // An executor has already all that its tasks have.
-        let tasks = executor.tasks.values().chain(&executor.completed_tasks);
-        let tasks = tasks.filter(|_| enters && self.executor.is_none());
+        let tasks = executor
+            .tasks
+            .values()
+            .chain(&executor.completed_tasks)
+            .filter(|_| enters && self.executor.is_none());
         let owners = agent.executors.owners(info.as_deref(), &executor);
-        let launches = tasks.map(|task| {
-            let launch = of_task(&task.info, task.info.executor.as_deref(), &owners[0].user);
-            launch.unwrap_or_else(|_| Launch {
-                privileges: vec![String::from("a task whose description is invalid")],
-                ..Launch::default()
+        let launches = tasks
+            .map(|task| {
+                let launch = of_task(&task.info, task.info.executor.as_deref(), &owners[0].user);
+                launch.unwrap_or_else(|_| Launch {
+                    privileges: vec![String::from("a task whose description is invalid")],
+                    ..Launch::default()
+                })
             })
-        });
-        let launches = launches.collect();
+            .collect();
         Some(Around { owners, launches })
     }
 }

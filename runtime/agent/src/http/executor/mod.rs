@@ -157,7 +157,9 @@ impl ExecutorApi {
             .insert(executor.clone(), (peer, container_id.clone()));
         let (response, outgoing) = stream::open(codec);
         let message = self.message(&executor, container_id.clone(), call);
-        let (api, mine, heartbeat) = (self.clone(), executor, self.heartbeat);
+        let api = self.clone();
+        let mine = executor;
+        let heartbeat = self.heartbeat;
         tokio::spawn(async move {
             let refused = async {
                 unproven?.until_refused(&container_id).await;
@@ -229,8 +231,9 @@ impl ExecutorApi {
         let (framework_id, executor_id) = executor.clone();
         let seen = self.node.inspect(move |agent| {
             let known = agent.checkpoint().frameworks.contains_key(&framework_id);
-            let run = agent.executor_run(&framework_id, &executor_id);
-            let run = run.map(|(container_id, state)| (container_id.clone(), state));
+            let run = agent
+                .executor_run(&framework_id, &executor_id)
+                .map(|(container_id, state)| (container_id.clone(), state));
             (known, run, agent.is_recovering())
         });
         match seen.await {

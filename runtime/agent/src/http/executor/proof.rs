@@ -65,7 +65,9 @@ impl Recognizer {
 
     async fn by_socket(self: &Arc<Self>, arrival: &Arrival) -> Option<ContainerId> {
         let turn = Arc::clone(&self.searches).acquire_owned().await.ok()?;
-        let (own, from, to) = (Arc::clone(self), arrival.from, arrival.to);
+        let own = Arc::clone(self);
+        let from = arrival.from;
+        let to = arrival.to;
         let searching = tokio::task::spawn_blocking(move || {
             // The turn lasts as long as the search, also if the client leaves.
             let (_turn, containers) = (turn, &own.agent.executors);
@@ -152,10 +154,8 @@ pub(in super::super) async fn intercept(
     let Some(arrival) = head.extensions.get::<Arrival>().cloned().filter(|_| is_api) else {
         return gate.run(Request::from_parts(head, body)).await;
     };
-    let (mode, asked) = (
-        own.gate.mode(),
-        format!("{} {}", head.method, head.uri.path()),
-    );
+    let mode = own.gate.mode();
+    let asked = format!("{} {}", head.method, head.uri.path());
     let token = token_in(&head).filter(|_| mode != Mode::Open);
     let has_other = head.headers.contains_key(header::AUTHORIZATION) || arrival.peer.is_some();
     let found = match token {
@@ -165,7 +165,8 @@ pub(in super::super) async fn intercept(
     };
     let Some((caller, container_id)) = found.and_then(|id| Some((own.caller(&id)?, id))) else {
         if token.is_some() {
-            let (nobody, status) = (own.gate.anonymous(&arrival), StatusCode::UNAUTHORIZED);
+            let nobody = own.gate.anonymous(&arrival);
+            let status = StatusCode::UNAUTHORIZED;
             own.gate.audit(&nobody, &asked, status, Some(INVALID));
             return (status, [(header::WWW_AUTHENTICATE, "Bearer")], INVALID).into_response();
         }

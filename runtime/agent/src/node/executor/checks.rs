@@ -95,7 +95,8 @@ impl Checks {
         info: &v1::TaskInfo,
         container: &TaskContainer,
     ) -> Option<Watch> {
-        let (check, health) = (info.check.as_deref(), info.health_check.as_deref());
+        let check = info.check.as_deref();
+        let health = info.health_check.as_deref();
         let watched = Watched {
             task_id: task_id.clone(),
             container: container.clone(),

@@ -41,7 +41,8 @@ impl Outcome {
 
 /// The tasks on the agents, as indices into the snapshot's.
 fn tasks_on(survey: &Survey, agents: &[String]) -> Vec<usize> {
-    let (running, machines) = (&survey.snapshot.running, &survey.snapshot.machines);
+    let running = &survey.snapshot.running;
+    let machines = &survey.snapshot.machines;
     let is_there = |task: &usize| agents.contains(&machines[running[*task].machine].name);
     (0..running.len()).filter(is_there).collect()
 }
@@ -147,10 +148,8 @@ pub fn start_first(
     if !consents(session, &preview, consent)? {
         return Ok(false);
     }
-    let (end, advice) = (
-        after(session, timeout),
-        command(&["reactivate", &agents[0]]),
-    );
+    let end = after(session, timeout);
+    let advice = command(&["reactivate", &agents[0]]);
     let advice = format!(
         "The other tasks go on. Repeat the command, drain without --start-first, or end the \
          deactivation, as in `{advice}`"

@@ -73,8 +73,11 @@ fn carry_out(
             for one in own.extract_if(.., has_ended) {
                 session.hint(format_args!("{}", session.shown(&one.report)));
             }
-            let why = app.tepui.why.as_deref();
-            let why = why.unwrap_or("its replacement does not serve yet");
+            let why = app
+                .tepui
+                .why
+                .as_deref()
+                .unwrap_or("its replacement does not serve yet");
             waits.extend(own.first().map(|_| format!("{}: {why}", key.1)));
         }
         left.retain(|_, own| !own.is_empty());

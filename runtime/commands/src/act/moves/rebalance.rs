@@ -57,10 +57,8 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     let mut services = Service::all(session)?;
     let mut survey = Survey::read(session, &mut services)?;
     survey.add_idle_volumes(session, &mut services)?;
-    let (terms, budget) = (
-        survey.terms(may_move),
-        Budget::of(usual_steps(&survey.snapshot)),
-    );
+    let terms = survey.terms(may_move);
+    let budget = Budget::of(usual_steps(&survey.snapshot));
     let (moves, goal) = match &flags.waiting {
         None => {
             let moves = balance(&survey.snapshot, &terms, MOVES_MAX, &budget);
@@ -157,7 +155,8 @@ fn effects(survey: &Survey, moves: &[Move]) -> Vec<String> {
         *counts.entry((app, one.from, one.to)).or_default() += 1;
     }
     let lines = counts.iter().take(SHOWN).map(|((app, from, to), count)| {
-        let (from, to) = (survey.place(*from), survey.place(*to));
+        let from = survey.place(*from);
+        let to = survey.place(*to);
         format!("{} of {app} from {from} to {to}.", counted(*count, "tasks"))
     });
     let mut lines = Vec::from_iter(lines);
@@ -197,7 +196,8 @@ fn make(
             .filter(|task| task.slave_id == *agent(machine))
             .count()
     };
-    let (mut moves, mut taken) = (Vec::new(), BTreeSet::new());
+    let mut moves = Vec::new();
+    let mut taken = BTreeSet::new();
     let mut expected: BTreeMap<(&AppKey, usize), usize> = BTreeMap::new();
     for one in batch {
         // A plan may move a task twice, and then it has another id. Any other instance will do.
@@ -207,8 +207,9 @@ fn make(
             .tasks
             .iter()
             .filter(|task| task.slave_id == *agent(one.from));
-        let task = tasks.find(|task| taken.insert(task.id.clone()));
-        let task = task.ok_or_else(|| failed(format!("{} has changed meanwhile", app.id)))?;
+        let task = tasks
+            .find(|task| taken.insert(task.id.clone()))
+            .ok_or_else(|| failed(format!("{} has changed meanwhile", app.id)))?;
         *expected.entry((key, one.to)).or_insert(count(&app, one.to)) += 1;
         moves.push(Leaving {
             app: key.clone(),
@@ -221,7 +222,8 @@ fn make(
     carry_out(session, services, moves, end)?;
     for ((key, machine), expected) in expected {
         if count(&read_app(session, services, key)?, machine) < expected {
-            let (app, place) = (&key.1, survey.place(machine));
+            let app = &key.1;
+            let place = survey.place(machine);
             return Err(failed(format!(
                 "a task of {app} has not started on {place}, as planned"
             )));

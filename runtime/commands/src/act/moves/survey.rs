@@ -90,8 +90,10 @@ fn read_cluster(session: &mut Session<'_, '_>) -> Result<Given, Failure> {
         // Secure masters of 0.2.0 close each path that they do not have.
         Err(failure) if [code::MISSING, code::REFUSED].contains(&failure.code) => {
             let paths = ["/state", "/slaves", "/roles"];
-            let bodies = paths.iter().map(|path| session.read(path, None));
-            let bodies = bodies.collect::<Result<Vec<_>, _>>()?;
+            let bodies = paths
+                .iter()
+                .map(|path| session.read(path, None))
+                .collect::<Result<Vec<_>, _>>()?;
             let mut pages = Pages::default();
             let mut each = paths.iter().zip(&bodies);
             let added = each.try_for_each(|(path, body)| pages.add(path, body));
@@ -135,8 +137,9 @@ impl Survey {
         let mut apps = BTreeMap::new();
         for (index, service) in services.iter_mut().enumerate() {
             let listed: Value = service.get(session, "/v2/apps?embed=apps.tasks&embed=tepui")?;
-            let exported = export.as_ref();
-            let exported = exported.and_then(|one| one.apps.get(&service.framework_id));
+            let exported = export
+                .as_ref()
+                .and_then(|one| one.apps.get(&service.framework_id));
             for one in items(&listed["apps"]) {
                 let status = Status::deserialize(one).map_err(|why| failed(why.to_string()))?;
                 let key = (index, status.id.clone());
@@ -172,7 +175,8 @@ impl Survey {
 
     /// The host of an agent, or its id if that has several.
     pub fn place(&self, machine: usize) -> &str {
-        let (all, own) = (&self.snapshot.machines, &self.snapshot.machines[machine]);
+        let all = &self.snapshot.machines;
+        let own = &self.snapshot.machines[machine];
         match all.iter().filter(|one| one.host() == own.host()).count() {
             1 => own.host(),
             _ => &own.name,
@@ -219,7 +223,8 @@ impl Survey {
 
     /// Lets the tasks of those apps move that `may_move` accepts, and no others.
     pub fn terms(&self, may_move: impl Fn(&App) -> bool) -> Terms {
-        let (tasks, machines) = (self.snapshot.running.len(), &self.snapshot.machines);
+        let tasks = self.snapshot.running.len();
+        let machines = &self.snapshot.machines;
         let movable = |task| {
             self.app(task)
                 .is_some_and(|(_, app)| app.can_move() && may_move(app))

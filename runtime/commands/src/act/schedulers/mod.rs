@@ -153,7 +153,8 @@ pub struct OfJob {
 }
 
 pub fn scale(session: &mut Session<'_, '_>, flags: &Scale) -> Result<(), Failure> {
-    let (app, instances) = (flags.of.app.clone(), flags.instances);
+    let app = flags.of.app.clone();
+    let instances = flags.instances;
     of_app(session, &flags.of, &Change::Scale { app, instances })
 }
 
@@ -218,7 +219,8 @@ pub fn destroy(session: &mut Session<'_, '_>, flags: &Destroy) -> Result<(), Fai
 }
 
 pub fn promote(session: &mut Session<'_, '_>, flags: &Promote) -> Result<(), Failure> {
-    let (app, early) = (flags.then.of.name.clone(), flags.force);
+    let app = flags.then.of.name.clone();
+    let early = flags.force;
     go_on(session, &flags.then, &Change::Promote { app, early })
 }
 
@@ -233,7 +235,8 @@ pub fn resume(session: &mut Session<'_, '_>, flags: &Resume) -> Result<(), Failu
 }
 
 fn go_on(session: &mut Session<'_, '_>, flags: &Resume, change: &Change) -> Result<(), Failure> {
-    let (force, waiting) = (false, flags.waiting);
+    let force = false;
+    let waiting = flags.waiting;
     deploy(
         session,
         change,

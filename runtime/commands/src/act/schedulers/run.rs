@@ -60,8 +60,10 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
 
 /// Ends at the first definition that fails.
 fn run_file(session: &mut Session<'_, '_>, file: &Path, flags: &Flags) -> Result<(), Failure> {
-    let changes = read(file)?.into_iter().map(|one| with_user(one, flags));
-    let changes: Vec<Change> = changes.collect();
+    let changes: Vec<Change> = read(file)?
+        .into_iter()
+        .map(|one| with_user(one, flags))
+        .collect();
     let mut common = Common {
         source: (file != "-").then(|| file.display().to_string()),
         ..flags.common.clone()
@@ -187,7 +189,8 @@ fn once(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
         "cpus": flags.cpus, "mem": flags.mem, "description": "Started by tepui run",
     });
     let create = with_user(Change::PutJob { definition }, flags);
-    let (of, consent) = (&flags.common.of, flags.common.consent);
+    let of = &flags.common.of;
+    let consent = flags.common.consent;
     if consent.dry_run {
         return make(session, &create, &flags.common, false).map(drop);
     }

@@ -195,12 +195,18 @@ fn until_ended(
         let Some(one) = rows.items.first() else {
             return Ok(None);
         };
-        let apps = one.current.apps.iter().take(NAMED).map(|app| {
-            let rollout = app.rollout.as_ref().filter(|one| one.phase != "rolling");
-            let stage = rollout.map(|rollout| format!(" ({})", rollout.stage()));
-            format!("{}: {}{}", app.id, app.summary(), stage.unwrap_or_default())
-        });
-        let apps = apps.collect::<Vec<_>>().join("; ");
+        let apps = one
+            .current
+            .apps
+            .iter()
+            .take(NAMED)
+            .map(|app| {
+                let rollout = app.rollout.as_ref().filter(|one| one.phase != "rolling");
+                let stage = rollout.map(|rollout| format!(" ({})", rollout.stage()));
+                format!("{}: {}{}", app.id, app.summary(), stage.unwrap_or_default())
+            })
+            .collect::<Vec<_>>()
+            .join("; ");
         let progress = match one.step_count {
             0 | 1 => apps,
             count => format!("Step {} of {count}. {apps}", one.step),
@@ -231,7 +237,8 @@ fn outcome(
     (name, setback): (&str, &Setback),
     watch: &mut Watch,
 ) -> Result<Failure, Failure> {
-    let (mut code, mut text) = (code::FAILED, setback.text());
+    let mut code = code::FAILED;
+    let mut text = setback.text();
     let successor = setback.successor_id.as_ref();
     if let Some(id) = successor.filter(|_| setback.outcome == "reverted") {
         session.hint(format_args!(

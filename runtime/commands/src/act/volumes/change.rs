@@ -119,7 +119,8 @@ impl<'c> Changer<'c, '_, '_> {
         let for_a_time = self.how_it_is_kept()?;
         let mut effects = Vec::new();
         for volume in volumes {
-            let (id, place) = (&volume.id, volume.place());
+            let id = &volume.id;
+            let place = volume.place();
             let is_unknown = |one: &Volume| one.app_id == volume.app_id && one.state == "unknown";
             let agent = self.agent(&volume.agent_id)?;
             let kept = match self.all.iter().any(is_unknown) || is_absent(agent.as_ref()) {

@@ -152,7 +152,8 @@ impl Volume {
         if self.paths.iter().any(|path| path.missing.is_some()) {
             return String::from("missing");
         }
-        let (mut sum, mut percent) = (0, 0);
+        let mut sum = 0;
+        let mut percent = 0;
         for path in &self.paths {
             let Some(used) = path.used_mib else {
                 return String::from("-");
@@ -219,7 +220,8 @@ pub fn name_others(session: &mut Session<'_, '_>, framework: Option<&str>, app: 
     let app = absolute(app);
     for one in all.iter().flatten() {
         if one.app_id == app && !one.is_attached() {
-            let (state, wipe) = (&one.state, command(&["volumes", "wipe", &one.id]));
+            let state = &one.state;
+            let wipe = command(&["volumes", "wipe", &one.id]);
             let text = format!("A {state} volume of {app} stays: `{wipe}` deletes it.");
             session.hint(format_args!("{}", session.shown(&text)));
         }
@@ -343,7 +345,8 @@ fn list(session: &mut Session<'_, '_>, mut all: Vec<Volume>, flags: &Flags) -> R
             false => Tone::Quiet,
         };
         let until = one.kept_until.map_or("-".into(), |until| clock(until, now));
-        let (app, id) = (one.app_id.clone(), one.id.clone());
+        let app = one.app_id.clone();
+        let id = one.id.clone();
         let texts = [
             app,
             one.state.clone(),

@@ -159,13 +159,16 @@ impl Endpoint {
         mut write: impl AsyncFnMut(Bytes) -> Result<(), Failure>,
     ) -> Result<u64, Failure> {
         let get = async || self.send("GET", Empty::new()).await;
-        let (mut body, mut size) = (self.settled(get).await?, 0);
+        let mut body = self.settled(get).await?;
+        let mut size = 0;
         // An archive ends with zeros. After a failure, the agent sends a zero and the reason.
         let mut reason = Vec::new();
         let stalled = |_| self.broken("it sends nothing");
         while let Some(frame) = timeout(STALL, body.frame()).await.map_err(stalled)? {
-            let chunk = frame.map_err(|error| self.broken(error))?.into_data();
-            let chunk = chunk.unwrap_or_default();
+            let chunk = frame
+                .map_err(|error| self.broken(error))?
+                .into_data()
+                .unwrap_or_default();
             let zero = chunk.iter().rposition(|byte| *byte == 0);
             if zero.is_some() {
                 reason.clear();
@@ -258,7 +261,8 @@ pub fn save(
     all: &[Volume],
     flags: &Save,
 ) -> Result<(), Failure> {
-    let (volume, path) = (one(all, &flags.name)?, &flags.file);
+    let volume = one(all, &flags.name)?;
+    let path = &flags.file;
     if volume.task_id.is_some() && !flags.live {
         return Err(failed(format!(
             "a task of {} uses the volume: stop it first with `{}`, or add --live",
@@ -280,14 +284,19 @@ pub fn save(
     source.path += &format!("&live={}", flags.live);
     let directory = path
         .parent()
-        .filter(|directory| *directory != Path::new(""));
-    let directory = directory.unwrap_or(Path::new("."));
+        .filter(|directory| *directory != Path::new(""))
+        .unwrap_or(Path::new("."));
     // Without a handler, Ctrl-C would leave the incomplete file.
-    let signals = service.runtime.block_on(async { EndSignals::listen() });
-    let mut signals = signals.map_err(|why| failed(why.message))?;
+    let mut signals = service
+        .runtime
+        .block_on(async { EndSignals::listen() })
+        .map_err(|why| failed(why.message))?;
     let mut name = tempfile::Builder::new();
-    let part = name.prefix("tepui-").suffix(".part").tempfile_in(directory);
-    let mut part = part.map_err(unwritable)?;
+    let mut part = name
+        .prefix("tepui-")
+        .suffix(".part")
+        .tempfile_in(directory)
+        .map_err(unwritable)?;
     let write = async |chunk: Bytes| part.write_all(&chunk).map_err(unwritable);
     let size = service.runtime.block_on(async {
         tokio::select! {

@@ -49,7 +49,8 @@ pub async fn send_all(
     server: &Server,
     all: &mut Confirmations,
 ) -> Infallible {
-    let (client, mut was_refused) = (&scheduler.client, false);
+    let client = &scheduler.client;
+    let mut was_refused = false;
     loop {
         let current = all.borrow_and_update().clone();
         let current = current.map(|confirmation| Report {

@@ -64,7 +64,8 @@ async fn subscribe(
     let info: Option<Value> = client.json(server, "/v2/info").await?;
     let name = info.as_ref().and_then(|info| info["name"].as_str());
     apps.set_scheduler(name.unwrap_or("marathon"), leader);
-    let (changes, notify) = (Mutex::new(Changes::All), Notify::new());
+    let changes = Mutex::new(Changes::All);
+    let notify = Notify::new();
     let reread = async {
         let mut all_at = Instant::now() + REREAD;
         loop {

@@ -65,8 +65,10 @@ fn mappings_without_a_host_port_use_the_container() {
         let app = json!({ "id": "/shop/web", "container": container, "tasks": [task] });
         let app = read(&mut Apps::default(), &app);
         assert_eq!((&*app.name, app.ports[1].number), ("web.shop", 10002));
-        let ports = app.tasks[0].ports.iter();
-        let ports = ports.map(|port| (port.number, port.is_in_container, port.is_tcp));
+        let ports = app.tasks[0]
+            .ports
+            .iter()
+            .map(|port| (port.number, port.is_in_container, port.is_tcp));
         assert_eq!(
             ports.collect::<Vec<_>>(),
             [(53, true, false), (31000, false, true)]
@@ -100,7 +102,8 @@ fn events_name_their_applications_however_the_stream_is_cut() {
         data: {\"eventType\":\"deployment_info\"}\n\n\
         data: {\"eventType\":\"api_post_event\",\"appDefinition\":{\"id\":\"/b\"}}\n\n";
     for size in [1, 7, 999] {
-        let (mut lines, mut changes) = (events::Lines::default(), Changes::default());
+        let mut lines = events::Lines::default();
+        let mut changes = Changes::default();
         for piece in stream.as_bytes().chunks(size) {
             lines.read(piece, &mut changes);
         }

@@ -102,8 +102,11 @@ impl Cluster {
             host: info.hostname.clone()?,
             port: u16::try_from(info.port.unwrap_or(5051)).ok()?,
         };
-        let bound = agent.pid.as_deref().and_then(Endpoint::parse);
-        let bound = bound.filter(|endpoint| !matches!(&*endpoint.host, "" | "0.0.0.0" | "::"));
+        let bound = agent
+            .pid
+            .as_deref()
+            .and_then(Endpoint::parse)
+            .filter(|endpoint| !matches!(&*endpoint.host, "" | "0.0.0.0" | "::"));
         // Tasks that ended while no master led cause no event.
         self.is_incomplete |= self.recovering.remove(&id);
         self.agents.insert(id, bound.unwrap_or(named));
@@ -112,8 +115,11 @@ impl Cluster {
 
     fn add_framework(&mut self, info: &v1::FrameworkInfo) -> Option<()> {
         let host = info.hostname.clone().filter(|host| !host.is_empty());
-        let endpoint = info.webui_url.as_deref().and_then(Endpoint::parse);
-        let endpoint = endpoint.or(host.map(|host| Endpoint { host, port: 0 }));
+        let endpoint = info
+            .webui_url
+            .as_deref()
+            .and_then(Endpoint::parse)
+            .or(host.map(|host| Endpoint { host, port: 0 }));
         let id = info.id.as_ref()?.value.clone()?;
         self.frameworks.insert(id, (info.name.clone()?, endpoint));
         Some(())
@@ -128,7 +134,8 @@ impl Cluster {
     }
 
     fn update_task(&mut self, update: event::TaskUpdated) -> Option<()> {
-        let (status, state) = (update.status?, update.state?);
+        let status = update.status?;
+        let state = update.state?;
         let task_id = status.task_id.as_ref()?.value.clone()?;
         let key = (update.framework_id?.value?, task_id);
         if !may_serve(state) {

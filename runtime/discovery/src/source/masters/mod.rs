@@ -48,7 +48,9 @@ async fn subscribe(
     let response = client.send(server, "/api/v1", "application/x-protobuf", call);
     let mut stream = successful(response.await?)?;
     let mut decoder = recordio::Decoder::new(ANSWER_BYTES_MAX);
-    let (mut publish_at, mut end_at, mut batch) = (None, None, BATCH);
+    let mut publish_at = None;
+    let mut end_at = None;
+    let mut batch = BATCH;
     let due = |at: Option<Instant>| sleep_until(at.unwrap_or_else(Instant::now));
     loop {
         tokio::select! {

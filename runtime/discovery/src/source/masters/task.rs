@@ -92,8 +92,10 @@ fn ports(task: &v1::Task) -> Vec<(Port, ServicePort)> {
         }
     }
     if ports.is_empty() {
-        let numbers = ranges.flatten().take(PORTS_MAX);
-        let numbers = numbers.filter_map(|number| u16::try_from(number).ok());
+        let numbers = ranges
+            .flatten()
+            .take(PORTS_MAX)
+            .filter_map(|number| u16::try_from(number).ok());
         ports.extend(numbers.map(|number| (Port::new(number, None, ""), ServicePort::default())));
     }
     ports

@@ -3,7 +3,8 @@ use super::*;
 #[tokio::test]
 async fn a_new_connection_takes_the_place_of_the_longest_silent() {
     let all = Connections::new(2);
-    let (first, second) = (Hangup::default(), Hangup::default());
+    let first = Hangup::default();
+    let second = Hangup::default();
     let a = all.enter(first.clone()).unwrap();
     let b = all.enter(second.clone()).unwrap();
     // After a request on the first connection, the second one has been idle for longer.

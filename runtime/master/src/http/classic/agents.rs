@@ -59,7 +59,8 @@ impl Agent<'_> {
 
 impl Serialize for Agent<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (agent, sums) = (self.part(), self.sums());
+        let agent = self.part();
+        let sums = self.sums();
         let mut map = serializer.serialize_map(None)?;
         identity(&agent.info, &mut map)?;
         map.serialize_entry("pid", &pid(&agent.info))?;
@@ -107,7 +108,8 @@ impl Agent<'_> {
     }
 
     fn full<M: SerializeMap>(&self, map: &mut M) -> Result<(), M::Error> {
-        let (agent, sums) = (self.part(), self.sums());
+        let agent = self.part();
+        let sums = self.sums();
         let full = |resources: &Resources| to_v1(resources, Form::Both);
         map.serialize_entry("reserved_resources_full", &ByRole(&agent.total, true))?;
         let unreserved = full(&agent.total.unreserved());
@@ -206,8 +208,11 @@ pub fn all(cluster: &Cluster, only: Option<&str>, detail: Detail) -> impl Serial
 /// this id.
 pub fn missing(cluster: &Cluster, only: Option<&str>) -> impl Serialize {
     Each(move || {
-        let missing = cluster.snapshot.agents_recovered.iter();
-        let missing = missing.map(|info| Recovered(info));
+        let missing = cluster
+            .snapshot
+            .agents_recovered
+            .iter()
+            .map(|info| Recovered(info));
         missing.filter(move |one| only.is_none() || one.0.id.as_ref().map(AgentId::as_str) == only)
     })
 }

@@ -21,9 +21,12 @@ async fn with_log<T: Send + 'static>(
     path: &str,
     read: impl FnOnce(File) -> io::Result<T> + Send + 'static,
 ) -> Result<T, Response> {
-    let log = master.about.log_file.clone();
-    let log = log.filter(|_| path.trim_end_matches('/') == LOG);
-    let log = log.ok_or_else(|| text(StatusCode::NOT_FOUND, ""))?;
+    let log = master
+        .about
+        .log_file
+        .clone()
+        .filter(|_| path.trim_end_matches('/') == LOG)
+        .ok_or_else(|| text(StatusCode::NOT_FOUND, ""))?;
     let read = tokio::task::spawn_blocking(move || read(File::open(log)?)).await;
     read.map_err(|_| ending())?.map_err(|error| failed(&error))
 }

@@ -152,8 +152,8 @@ fn unreadable(error: &JsonError) -> Refusal {
 pub async fn schedule(State(master): State<MasterHttp>, asked: Asked) -> Answered {
     let form = form(&master, asked, &["GET", "POST"]).await?;
     if form.method == Method::POST {
-        let meant = codec::decode::<v1::maintenance::Schedule>(&form.body);
-        let meant = meant.map(|schedule| calls::schedule(&schedule));
+        let meant = codec::decode::<v1::maintenance::Schedule>(&form.body)
+            .map(|schedule| calls::schedule(&schedule));
         return form
             .ask(&master, meant.map_err(|error| unreadable(&error)))
             .await;
@@ -221,12 +221,13 @@ fn operation_of(path: &str, values: &Parameters) -> Result<Request, Refusal> {
         value: Some(field(values, "slaveId")?.to_owned()),
     };
     let list = |name: &str| {
-        let list = codec::decode_list::<v1::Resource>(field(values, name)?.as_bytes());
-        let list = list.map_err(|error| {
-            Refusal::bad(format!(
-                "Error in parsing '{name}' query parameter in the request body: {error}"
-            ))
-        })?;
+        let list = codec::decode_list::<v1::Resource>(field(values, name)?.as_bytes()).map_err(
+            |error| {
+                Refusal::bad(format!(
+                    "Error in parsing '{name}' query parameter in the request body: {error}"
+                ))
+            },
+        )?;
         calls::read_resources(&list)
     };
     let operation = match path.rsplit('/').next().unwrap_or_default() {

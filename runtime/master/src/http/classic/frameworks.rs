@@ -107,7 +107,8 @@ impl Living<'_> {
 
 impl Serialize for Living<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (part, sums) = (self.part(), &self.cluster.frameworks[self.at]);
+        let part = self.part();
+        let sums = &self.cluster.frameworks[self.at];
         let info = &*part.info;
         let mut map = serializer.serialize_map(None)?;
         summary(info, sums, (part.connected, part.recovered), &mut map)?;
@@ -149,7 +150,8 @@ pub struct Ended<'a>(pub &'a EndedPart);
 impl Serialize for Ended<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         const NONE: [u8; 0] = [];
-        let (part, sums) = (self.0, UsageSums::default());
+        let part = self.0;
+        let sums = UsageSums::default();
         let info = &*part.info;
         let times = Times {
             registered: part.registered_at,

@@ -97,7 +97,8 @@ async fn in_parts<T: Default + Send + 'static>(
     master: &MasterHttp,
     add: fn(&MasterNode, Option<&AgentId>, &mut T) -> Option<AgentId>,
 ) -> Option<T> {
-    let (mut sum, mut last) = (T::default(), None);
+    let mut sum = T::default();
+    let mut last = None;
     loop {
         let part = move |node: &MasterNode| {
             let next = add(node, last.as_ref(), &mut sum);
@@ -125,7 +126,8 @@ fn add_agents(
     after: Option<&AgentId>,
     agents: &mut Vec<KnownAgent>,
 ) -> Option<AgentId> {
-    let (leading, registry) = (node.leading()?, node.registry());
+    let leading = node.leading()?;
+    let registry = node.registry();
     let mut last = None;
     // Every registered agent is admitted in the registry.
     for (id, _) in next(registry.admitted(), after) {
@@ -273,20 +275,23 @@ const NEVER: [&str; 13] = [
 fn of_master(master: &MasterHttp, seen: &Seen, add: &mut impl FnMut(&str, f64)) {
     let truth = |value: bool| f64::from(u8::from(value));
     add("master/elected", truth(seen.elected));
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    let now = now.map_or(0.0, |since| since.as_secs_f64());
+    let now = SystemTime::now()
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .map_or(0.0, |since| since.as_secs_f64());
     add(
         "master/uptime_secs",
         (now - master.about.started_at).max(0.0),
     );
-    let (waiting, inspections) = (master.node.waiting(), master.node.inspections());
+    let waiting = master.node.waiting();
+    let inspections = master.node.inspections();
     let messages = waiting.saturating_sub(inspections);
     add("master/event_queue_messages", messages as f64);
     add("master/event_queue_http_requests", inspections as f64);
     let listeners = master.events.listeners() as f64;
     add("master/operator_event_stream_subscribers", listeners);
     add("master/outstanding_offers", seen.summary.offers as f64);
-    let (all, connected) = (seen.summary.frameworks, seen.frameworks_connected);
+    let all = seen.summary.frameworks;
+    let connected = seen.frameworks_connected;
     add("master/frameworks_active", connected as f64);
     add("master/frameworks_connected", connected as f64);
     add("master/frameworks_disconnected", (all - connected) as f64);
@@ -300,7 +305,8 @@ fn of_master(master: &MasterHttp, seen: &Seen, add: &mut impl FnMut(&str, f64)) 
 }
 
 fn of_agents(seen: &Seen, add: &mut impl FnMut(&str, f64)) {
-    let (agents, all) = (seen.agents.iter(), seen.agents.len());
+    let agents = seen.agents.iter();
+    let all = seen.agents.len();
     let connected = agents.clone().filter(|known| known.agent.connected).count();
     let active = agents.filter(|known| known.is_active).count();
     add("master/slaves_active", active as f64);
@@ -365,7 +371,8 @@ mod tests {
     fn agents_are_read_a_few_at_a_time() {
         let ids = (0..2_500).map(|n| AgentId::new(&format!("S{n}")).unwrap());
         let agents: BTreeMap<AgentId, u8> = ids.map(|id| (id, 1)).collect();
-        let (mut parts, mut last) = (Vec::new(), None);
+        let mut parts = Vec::new();
+        let mut last = None;
         loop {
             let mut bytes = 0;
             last = add_bytes(&agents, last.as_ref(), &mut bytes, |one| one.1);

@@ -36,7 +36,8 @@ struct State<'a> {
 
 impl Serialize for State<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (about, cluster) = (self.about, self.cluster);
+        let about = self.about;
+        let cluster = self.cluster;
         let snapshot = &cluster.snapshot;
         let mut map = serializer.serialize_map(None)?;
         for (name, value) in version::fields() {
@@ -46,12 +47,15 @@ impl Serialize for State<'_> {
         map.serialize_entry("elected_time", &wall_to_seconds(snapshot.elected_at))?;
         let leader = master_to_v1(&snapshot.leader);
         let (hostname, port) = split_address(&snapshot.leader.address);
-        let (id, pid) = (&leader.id, &leader.pid);
+        let id = &leader.id;
+        let pid = &leader.pid;
         map.serialize_entry("id", id)?;
         map.serialize_entry("pid", pid)?;
         map.serialize_entry("hostname", hostname)?;
-        let capabilities = leader.capabilities.iter();
-        let capabilities = capabilities.filter_map(|one| Some(one.r#type?.name()));
+        let capabilities = leader
+            .capabilities
+            .iter()
+            .filter_map(|one| Some(one.r#type?.name()));
         map.serialize_entry("capabilities", &capabilities.collect::<Vec<_>>())?;
         let active = cluster.agents_active();
         let inactive = snapshot.agents.len() - active;

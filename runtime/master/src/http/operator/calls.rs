@@ -190,8 +190,10 @@ pub fn teardown(id: Option<&v1::FrameworkId>) -> Result<Request, Refusal> {
 fn of_agent(call: &Call) -> Result<Option<Request>, Refusal> {
     Ok(Some(match call.r#type {
         Some(Type::MarkAgentGone) => {
-            let id = call.mark_agent_gone.as_ref();
-            let id = id.and_then(|asked| asked.agent_id.as_ref());
+            let id = call
+                .mark_agent_gone
+                .as_ref()
+                .and_then(|asked| asked.agent_id.as_ref());
             let agent_id = ids::agent_id(id).map_err(|_| {
                 let named = id.and_then(|id| id.value.as_deref()).unwrap_or_default();
                 Refusal {
@@ -253,7 +255,8 @@ fn operation(call: &Call) -> Result<Option<Request>, Refusal> {
     let (id, operation) = match call.r#type {
         Some(Type::ReserveResources) => {
             let asked = call.reserve_resources.clone().unwrap_or_default();
-            let (source, resources) = (of(&asked.source)?, of(&asked.resources)?);
+            let source = of(&asked.source)?;
+            let resources = of(&asked.resources)?;
             let reserve = ResourceOperation::Reserve { source, resources };
             (asked.agent_id, reserve)
         }
@@ -282,8 +285,8 @@ fn operation(call: &Call) -> Result<Option<Request>, Refusal> {
             let asked = call.shrink_volume.clone().unwrap_or_default();
             let volume = of(asked.volume.as_slice())?;
             let subtract = asked.subtract.unwrap_or_default();
-            let subtract = resources::scalar_to_core(&subtract);
-            let subtract = subtract.map_err(|error| Refusal::bad(error.to_string()))?;
+            let subtract = resources::scalar_to_core(&subtract)
+                .map_err(|error| Refusal::bad(error.to_string()))?;
             (
                 asked.agent_id,
                 ResourceOperation::Shrink { volume, subtract },

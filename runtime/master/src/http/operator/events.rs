@@ -251,8 +251,8 @@ fn happened(leading: &Leading, node: &MasterNode, notice: Of) -> Option<Happened
                 (None, Some(known)) => Happened::TaskAdded(framework_id, known),
                 (None, None) => return None,
                 (Some(_), known) => {
-                    let status = said(known.as_ref(), to, reason);
-                    let status = status.unwrap_or_else(|| made_up(task_id, agent_id, to, reason));
+                    let status = said(known.as_ref(), to, reason)
+                        .unwrap_or_else(|| made_up(task_id, agent_id, to, reason));
                     Happened::TaskUpdated(framework_id, status, to)
                 }
             }

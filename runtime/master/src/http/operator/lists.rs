@@ -45,8 +45,10 @@ pub fn task_to_v1(shown: &Task<'_>) -> v1::Task {
 pub fn tasks(cluster: &Cluster, document: &mut Document) {
     let living = |out_of_sight: bool| {
         cluster.snapshot.frameworks.iter().flat_map(move |part| {
-            let chosen = part.tasks.iter();
-            let chosen = chosen.filter(move |task| task.out_of_sight == out_of_sight);
+            let chosen = part
+                .tasks
+                .iter()
+                .filter(move |task| task.out_of_sight == out_of_sight);
             chosen.map(|task| task_to_v1(&Task::living(id_of(&part.info), task)))
         })
     };
@@ -113,11 +115,18 @@ pub fn agent_to_v1(cluster: &Cluster, part: &AgentPart, sums: &UsageSums) -> get
 
 /// `GET_AGENTS`
 pub fn agents(cluster: &Cluster, document: &mut Document) {
-    let agents = cluster.snapshot.agents.iter().zip(&cluster.agents);
-    let agents = agents.map(|(part, sums)| agent_to_v1(cluster, part, sums));
+    let agents = cluster
+        .snapshot
+        .agents
+        .iter()
+        .zip(&cluster.agents)
+        .map(|(part, sums)| agent_to_v1(cluster, part, sums));
     document.list(("agents", 1), agents);
-    let recovered = cluster.snapshot.agents_recovered.iter();
-    let recovered = recovered.map(|info| agent_info_to_v1(info));
+    let recovered = cluster
+        .snapshot
+        .agents_recovered
+        .iter()
+        .map(|info| agent_info_to_v1(info));
     document.list(("recovered_agents", 2), recovered);
 }
 
@@ -170,8 +179,12 @@ pub fn ended_to_v1(part: &EndedPart) -> get_frameworks::Framework {
 
 /// `GET_FRAMEWORKS`
 pub fn frameworks(cluster: &Cluster, document: &mut Document) {
-    let living = cluster.snapshot.frameworks.iter().zip(&cluster.frameworks);
-    let living = living.map(|(part, sums)| framework_to_v1(part, sums));
+    let living = cluster
+        .snapshot
+        .frameworks
+        .iter()
+        .zip(&cluster.frameworks)
+        .map(|(part, sums)| framework_to_v1(part, sums));
     document.list(("frameworks", 1), living);
     let ended = cluster.snapshot.frameworks_ended.iter().map(ended_to_v1);
     document.list(("completed_frameworks", 2), ended);

@@ -242,7 +242,8 @@ async fn operations(master: &MasterHttp, head: &Parts, codec: Codec) -> Response
 
 /// Answers calls about the operators' settings and about the leader.
 async fn of_settings(master: &MasterHttp, head: &Parts, kind: Type, codec: Codec) -> Response {
-    let (start_time, caller) = (master.about.started_at, Caller::in_head(head));
+    let start_time = master.about.started_at;
+    let caller = Caller::in_head(head);
     let read = master.read_as_leader(path_and_query(head), move |node| {
         let leading = node.leading()?;
         let about_leader = response::GetMaster {

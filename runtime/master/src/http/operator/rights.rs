@@ -140,7 +140,8 @@ impl MasterHttp {
         framework_id: &FrameworkId,
         task_id: &TaskId,
     ) -> Option<(Arc<FrameworkInfo>, Arc<TaskInfo>)> {
-        let (framework_id, task_id) = (framework_id.clone(), task_id.clone());
+        let framework_id = framework_id.clone();
+        let task_id = task_id.clone();
         let found = self.node.inspect(move |node| {
             let leading = node.leading()?;
             let task = leading.known_task(&framework_id, &task_id)?;

@@ -65,11 +65,13 @@ pub fn schedule(state: &OperatorState) -> Schedule {
 /// to inverse offers. Machines that are up are not listed.
 #[must_use]
 pub fn machines(status: &MaintenanceStatus) -> ClusterStatus {
-    let draining = status.draining.iter();
-    let draining = draining.map(|(id, answers)| cluster_status::DrainingMachine {
-        id: Some(machine_to_v1(id)),
-        statuses: answers.iter().map(answer_to_v1).collect(),
-    });
+    let draining = status
+        .draining
+        .iter()
+        .map(|(id, answers)| cluster_status::DrainingMachine {
+            id: Some(machine_to_v1(id)),
+            statuses: answers.iter().map(answer_to_v1).collect(),
+        });
     ClusterStatus {
         draining_machines: draining.collect(),
         down_machines: status.down.iter().map(machine_to_v1).collect(),

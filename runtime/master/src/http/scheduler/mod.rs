@@ -202,7 +202,8 @@ impl SchedulerHttp {
         let arrival = parts.extensions.get::<Arrival>()?.clone();
         let port = arrival.is_tls.then(|| arrival.to.port());
         let credential = Credential::in_headers(&parts.headers, port).ok().flatten();
-        let (caller, proof) = (Caller::in_head(parts), (arrival, credential));
+        let caller = Caller::in_head(parts);
+        let proof = (arrival, credential);
         Some(self.guard.watch(peer, Kind::Scheduler, caller, proof))
     }
 
@@ -212,7 +213,8 @@ impl SchedulerHttp {
         let message = admitted.follow(&self.node).await;
         self.streams
             .send(peer, ToScheduler::Event(Event::Error { message }));
-        let (streams, node) = (self.streams, self.node);
+        let streams = self.streams;
+        let node = self.node;
         drop(Held {
             peer,
             streams,

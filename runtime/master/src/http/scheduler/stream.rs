@@ -33,7 +33,8 @@ impl Drop for Held {
         if !self.streams.ended(self.peer) {
             return;
         }
-        let (peer, node) = (self.peer, self.node.clone());
+        let peer = self.peer;
+        let node = self.node.clone();
         // Without a runtime, the process is ending, and the core with it.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move { node.input(Input::Disconnected { peer }).await });

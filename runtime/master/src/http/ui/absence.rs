@@ -57,12 +57,17 @@ async fn survey(master: &MasterHttp) {
     sleep(FIRST_PAUSE).await;
     let mut logged = String::new();
     while let Some(mut cluster) = master.node.inspect(copy::without_leader).await {
-        let others = cluster.masters.iter().filter(|other| !other.answers);
-        let others = others.map(|other| Arc::clone(&other.address)).collect();
+        let others = cluster
+            .masters
+            .iter()
+            .filter(|other| !other.answers)
+            .map(|other| Arc::clone(&other.address))
+            .collect();
         let answers = releases::of_all(others, TIMEOUT).await;
         add(&answers, &mut cluster);
         let masters = view::masters(&cluster);
-        let (is_stuck, text) = (masters.are_too_few(), masters.absence());
+        let is_stuck = masters.are_too_few();
+        let text = masters.absence();
         if is_stuck && text != logged {
             tracing::warn!("no master leads: {text}");
         }
@@ -81,7 +86,8 @@ fn add(answers: &[(Arc<str>, Release)], cluster: &mut Cluster) {
 
 /// The leader. Waits for a moment if there is none, unless too few masters answer to elect one.
 pub(super) async fn leader_soon(master: &MasterHttp) -> LeaderView {
-    let (mut leader, mut survey) = (master.leader.subscribe(), master.absence.0.subscribe());
+    let mut leader = master.leader.subscribe();
+    let mut survey = master.absence.0.subscribe();
     tokio::select! {
         biased;
         _ = leader.wait_for(|view| *view != LeaderView::Unknown) => {}

@@ -83,18 +83,26 @@ async fn keep_others(master: &MasterHttp, role: &str, requests: &mut [Request]) 
             continue;
         }
         let is_other = |name: &str| !KNOWN.contains(&name);
-        let guarantees = quota.guarantees.iter().filter(|(name, _)| is_other(name));
-        let guarantees = guarantees.map(|(name, milli)| amount(name, milli as f64 / 1e3));
+        let guarantees = quota
+            .guarantees
+            .iter()
+            .filter(|(name, _)| is_other(name))
+            .map(|(name, milli)| amount(name, milli as f64 / 1e3));
         config.guarantees.extend(guarantees);
-        let limits = quota.limits.iter().filter(|(name, _)| is_other(name));
-        let limits = limits.map(|(name, limit)| amount(name, limit.to_f64()));
+        let limits = quota
+            .limits
+            .iter()
+            .filter(|(name, _)| is_other(name))
+            .map(|(name, limit)| amount(name, limit.to_f64()));
         config.limits.extend(limits);
     }
 }
 
 async fn ask(master: &MasterHttp, request: Request) -> Result<(), String> {
-    let expected = master.requests.expect_answer();
-    let mut expected = expected.ok_or("Too many requests wait. Try again.")?;
+    let mut expected = master
+        .requests
+        .expect_answer()
+        .ok_or("Too many requests wait. Try again.")?;
     let id = expected.id;
     let ending = || String::from("This master is ending. Try again.");
     if !master.node.input(Input::Operator { id, request }).await {
@@ -155,14 +163,16 @@ fn requests(act: &Act) -> Result<Vec<Request>, String> {
 
 /// Takes back offers. The leader does so for all offers of a framework at once.
 fn rescind(master: &MasterHttp, offers: &[String]) -> Result<Vec<Request>, String> {
-    let frameworks = master.mirror.read(|cluster| {
-        let offers = offers
-            .iter()
-            .filter_map(|id| cluster.offers().get(id.as_str()));
-        let ids: BTreeSet<Arc<str>> = offers.map(|offer| offer.framework_id.clone()).collect();
-        ids
-    });
-    let frameworks = frameworks.unwrap_or_default();
+    let frameworks = master
+        .mirror
+        .read(|cluster| {
+            let offers = offers
+                .iter()
+                .filter_map(|id| cluster.offers().get(id.as_str()));
+            let ids: BTreeSet<Arc<str>> = offers.map(|offer| offer.framework_id.clone()).collect();
+            ids
+        })
+        .unwrap_or_default();
     if frameworks.is_empty() {
         return Err(String::from("These offers are answered already."));
     }

@@ -81,8 +81,9 @@ pub fn describe(request: &Request) -> String {
         }
         Request::RemoveQuota { role, .. } => format!("Removed the quota of role {role}."),
         Request::UpdateWeights { weights } => {
-            let each = weights.iter();
-            let each = each.map(|one| format!("role {} to {}", one.role, one.weight));
+            let each = weights
+                .iter()
+                .map(|one| format!("role {} to {}", one.role, one.weight));
             format!("Changed the weight of {}.", listed(each, ", "))
         }
         Request::UpdateMaintenanceSchedule { .. } => {
@@ -119,8 +120,10 @@ fn quota(config: &QuotaConfig) -> String {
         ("at least", &config.guarantees),
         ("at most", &config.limits),
     ];
-    let parts = parts.into_iter().filter(|(_, set)| !set.is_empty());
-    let parts = parts.map(|(what, set)| format!("{what} {}", amounts(set)));
+    let parts = parts
+        .into_iter()
+        .filter(|(_, set)| !set.is_empty())
+        .map(|(what, set)| format!("{what} {}", amounts(set)));
     match (&config.role, listed(parts, ", ")) {
         (role, parts) if parts.is_empty() => format!("Removed the quota of role {role}."),
         (role, parts) => format!("Set the quota of role {role}: {parts}."),

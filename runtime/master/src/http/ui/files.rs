@@ -69,17 +69,20 @@ fn locate(mirror: &Mirror, place: &Place) -> Result<(String, String), String> {
     let sandbox = format!("/frameworks/{framework_id}/executors/{executor_id}/runs/latest");
     let former = place.former_agent_id.as_ref();
     let agent = former.map(|id| format!("/slaves/{id}")).unwrap_or_default();
-    let member = place.member.as_ref().map(|id| format!("/tasks/{id}"));
-    let member = member.unwrap_or_default();
+    let member = place
+        .member
+        .as_ref()
+        .map(|id| format!("/tasks/{id}"))
+        .unwrap_or_default();
     Ok((address, format!("{agent}{sandbox}{member}/{path}")))
 }
 
 async fn get(address: &str, caller: &Caller, url: &str) -> Result<Response, String> {
-    let request = Request::get(url)
+    let mut request = Request::get(url)
         .header(header::HOST, address)
         .header(header::CONNECTION, "close")
-        .body(Full::default());
-    let mut request = request.map_err(|error| format!("cannot ask {address}: {error}"))?;
+        .body(Full::default())
+        .map_err(|error| format!("cannot ask {address}: {error}"))?;
     caller.pass_on(request.headers_mut());
     let answer = client::Expect::Agent.send(address, request).await?;
     Ok(answer.map(Body::new))

@@ -69,8 +69,9 @@ fn request_for(leader: &MasterInfo, asked: &Asked) -> Result<Request<Full<Bytes>
             request = request.header(name, value);
         }
     }
-    let request = request.body(Full::new(asked.body.clone()));
-    let mut request = request.map_err(|error| error.to_string())?;
+    let mut request = request
+        .body(Full::new(asked.body.clone()))
+        .map_err(|error| error.to_string())?;
     asked.caller.pass_on(request.headers_mut());
     Ok(request)
 }

@@ -41,7 +41,8 @@ pub async fn answer(State(master): State<MasterHttp>, request: Request) -> Respo
     if asked.method == Method::Get {
         return show(&asked);
     }
-    let (port, is_logout) = (arrival.to.port(), asked.head.uri.path() == LOGOUT);
+    let port = arrival.to.port();
+    let is_logout = asked.head.uri.path() == LOGOUT;
     let cookie = Credential::in_headers(&asked.head.headers, Some(port));
     if is_logout && let Ok(Some(Credential::Token(session))) = cookie {
         // The leader receives no cookie from a follower.
@@ -73,7 +74,8 @@ fn show(asked: &Asked) -> Response {
 
 async fn lead(master: &MasterHttp, asked: &Asked, arrival: Arrival) -> Response {
     let fields = Parameters::read(&String::from_utf8_lossy(&asked.body));
-    let (next, port) = (fields.get("next").unwrap_or_default(), arrival.to.port());
+    let next = fields.get("next").unwrap_or_default();
+    let port = arrival.to.port();
     let (page, token) = if asked.head.uri.path() == LOGOUT {
         let session = fields.get("token").unwrap_or_default();
         let page = match master.security.end_session(session).await {

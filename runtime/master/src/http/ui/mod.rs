@@ -332,7 +332,8 @@ async fn lead_once(
         if given.is_none() && room.is_none() {
             bring_up_to_date(master, asked, is_change).await;
         }
-        let (mirror, own) = (master.mirror.clone(), asked.clone());
+        let mirror = master.mirror.clone();
+        let own = asked.clone();
         let known = (given.clone(), room.clone());
         // A filter over all tasks takes some milliseconds.
         let answering = tokio::task::spawn_blocking(move || {
@@ -386,7 +387,8 @@ async fn act_to_the_end(
     act: Act,
     turn: impl Send + 'static,
 ) -> Result<String, String> {
-    let (master, asked) = (master.clone(), asked.clone());
+    let master = master.clone();
+    let asked = asked.clone();
     let acting = tokio::spawn(async move {
         let done = acts::carry_out(&master, &asked, &act).await;
         drop(turn);

@@ -58,9 +58,10 @@ pub async fn why(
     let runs = newest
         .as_ref()
         .is_none_or(|task| task.state == TaskState::Running);
-    let asks_for_more = newest.as_ref().zip(framework.as_ref());
-    let asks_for_more =
-        asks_for_more.is_none_or(|(task, framework)| !framework.suppressed.contains(&task.role));
+    let asks_for_more = newest
+        .as_ref()
+        .zip(framework.as_ref())
+        .is_none_or(|(task, framework)| !framework.suppressed.contains(&task.role));
     if !runs || !asks_for_more {
         return Ok(Why {
             asked,
@@ -87,7 +88,8 @@ pub async fn why(
             ..Why::default()
         });
     }
-    let (ready, agents) = (explanation.agents_ready, explanation.agents);
+    let ready = explanation.agents_ready;
+    let agents = explanation.agents;
     let is_stopped = explanation.findings.iter().any(|found| found.stops_all);
     if has_shape && ready > 0 && !is_stopped {
         causes.push(would_start(newest.is_some(), ready, agents));
@@ -113,7 +115,8 @@ fn has_all(framework: &Framework, cluster: &Cluster) -> Option<Cause> {
     let tasks = cluster.tasks().of_framework(&framework.id);
     let known = tasks.filter(|task| cluster.silent_agent_of(task).is_none());
     let running = known.filter(|task| task.state == TaskState::Running);
-    let (name, running) = (&framework.name, running.count());
+    let name = &framework.name;
+    let running = running.count();
     (running > 0).then(|| Cause {
         id: String::from("B3"),
         stops: Stops::All,
@@ -156,8 +159,7 @@ fn in_order(
     let others = explanation.findings.iter().filter(is_other);
     let each = std::iter::once(main).chain(others).map(|found| {
         let is_of_ports = matches!(found.cause, CoreCause::Ports);
-        let all = found.remedies.iter();
-        let all = all.flat_map(|remedy| match is_of_ports {
+        let all = found.remedies.iter().flat_map(|remedy| match is_of_ports {
             true => remedies::for_ports(remedy, waiting, cluster),
             false => remedies::shown(remedy, waiting, cluster),
         });
@@ -175,17 +177,24 @@ fn in_order(
 
 /// The checks that found nothing. Without a shape, those that depend on it were not made.
 fn ruled_out(explanation: &Explanation, has_shape: bool) -> Vec<String> {
-    let found = explanation.findings.iter();
-    let found: BTreeSet<&str> = found.filter_map(|one| words(one.cause.code())).collect();
+    let found: BTreeSet<&str> = explanation
+        .findings
+        .iter()
+        .filter_map(|one| words(one.cause.code()))
+        .collect();
     let was_checked = |code: &&str| match *code {
         // Whose turn it is matters only if there is something to offer.
         "C3" => explanation.agents_ready > 0,
         "C1" | "C2" | "D2" | "E1" | "E2" | "E3" | "E4" | "E5" => has_shape,
         _ => true,
     };
-    let checks = explanation.ruled_out().filter(was_checked);
-    let checks = checks.filter_map(words).filter(|one| !found.contains(one));
-    let mut checks: Vec<String> = checks.map(str::to_owned).collect();
+    let mut checks: Vec<String> = explanation
+        .ruled_out()
+        .filter(was_checked)
+        .filter_map(words)
+        .filter(|one| !found.contains(one))
+        .map(str::to_owned)
+        .collect();
     checks.dedup();
     checks
 }
@@ -349,7 +358,8 @@ fn of_task(cluster: &Cluster, name: &str) -> Result<Understood, String> {
 
 /// What became of a task. It was launched, so it does not wait for an offer.
 fn state_of(task: &Task) -> Cause {
-    let (id, at) = (&task.id, task.changed_at.near(super::now()));
+    let id = &task.id;
+    let at = task.changed_at.near(super::now());
     let newest = task.explanation();
     let message = newest.map_or("", |status| &*status.message);
     let text = match task.state.family() {
@@ -395,8 +405,8 @@ pub async fn fit(master: &MasterHttp, shape: &Shape) -> Result<Fit, String> {
     let wanted = format!("{},count={count}", shape.shape).parse()?;
     let address = master
         .mirror
-        .read(|cluster| cluster.about.address.to_string());
-    let address = address.unwrap_or_default();
+        .read(|cluster| cluster.about.address.to_string())
+        .unwrap_or_default();
     let runtime = tokio::runtime::Handle::current();
     let planning = tokio::task::spawn_blocking(move || {
         let ask = |address: &str, path: &str| {

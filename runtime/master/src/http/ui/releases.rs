@@ -63,14 +63,19 @@ pub(super) struct Releases {
 impl Releases {
     /// Asks the nodes that are new, have registered again, or are due.
     pub fn ask(&mut self, cluster: &Cluster) {
-        let masters = cluster.masters.iter().filter(|master| master.answers);
-        let masters = masters.map(|master| (&master.address, None, MASTER_INTERVAL));
-        let agents = cluster.agents().values();
-        let agents = agents.filter(|agent| !agent.state.is_away() && agent.registered_at.0 > 0);
-        let agents = agents.map(|agent| {
-            let at = agent.reregistered_at.unwrap_or(agent.registered_at);
-            (&agent.address, Some(at), RETRY_INTERVAL)
-        });
+        let masters = cluster
+            .masters
+            .iter()
+            .filter(|master| master.answers)
+            .map(|master| (&master.address, None, MASTER_INTERVAL));
+        let agents = cluster
+            .agents()
+            .values()
+            .filter(|agent| !agent.state.is_away() && agent.registered_at.0 > 0)
+            .map(|agent| {
+                let at = agent.reregistered_at.unwrap_or(agent.registered_at);
+                (&agent.address, Some(at), RETRY_INTERVAL)
+            });
         let now = Instant::now();
         for (address, registration, interval) in masters.chain(agents) {
             if self.requests.len() >= REQUESTS_MAX {
@@ -83,7 +88,8 @@ impl Releases {
                 Some(_) => {}
                 None => self.has_new = true,
             }
-            let (address, again) = (Arc::clone(address), Some(now + interval));
+            let address = Arc::clone(address);
+            let again = Some(now + interval);
             self.asked.insert(
                 Arc::clone(&address),
                 Asked {

@@ -65,7 +65,8 @@ pub async fn refresh(master: &MasterHttp) {
 /// `None` if this master has stopped leading meanwhile.
 async fn check(master: &MasterHttp, last: &mut Checked) -> Option<()> {
     let mirror = &master.mirror;
-    let (began, own) = (Instant::now(), mirror.clone());
+    let began = Instant::now();
+    let own = mirror.clone();
     let tasks = mirror.updates().borrow().tasks;
     let look = move |cluster: &Cluster| {
         let known = if reserve::schedulers(cluster).next().is_none() {

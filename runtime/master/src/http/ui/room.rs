@@ -22,7 +22,8 @@ pub async fn answer(master: &MasterHttp, caller: &Caller, question: RoomQuestion
     let Some(Some(source)) = master.node.inspect(Source::of).await else {
         return RoomAnswer::cannot_tell("This master does not lead any more.");
     };
-    let (now, caller) = (master.clock.now().wall, caller.clone());
+    let now = master.clock.now().wall;
+    let caller = caller.clone();
     let answering = tokio::task::spawn_blocking(move || {
         // The work goes on if the client leaves.
         let _turn = turn;

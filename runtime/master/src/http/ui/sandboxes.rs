@@ -41,7 +41,8 @@ const RESTING_MAX: usize = 256;
 static RESTING: Mutex<Vec<(Sought, Instant)>> = Mutex::new(Vec::new());
 
 fn is_resting(sought: &Sought) -> bool {
-    let (mut resting, now) = (RESTING.lock(), Instant::now());
+    let mut resting = RESTING.lock();
+    let now = Instant::now();
     resting.retain(|(_, until)| now < *until);
     resting.iter().any(|(other, _)| other == sought)
 }
@@ -66,11 +67,11 @@ pub async fn recall(mirror: &Mirror, caller: &Caller, sought: &Sought) -> usize 
         rest(sought, mirror.read(|all| all.agents().len()).unwrap_or(0));
         return 0;
     }
-    let (mirror, caller) = (mirror.clone(), caller.clone());
+    let mirror = mirror.clone();
+    let caller = caller.clone();
     let adding = tokio::task::spawn_blocking(move || {
         mirror.write(|cluster| {
-            let each = found.into_iter();
-            let each = each.map(|sandbox| {
+            let each = found.into_iter().map(|sandbox| {
                 let framework = cluster.framework(&sandbox.framework_id);
                 let is_own = |of| Limits(&caller).task(of, &sandbox.task_id, None);
                 let is_visible = caller.sees_all() || framework.is_some_and(is_own);
@@ -86,9 +87,10 @@ async fn search(mirror: &Mirror, sought: &Sought, found: &mut Vec<Sandbox>) {
     let _turn = SEARCHES.acquire().await;
     let agents = mirror.read(|cluster| {
         // Agents that have not returned since the election often answer already.
-        let agents = cluster.agents().values();
-        let agents =
-            agents.filter(|one| !matches!(one.state, AgentState::Unreachable | AgentState::Gone));
+        let agents = cluster
+            .agents()
+            .values()
+            .filter(|one| !matches!(one.state, AgentState::Unreachable | AgentState::Gone));
         Vec::from_iter(agents.map(|one| (Arc::clone(&one.id), Arc::clone(&one.address))))
     });
     let mut agents = agents.unwrap_or_default().into_iter();

@@ -34,12 +34,16 @@ static REQUESTS: Semaphore = Semaphore::const_new(REQUESTS_MAX);
 
 /// Sends one call after another, and adds those that changed something to the timeline.
 pub async fn call(mirror: &Mirror, asked: &Asked, calls: Calls) -> Vec<Result<Reply, String>> {
-    let (mirror, actor, count) = (mirror.clone(), asked.actor.clone(), calls.calls.len());
+    let mirror = mirror.clone();
+    let actor = asked.actor.clone();
+    let count = calls.calls.len();
     let caller = asked.caller.clone();
     // Any client of the masters can start a scheduler. It must not receive the password of every
     // user who opens the overview.
-    let login = asked.head.headers.get(header::AUTHORIZATION);
-    let login = login
+    let login = asked
+        .head
+        .headers
+        .get(header::AUTHORIZATION)
         .filter(|_| !calls.is_optional && caller.is_open())
         .cloned();
     // It goes on if the client leaves, so that the timeline does not miss a change.
@@ -96,14 +100,14 @@ pub async fn send(
     if let Some(login) = login {
         request = request.header(header::AUTHORIZATION, login);
     }
-    let request = request
+    let mut request = request
         .method(call.method)
         .uri(&call.path)
         .header(header::HOST, address)
         .header(header::CONTENT_TYPE, "application/json")
         .header(header::CONNECTION, "close")
-        .body(Full::new(Bytes::from(call.body.clone())));
-    let mut request = request.map_err(|error| error.to_string())?;
+        .body(Full::new(Bytes::from(call.body.clone())))
+        .map_err(|error| error.to_string())?;
     caller.pass_on(request.headers_mut());
     let (head, body) = client::Expect::Scheduler
         .send(address, request)

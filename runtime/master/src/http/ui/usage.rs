@@ -109,7 +109,8 @@ impl Usage {
         let after = self.last.take().map_or(Bound::Unbounded, Bound::Excluded);
         let agents = cluster.agents().range((after, Bound::Unbounded));
         for (place, (id, agent)) in agents.take(AGENTS_MAX).enumerate() {
-            let (id, answers) = (Arc::clone(id), Arc::clone(&self.answers));
+            let id = Arc::clone(id);
+            let answers = Arc::clone(&self.answers);
             self.last = (place + 1 == AGENTS_MAX).then(|| Arc::clone(&id));
             if agent.state.is_away() {
                 answers.lock().push((id, None));

@@ -50,7 +50,8 @@ pub(super) struct Renewal {
 
 fn install(identity: Identity, key: &Key) -> Result<(), String> {
     secure::install(identity.setup(key)?)?;
-    let (name, until) = (identity.name()?.uri(), identity.validity()?.until);
+    let name = identity.name()?.uri();
+    let until = identity.validity()?.until;
     let until = secure::time(until);
     tracing::info!(mode = ?identity.mode, "has the certificate of {name}, until {until}");
     *INSTALLED.write() = Some(Arc::new(identity));
@@ -59,7 +60,8 @@ fn install(identity: Identity, key: &Key) -> Result<(), String> {
 
 /// From half-life on, and if a clock that was ahead has dated the certificate.
 fn is_due(identity: &Identity) -> bool {
-    let (now, valid) = (certificates::now(), identity.validity());
+    let now = certificates::now();
+    let valid = identity.validity();
     !valid.is_ok_and(|valid| (valid.from..valid.half_life()).contains(&now))
 }
 
@@ -114,7 +116,8 @@ impl Renewal {
         let Some(stored) = directory.identity()? else {
             return Ok(());
         };
-        let (own, mut seen) = (identity(), self.seen.lock());
+        let own = identity();
+        let mut seen = self.seen.lock();
         let mut wanted = match own.as_deref() {
             // On a full disk the file stays behind, and must not undo a renewal.
             Some(own) if seen.as_ref() == Some(&stored) => own.clone(),
@@ -143,8 +146,10 @@ impl Renewal {
 
     async fn keep(&self) {
         // The cluster may have changed while this process did not run.
-        let (mut check_at, mut not_before) = (Instant::now(), Instant::now());
-        let (mut pause, mut logged) = (TICK, String::new());
+        let mut check_at = Instant::now();
+        let mut not_before = Instant::now();
+        let mut pause = TICK;
+        let mut logged = String::new();
         loop {
             let mut outcome = self.look().and_then(|()| self.save());
             let is_wanted = |own: &Arc<Identity>| is_due(own) || check_at <= Instant::now();
@@ -223,10 +228,8 @@ impl Renewal {
         let masters = self.masters(own).await;
         match &self.source {
             Source::Host(directory, _) => {
-                let (key, own) = (
-                    directory.key()?,
-                    own.expect("only a host that has joined asks"),
-                );
+                let key = directory.key()?;
+                let own = own.expect("only a host that has joined asks");
                 let public_key = directory::public_key(&key);
                 let request = (api::RENEW, &api::Renew { public_key });
                 directory::ask(own.setup(&key)?, &masters, request, None).await
@@ -251,7 +254,8 @@ impl Renewal {
 
     /// The masters of the flags, and those of the last renewal: either list may be out of date.
     async fn masters(&self, own: Option<&Identity>) -> Vec<String> {
-        let (given, mut all) = (&self.applicant.masters, Vec::new());
+        let given = &self.applicant.masters;
+        let mut all = Vec::new();
         for address in given.addresses() {
             all.extend(given.target(address.clone()).find().await);
         }

@@ -39,8 +39,9 @@ fn fill(directory: &Path, partial: &Path) -> Result<(), DiskError> {
     fs::create_dir_all(partial).map_err(tried("cannot create", partial))?;
     // The journal's identity is left out. With it, a second upgrade from the copy would find the
     // mark of the first, and conclude that the journal has lost its end.
-    let journals = generations(directory)?.into_iter();
-    let journals = journals.map(|generation| file_path(directory, generation));
+    let journals = generations(directory)?
+        .into_iter()
+        .map(|generation| file_path(directory, generation));
     let snapshot = Some(directory.join("snapshot")).filter(|path| path.exists());
     for from in journals.chain(snapshot) {
         let to = partial.join(from.file_name().expect("a file has a name"));

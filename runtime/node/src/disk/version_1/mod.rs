@@ -76,8 +76,9 @@ pub fn master_write(envelope: &[u8]) -> Result<log::Write, DecodeError> {
 }
 
 fn convert(root: &'static str, envelope: &[u8]) -> Result<Vec<u8>, DecodeError> {
-    let body = envelope.strip_prefix(&VERSION);
-    let body = body.ok_or_else(|| String::from("it is not of version 1"));
+    let body = envelope
+        .strip_prefix(&VERSION)
+        .ok_or_else(|| String::from("it is not of version 1"));
     let converted = body.and_then(|body| transcode::envelope(root, body));
     converted.map_err(|why| DecodeError::Malformed {
         expected: root,
@@ -158,7 +159,8 @@ mod tests {
         else {
             panic!("{:?}", master_write(&ACCEPT));
         };
-        let (round, proposer) = (3, MasterId(1));
+        let round = 3;
+        let proposer = MasterId(1);
         assert_eq!((ballot, first), (Ballot { round, proposer }, Position(300)));
         let [Action::Append(record)] = &actions[..] else {
             panic!("{actions:?}");

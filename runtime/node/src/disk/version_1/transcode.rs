@@ -28,7 +28,8 @@ static SCHEMA: LazyLock<BTreeMap<&str, Declared>> = LazyLock::new(|| {
     let declare = |text: &'static str| {
         let mut lines = text.lines().map(words);
         let (kind, name) = lines.next().expect("a type has a name");
-        let (is_enum, entries) = (kind == "enum", lines.collect());
+        let is_enum = kind == "enum";
+        let entries = lines.collect();
         (name, Declared { is_enum, entries })
     };
     let types = include_str!("schema.txt").split("\n\n");

@@ -64,8 +64,9 @@ impl ListPage<'_> {
     /// The groups of the apps on this page, each with its last slash.
     fn groups(&self) -> Vec<&str> {
         let ids = self.view.items.iter().map(|app| app.id.as_str());
-        let groups = ids.filter_map(|id| Some(&id[..=id.rfind('/').filter(|at| *at > 0)?]));
-        let groups: BTreeSet<&str> = groups.collect();
+        let groups: BTreeSet<&str> = ids
+            .filter_map(|id| Some(&id[..=id.rfind('/').filter(|at| *at > 0)?]))
+            .collect();
         groups.into_iter().take(GROUPS_MAX).collect()
     }
 }
@@ -84,7 +85,8 @@ fn milli(amount: impl h::Plain<f64>) -> i64 {
 impl Links<'_> {
     fn of_deployment(&self, one: &Deployment) -> Vec<Button> {
         let button = |label, act, key, name: &str, object: &Object| {
-            let (right, parameters) = ((Verb::UpdateApps, object), [("do", act), (key, name)]);
+            let right = (Verb::UpdateApps, object);
+            let parameters = [("do", act), (key, name)];
             self.button(label, right, &["change"], &parameters)
         };
         let app = one.apps.first().map_or("", String::as_str);
@@ -208,7 +210,8 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
             }
         }
         let links = Links::new(context, &view.scheduler);
-        let (id, object) = (view.app.id.as_str(), Object::App(view.app.id.clone()));
+        let id = view.app.id.as_str();
+        let object = Object::App(view.app.id.clone());
         let right = (Verb::UpdateApps, &object);
         let change = |label, act, instances| {
             let parameters = [("do", act), ("app", id), ("instances", instances)];

@@ -126,7 +126,8 @@ pub fn change(context: &Context<'_>) -> Result<Answer, Refusal> {
 
 /// The page of what is changed; or its list, if it may not exist.
 pub(super) fn page(links: &Links<'_>, change: &Change, may_be_absent: bool) -> String {
-    let (list, name) = (change.api().things(), change.name());
+    let list = change.api().things();
+    let name = change.name();
     match (change, change.api()) {
         (Change::Rollback { .. } | Change::Cancel { .. }, _) => {
             links.address(&["deployments"], &[])
@@ -150,11 +151,14 @@ pub(super) fn form(
     problem: Option<&str>,
 ) -> Response {
     let fields = serde_json::to_value(change).unwrap_or_default();
-    let fields = fields.as_object().into_iter().flatten();
-    let fields = fields.map(|(name, value)| match value {
-        Value::String(text) => (name.clone(), text.clone()),
-        other => (name.clone(), other.to_string()),
-    });
+    let fields = fields
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(name, value)| match value {
+            Value::String(text) => (name.clone(), text.clone()),
+            other => (name.clone(), other.to_string()),
+        });
     // By its id, so that the change goes to the scheduler that the preview is from.
     let scheduler = match links.scheduler.others.is_empty() {
         true => &links.scheduler.selector,

@@ -40,8 +40,9 @@ impl Page<'_> {
     /// The page of the newest task that has started.
     fn last_task(&self) -> Option<Safe<String>> {
         let open = self.view.runs.iter().rev();
-        let runs = open.filter(|run| run.status == "running");
-        let mut runs = runs.chain(&self.view.history);
+        let mut runs = open
+            .filter(|run| run.status == "running")
+            .chain(&self.view.history);
         let last = runs.find_map(|run| run.attempts.last())?;
         self.links.task(&last.task_id)
     }
@@ -126,9 +127,12 @@ impl GraphPage<'_> {
         let links = self.view.links.iter().filter(|link| is_wanted(link.1));
         let arrows = links.map(|&(parent, child)| {
             let ([x, y], [end, end_y]) = (self.corner(parent), self.corner(child));
-            let (x, y, end_y) = (x + BOX[0], y + BOX[1] / 2, end_y + BOX[1] / 2);
+            let x = x + BOX[0];
+            let y = y + BOX[1] / 2;
+            let end_y = end_y + BOX[1] / 2;
             let bend = (PITCH[0] - BOX[0]) / 2;
-            let (out, into) = (x + bend, end.saturating_sub(bend));
+            let out = x + bend;
+            let into = end.saturating_sub(bend);
             format!("M{x} {y}C{out} {y} {into} {end_y} {end} {end_y}m-6 -4l6 4l-6 4")
         });
         Safe(arrows.collect())

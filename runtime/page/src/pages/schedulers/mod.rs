@@ -54,7 +54,8 @@ fn absent(context: &Context<'_>, api: Api, selector: &str) -> Result<Answer, Ref
         return Err(Refusal::NotFound(text, "Look at the frameworks.".into()));
     }
     if context.is_json {
-        let (command, master) = (api.command(), &context.cluster.about.address);
+        let command = api.command();
+        let master = &context.cluster.about.address;
         let next = format!("Start one: {command} --master={master}");
         let text = format!("No scheduler of {things} has subscribed.");
         return Err(Refusal::NotFound(text, next));
@@ -108,8 +109,9 @@ impl<'a> Links<'a> {
     fn list(&self, page: &str, name: &str, value: impl std::fmt::Display) -> Safe<String> {
         let value = value.to_string();
         let kept = ["q", "label", "status"].into_iter();
-        let kept = kept.filter(|other| *other != name);
-        let kept = kept.map(|name| (name, self.context.parameters.get(name)));
+        let kept = kept
+            .filter(|other| *other != name)
+            .map(|name| (name, self.context.parameters.get(name)));
         let all: Vec<_> = kept.chain([(name, value.as_str())]).collect();
         self.with(&[page], &all)
     }
@@ -176,7 +178,8 @@ fn when(text: &str, now: impl h::Plain<Moment>) -> Safe<String> {
 
 /// With seconds if it is near: jobs can run several times a minute.
 fn clock(at: impl h::Plain<Moment>, now: impl h::Plain<Moment>) -> Safe<String> {
-    let (at, now) = (at.plain(), now.plain());
+    let at = at.plain();
+    let now = now.plain();
     match at.0.abs_diff(now.0) < HOUR {
         true => h::exact(at),
         false => Safe(h::moment(at, now).0.to_string()),

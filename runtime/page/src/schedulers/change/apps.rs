@@ -132,7 +132,8 @@ fn say_effects(
     change: &Change,
     (current, dry_run): (&Value, &Reply),
 ) -> Result<(), Stop> {
-    let (id, old) = (absolute(change.name()), definition(current.clone()));
+    let id = absolute(change.name());
+    let old = definition(current.clone());
     let mut reverted = None;
     if let Change::Revert { version, .. } = change {
         let definition = definition_at(to, &id, version)?;
@@ -192,7 +193,8 @@ fn comparable(change: &Change, current: Option<&Value>) -> Change {
     }
     // The scheduler keeps the number that the load needs, unless the file has another one now.
     let defined = current["tepui"]["autoscale"]["definedInstances"].as_u64();
-    let (at, scales) = (instances_at(new), new["autoscale"].is_object());
+    let at = instances_at(new);
+    let scales = new["autoscale"].is_object();
     if scales && defined == new.pointer(at).map_or(Some(1), Value::as_u64) {
         set_instances(new, &current["instances"]);
     }
@@ -331,8 +333,9 @@ fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, current: &Value) -
                 format!("Replaces the old instances of {app} when you resume it."),
             ),
             ("RestartApplication", ..) => {
-                let limits = after.and_then(|count| limits([current, wanted], count));
-                let limits = limits.unwrap_or_default();
+                let limits = after
+                    .and_then(|count| limits([current, wanted], count))
+                    .unwrap_or_default();
                 let text = format!("Replaces all instances of {app}.{limits}");
                 (before.unwrap_or(1), text)
             }
@@ -384,7 +387,8 @@ fn limits([old, new]: [&Value; 2], instances: u64) -> Option<String> {
         let [old, new] = [old, new].map(|app| app[key].as_f64().unwrap_or(0.0));
         ((old.max(new) * most as f64).clamp(0.0, 1e12) * 1e3).round() as i64
     };
-    let (cpus, mem) = (h::of_cpus(peak("cpus")).0, h::mib(peak("mem")).0);
+    let cpus = h::of_cpus(peak("cpus")).0;
+    let mem = h::mib(peak("mem")).0;
     let mem = mem.replace('\u{a0}', " ");
     Some(format!(
         " Meanwhile at least {least} will serve, and up to {most} will run at once, with up to \

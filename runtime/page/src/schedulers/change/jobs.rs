@@ -8,7 +8,8 @@ use crate::schedulers::{Call, Connection, Stop, counted};
 use serde_json::{Value, json};
 
 pub(super) fn plan(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Stop> {
-    let (name, what) = (change.name(), format!("job {}", change.name()));
+    let name = change.name();
+    let what = format!("job {}", change.name());
     if let Change::PutJob { definition } = change {
         return define(to, name, definition);
     }
@@ -81,8 +82,11 @@ fn put(definition: &Value) -> Call {
 
 /// A definition without its schedule, whose text changes with each run.
 fn settings(definition: &Value) -> Vec<String> {
-    let keys = definition.as_object().into_iter().flatten();
-    let keys = keys.filter(|(key, _)| *key != "schedule");
+    let keys = definition
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(key, _)| *key != "schedule");
     keys.map(|(key, value)| format!("{key}={value}")).collect()
 }
 
@@ -112,8 +116,12 @@ fn define(to: &mut Connection<'_>, name: &str, definition: &Value) -> Result<Pla
         plan.warn(&checked.parse::<Value>().unwrap_or_default()["hints"]);
     }
     let text = |key: &str| definition[key].as_str().unwrap_or_default();
-    let parents = definition["parents"].as_array().into_iter().flatten();
-    let parents: Vec<&str> = parents.filter_map(Value::as_str).collect();
+    let parents: Vec<&str> = definition["parents"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+        .collect();
     if !text("schedule").is_empty() {
         plan.planned.next_runs = due(to, text("schedule"), text("scheduleTimeZone"))?;
     }

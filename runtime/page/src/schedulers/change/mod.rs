@@ -339,8 +339,12 @@ impl Plan {
 
     /// `hints` is the scheduler's list of texts. A former release sends none.
     fn warn(&mut self, hints: &Value) {
-        let hints = hints.as_array().into_iter().flatten();
-        let hints = hints.filter_map(Value::as_str).take(2 * NAMED);
+        let hints = hints
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str)
+            .take(2 * NAMED);
         self.planned.hints = hints.map(|hint| start(hint, 1000).to_string()).collect();
     }
 

@@ -15,7 +15,8 @@ const DELETED_MAX: usize = 100;
 
 /// Plans a change of the volumes that `ids` names.
 pub(super) fn plan(change: &Change, ids: &str, to: &mut Connection<'_>) -> Result<Plan, Stop> {
-    let (app, all) = (absolute(change.name()), Volumes::read(to)?.volumes);
+    let app = absolute(change.name());
+    let all = Volumes::read(to)?.volumes;
     // The right was checked for this app, so volumes of others do not count.
     let all: Vec<&Volume> = all.iter().filter(|one| one.app == app).collect();
     let find = |id: &str| {
@@ -25,10 +26,11 @@ pub(super) fn plan(change: &Change, ids: &str, to: &mut Connection<'_>) -> Resul
     };
     let named: Vec<&Volume> = ids.split(',').map(find).collect::<Result<_, _>>()?;
     let what = format!("{} of {app}", counted(named.len(), "volume"));
-    let own = all
+    let own: Vec<&str> = all
         .iter()
-        .filter(|one| ["used", "idle"].contains(&&*one.state));
-    let own: Vec<&str> = own.map(|one| &*one.id).collect();
+        .filter(|one| ["used", "idle"].contains(&&*one.state))
+        .map(|one| &*one.id)
+        .collect();
     let mut plan;
     if let Change::TakeBack { .. } = change {
         // With more of them, only a user can choose. The scheduler then says so.

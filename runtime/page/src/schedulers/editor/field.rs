@@ -116,11 +116,12 @@ impl Field {
             Kind::Each(key) => items(definition.pointer(self.pointer), key, text),
             Kind::Map => lines.map(pair).collect(),
             Kind::Variables => {
-                let pairs = lines.map(pair);
-                let pairs = pairs.map(|(name, value)| match value.get("secret") {
-                    Some(alias) => json!({ "name": name, "secret": alias }),
-                    None => json!({ "name": name, "value": value }),
-                });
+                let pairs = lines
+                    .map(pair)
+                    .map(|(name, value)| match value.get("secret") {
+                        Some(alias) => json!({ "name": name, "secret": alias }),
+                        None => json!({ "name": name, "value": value }),
+                    });
                 pairs.collect()
             }
             Kind::Constraints => lines

@@ -34,7 +34,8 @@ pub fn csv(jobs: Vec<Arc<JobStatus>>, is_extended: bool) -> Response {
         if !is_extended {
             return format!("node,{name},{},{state}\n", status::last_result(&one));
         }
-        let (outcome, on) = (status::last_outcome(&one), status::on(&one));
+        let outcome = status::last_outcome(&one);
+        let on = status::on(&one);
         format!("node,{name},{outcome},{state}\non,{name},{on}\n")
     });
     list::joined(TEXT, nodes.chain(links))

@@ -11,7 +11,9 @@ use tepui_jobs::{JobStatus, Metrics};
 /// Names, descriptions and values of the figures about all jobs. Counters end with `_total`, and
 /// start at zero with each leader.
 fn figures(all: &Metrics) -> [(&'static str, &'static str, f64); 13] {
-    let (results, sum, max) = (all.results, all.lateness_sum, all.lateness_max);
+    let results = all.results;
+    let sum = all.lateness_sum;
+    let max = all.lateness_max;
     [
         ("defined", "Jobs that exist.", all.jobs as f64),
         ("queued", "Runs that wait for an offer.", all.queued as f64),
@@ -99,7 +101,8 @@ fn member(kind: &str, status: &JobStatus, value: &Value) -> String {
 }
 
 fn counters(status: &JobStatus) -> String {
-    let (counters, totals) = (status.counters(), status.totals());
+    let counters = status.counters();
+    let totals = status.totals();
     let counts = [
         ("success", counters.success_count),
         ("failure", counters.error_count),

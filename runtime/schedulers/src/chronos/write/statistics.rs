@@ -71,11 +71,13 @@ fn short(at: Option<Wall>) -> String {
 
 /// The answer of `/stats/..`: the jobs that have succeeded, the slowest first.
 pub fn ranking(jobs: &[Arc<JobStatus>], measure: fn(&Statistics) -> Duration) -> Response {
-    let timed = jobs.iter().filter_map(|status| {
-        let times = status.statistics();
-        (times.count > 0).then(|| (status.job().name.clone(), measure(&times)))
-    });
-    let mut timed: Vec<_> = timed.collect();
+    let mut timed: Vec<_> = jobs
+        .iter()
+        .filter_map(|status| {
+            let times = status.statistics();
+            (times.count > 0).then(|| (status.job().name.clone(), measure(&times)))
+        })
+        .collect();
     timed.sort_by_key(|(_, time)| Reverse(*time));
     list::json(
         "[",

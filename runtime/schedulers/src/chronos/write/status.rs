@@ -55,7 +55,8 @@ pub fn summary(status: &JobStatus) -> Value {
 
 /// An entry of `/status`.
 pub fn row(status: &JobStatus, waiting: &[Waiting]) -> Value {
-    let (job, totals) = (status.job(), status.totals());
+    let job = status.job();
+    let totals = status.totals();
     let mut row = summary(status);
     row["description"] = json!(job.description);
     row["on"] = json!(on(status));
@@ -94,17 +95,23 @@ pub fn between(status: &JobStatus, range: Range<Wall>, most: usize) -> Option<Va
     let next = status
         .next_run()
         .filter(|next| *next < range.end && !status.job().disabled);
-    let coming = status.calendar().zip(next).into_iter();
-    let coming = coming.flat_map(|(calendar, next)| calendar.due_times(next.max(range.start)));
-    let mut coming = coming.take_while(|due| *due < range.end);
+    let mut coming = status
+        .calendar()
+        .zip(next)
+        .into_iter()
+        .flat_map(|(calendar, next)| calendar.due_times(next.max(range.start)))
+        .take_while(|due| *due < range.end);
     let due: Vec<String> = coming.by_ref().take(most).map(format_utc).collect();
-    let past = status.history().rev();
-    let past = past.filter(|one| one.due < range.end && one.last_due >= range.start);
+    let past = status
+        .history()
+        .rev()
+        .filter(|one| one.due < range.end && one.last_due >= range.start);
     let results: Vec<Value> = past.map(|one| result(one)).collect();
     let open = status.runs().iter().filter(|one| range.contains(&one.due));
     let runs: Vec<Value> = open.map(run).collect();
     let is_empty = due.is_empty() && results.is_empty() && runs.is_empty();
-    let (name, more) = (&status.job().name, coming.next().is_some());
+    let name = &status.job().name;
+    let more = coming.next().is_some();
     (!is_empty).then(
         || json!({ "name": name, "due": due, "more": more, "runs": runs, "results": results }),
     )

@@ -81,7 +81,8 @@ impl Hub {
             return None;
         }
         state.next_stream += 1;
-        let (id, mailbox) = (state.next_stream, Arc::<Mailbox>::default());
+        let id = state.next_stream;
+        let mailbox = Arc::<Mailbox>::default();
         state
             .streams
             .insert(id, (filter, Arc::clone(&mailbox), hangup));

@@ -63,8 +63,8 @@ impl Events {
             return;
         }
         let http = self.http.get_or_init(|| {
-            let tls = tepui_http::connector(None);
-            let tls = tls.map_err(|error| tracing::error!("no callback is delivered: {error}"));
+            let tls = tepui_http::connector(None)
+                .map_err(|error| tracing::error!("no callback is delivered: {error}"));
             Some(Arc::new(Http::new(
                 tls.ok()?,
                 Timeouts::default(),

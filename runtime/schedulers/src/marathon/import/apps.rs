@@ -100,10 +100,8 @@ impl<'a> Import<'a> {
     /// old cluster is stopped by now, so these applications would otherwise run nowhere.
     fn keep_definitions(&self, rows: &mut Vec<Row>) -> Vec<Change> {
         let keep = |row: &Row| {
-            let (here, source) = (
-                self.here.apps.get(&row.name)?,
-                self.source.apps.get(&row.name)?,
-            );
+            let here = self.here.apps.get(&row.name)?;
+            let source = self.source.apps.get(&row.name)?;
             // A partial update would need a request of its own, and dependencies order the start
             // only within one request. So the definition here is sent back whole.
             let mut app = definition_of(here)?;
@@ -252,7 +250,8 @@ impl<'a> Import<'a> {
         rows: &mut Vec<Row>,
     ) -> Result<Vec<Change>, String> {
         let path = format!("/v2/apps?partialUpdate=false&dryRun={dry_run}&embed=tepui");
-        let (mut accepted, mut lists) = (Vec::new(), vec![changes]);
+        let mut accepted = Vec::new();
+        let mut lists = vec![changes];
         while let Some(mut list) = lists.pop().filter(|list| !list.is_empty()) {
             let body = list.iter().map(|(app, _)| app.clone()).collect();
             match (

@@ -21,7 +21,8 @@ impl Definitions {
             Some(Value::Array(items)) => items,
             _ => Vec::new(),
         };
-        let (mut all, mut open) = (Definitions::default(), vec![root]);
+        let mut all = Definitions::default();
+        let mut open = vec![root];
         while let Some(mut group) = open.pop() {
             open.extend(list(&mut group, "groups"));
             all.pods.extend(

@@ -148,22 +148,25 @@ impl Server {
 /// The text of an error of either API.
 fn reason(status: StatusCode, body: &[u8]) -> String {
     let error: Value = serde_json::from_slice(body).unwrap_or_default();
-    let details = error["details"].as_array().into_iter().flatten();
-    let details = details.map(|detail| {
-        let path = detail["path"].as_str().unwrap_or_default();
-        // Applications are sent in lists. Their position there means nothing to the user.
-        let within = path
-            .strip_prefix("/(")
-            .and_then(|rest| rest.split_once(')'));
-        let path = within
-            .map_or(path, |(_, path)| path)
-            .trim_start_matches('/');
-        let error = detail["errors"][0].as_str().unwrap_or_default();
-        match path {
-            "" => error.to_owned(),
-            _ => format!("{path}: {error}"),
-        }
-    });
+    let details = error["details"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|detail| {
+            let path = detail["path"].as_str().unwrap_or_default();
+            // Applications are sent in lists. Their position there means nothing to the user.
+            let within = path
+                .strip_prefix("/(")
+                .and_then(|rest| rest.split_once(')'));
+            let path = within
+                .map_or(path, |(_, path)| path)
+                .trim_start_matches('/');
+            let error = detail["errors"][0].as_str().unwrap_or_default();
+            match path {
+                "" => error.to_owned(),
+                _ => format!("{path}: {error}"),
+            }
+        });
     let details: Vec<String> = details.collect();
     match error["message"].as_str() {
         _ if !details.is_empty() => details.join("; "),

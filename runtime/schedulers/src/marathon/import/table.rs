@@ -47,8 +47,12 @@ pub fn render(rows: &[Row], dry_run: bool) -> String {
     };
     let mut rows: Vec<&Row> = rows.iter().collect();
     rows.sort_by_key(|row| (row.kind, &row.name));
-    let width = rows.iter().map(|row| row.name.chars().count()).max();
-    let width = width.unwrap_or_default().clamp(4, NAME_WIDTH_MAX);
+    let width = rows
+        .iter()
+        .map(|row| row.name.chars().count())
+        .max()
+        .unwrap_or_default()
+        .clamp(4, NAME_WIDTH_MAX);
     let mut text = String::new();
     let mut line = |kind: &str, name: &str, result: &str, note: &str| {
         let line = format!("{kind:5}  {name:width$}  {result:9}  {note}");

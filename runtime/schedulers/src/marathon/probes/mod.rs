@@ -45,7 +45,8 @@ pub fn start(instance: &Instance<Services>) {
                 }
             };
             let place = Arc::clone(&places).acquire_owned().await;
-            let (instance, prober) = (instance.clone(), Arc::clone(&prober));
+            let instance = instance.clone();
+            let prober = Arc::clone(&prober);
             tokio::spawn(async move {
                 if let Output::Probe(probe) = &*output {
                     prober.report(&instance, probe).await;

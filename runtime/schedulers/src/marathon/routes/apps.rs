@@ -48,14 +48,19 @@ impl Filter {
 
 /// The apps in a group and below it, as a list under `key`.
 pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
-    let (group, filter) = (existing("Group", group)?, Filter::of(&call.query)?);
+    let group = existing("Group", group)?;
+    let filter = Filter::of(&call.query)?;
     let embed = Embed::of_lists().with(&call.query);
-    let status = call.query.text("status").filter(|_| embed.tepui);
-    let status = status.map(str::to_owned);
+    let status = call
+        .query
+        .text("status")
+        .filter(|_| embed.tepui)
+        .map(str::to_owned);
     let offset = call.query.number("offset", 0)?;
     let limit = call.query.number("limit", usize::MAX)?;
     // A list by status is read by those who look for what needs an operator.
-    let (caller, sees_all) = (call.caller.clone(), call.caller.sees_all());
+    let caller = call.caller.clone();
+    let sees_all = call.caller.sees_all();
     let advises = status.is_some() && group.is_root() && sees_all;
     let warns = status.is_some() && group.is_root();
     let read = call.read(move |services, now| {
@@ -122,7 +127,8 @@ fn has_status(view: &AppView, own: &str, words: &str) -> bool {
 }
 
 pub async fn show(call: &Call, id: &str) -> Answer {
-    let (id, embed) = (existing("App", id)?, Embed::of_one().with(&call.query));
+    let id = existing("App", id)?;
+    let embed = Embed::of_one().with(&call.query);
     call.require(Action::ViewApps, &id)?;
     let read = call.read(move |services, now| {
         let apps = [services
@@ -148,7 +154,8 @@ pub async fn create(call: &Call) -> Answer {
     let (id, app) = call
         .body(move |body| hints.collect(|hints| read::new_app(body, hints)))
         .await?;
-    let (apps, mode) = (vec![(id.clone(), app)], Mode::Create);
+    let apps = vec![(id.clone(), app)];
+    let mode = Mode::Create;
     let changed = call.change(Change::Apps { apps, mode }).await?;
     let body = |json: &mut write::Object<'_>, changed: &tepui_services::Changed| {
         changed
@@ -172,7 +179,8 @@ pub async fn create(call: &Call) -> Answer {
 }
 
 pub async fn update(call: &Call, id: &str, mode: Mode) -> Answer {
-    let (id, is_partial) = (valid(id)?, is_partial(call, mode)?);
+    let id = valid(id)?;
+    let is_partial = is_partial(call, mode)?;
     let location = format!("/v2/apps{id}");
     let app = call.body(move |body| {
         let problems = Problems::default();

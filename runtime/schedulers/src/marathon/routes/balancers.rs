@@ -26,8 +26,10 @@ pub async fn report(call: &Call) -> Answer {
         let name = root.at("name").required().string().unwrap_or_default();
         let removed = root.at("removed").strings();
         // An invalid id names no task, like the id of a task that has ended.
-        let removed = removed.iter().filter_map(|id| TaskId::new(id).ok());
-        let removed = removed.collect();
+        let removed = removed
+            .iter()
+            .filter_map(|id| TaskId::new(id).ok())
+            .collect();
         let traffic = root.at("traffic");
         let apps = traffic.entries().filter_map(|(id, one)| {
             let rate = one.object()?.at("requestsPerSecond");

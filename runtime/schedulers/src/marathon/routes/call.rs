@@ -245,7 +245,8 @@ impl Call {
         created: Option<String>,
         body: Option<fn(&mut Object<'_>, &Changed)>,
     ) -> Answer {
-        let (plan, is_dry_run) = (&*changed.deployment, self.is_dry_run()?);
+        let plan = &*changed.deployment;
+        let is_dry_run = self.is_dry_run()?;
         let mut response = json(write::object(|json| {
             match body {
                 _ if is_dry_run => deployment::steps(json, plan, self.embeds("tepui")),

@@ -12,11 +12,10 @@ use tepui_services::{AppView, Change, Control, DeploymentId, DeploymentView, Req
 
 /// All deployments that have not ended, or the one with this id.
 pub async fn list(call: &Call, id: Option<&str>) -> Answer {
-    let (embed, id) = (
-        Embed::default().with(&call.query),
-        id.map(DeploymentId::new),
-    );
-    let (only, caller) = (id.clone(), call.caller.clone());
+    let embed = Embed::default().with(&call.query);
+    let id = id.map(DeploymentId::new);
+    let only = id.clone();
+    let caller = call.caller.clone();
     let read = call.read(move |services, now| {
         let mut views = services.deployments();
         views.retain(|view| only.as_ref().is_none_or(|id| *id == view.deployment.id));
@@ -86,7 +85,8 @@ pub async fn cancel(call: &Call, id: &str) -> Answer {
 
 pub async fn control(call: &Call, id: &str, verb: &str) -> Answer {
     call.refuse_dry_run()?;
-    let (id, force) = (DeploymentId::new(id), call.query.flag("force", false)?);
+    let id = DeploymentId::new(id);
+    let force = call.query.flag("force", false)?;
     call.check_deployment(&id).await?;
     let control = match verb {
         "pause" => call.require_release_0_2().map(|()| Control::Pause)?,
@@ -98,7 +98,8 @@ pub async fn control(call: &Call, id: &str, verb: &str) -> Answer {
 }
 
 pub async fn queue(call: &Call) -> Answer {
-    let (with_offers, with_tepui) = (call.embeds("lastUnusedOffers"), call.embeds("tepui"));
+    let with_offers = call.embeds("lastUnusedOffers");
+    let with_tepui = call.embeds("tepui");
     let mut entries = call.read(Services::queue).await?;
     entries.retain(|entry| sees(&call.caller, &entry.definition.app.id));
     aside(entries.len() * 4000, move || {

@@ -11,7 +11,8 @@ use tepui_formats::marathon::read;
 use tepui_services::{Change, Definition, Mode, PathId, Version};
 
 pub async fn show(call: &Call, id: &str) -> Answer {
-    let (id, embed) = (existing("Group", id)?, GroupEmbed::of(&call.query));
+    let id = existing("Group", id)?;
+    let embed = GroupEmbed::of(&call.query);
     let read = call.read(move |services, now| {
         let group = services
             .group(&id)
@@ -40,7 +41,8 @@ pub async fn show(call: &Call, id: &str) -> Answer {
 }
 
 pub async fn change(call: &Call, id: &str, mode: Mode) -> Answer {
-    let (path, hints) = (valid(id)?, call.hints.clone());
+    let path = valid(id)?;
+    let hints = call.hints.clone();
     let change = call
         .body(move |body| hints.collect(|hints| read::group_change(body, &path, mode, hints)))
         .await?;

@@ -33,9 +33,12 @@ impl Hosts {
     }
 
     pub fn check(&self, caller: &Caller, id: &PathId, new: &TaskSpec) -> Result<(), String> {
-        let labels = new.labels.iter().cloned();
-        let labels = labels.filter_map(|label| Some((label.key, label.value?)));
-        let labels = labels.collect();
+        let labels = new
+            .labels
+            .iter()
+            .cloned()
+            .filter_map(|label| Some((label.key, label.value?)))
+            .collect();
         let claims = hosts(&labels).filter_map(|(host, secret)| Some((host, secret?)));
         // Two ports may name different secrets for one host.
         let mut secrets: BTreeMap<String, Vec<&str>> = BTreeMap::new();

@@ -79,7 +79,8 @@ pub async fn info(call: &Call) -> Answer {
 }
 
 fn config(json: &mut Object<'_>, api: &Api, host: &str) {
-    let (settings, config) = (&api.settings, &api.settings.config);
+    let settings = &api.settings;
+    let config = &api.settings.config;
     json.put("master", &settings.master);
     json.put("failover_timeout", settings.failover_timeout.as_secs());
     json.put("framework_name", &settings.framework_name);

@@ -26,7 +26,8 @@ async fn collect(api: &Api) -> Vec<Metric> {
             value,
         });
     };
-    let (events, uptime) = (api.events.hub().counts(), api.started.elapsed());
+    let events = api.events.hub().counts();
+    let uptime = api.started.elapsed();
     add("marathon.uptime.gauge.seconds", None, uptime.as_secs());
     add(
         "marathon.leader.gauge",
@@ -84,7 +85,8 @@ async fn collect(api: &Api) -> Vec<Metric> {
 }
 
 pub async fn as_json(api: &Api) -> Response {
-    let (mut gauges, mut counters) = (Map::new(), Map::new());
+    let mut gauges = Map::new();
+    let mut counters = Map::new();
     let uptime = api.started.elapsed().as_millis();
     gauges.insert(format!("{OLD}.uptime"), json!({ "value": uptime }));
     for Metric {

@@ -39,12 +39,14 @@ fn instance_ids(body: &Value) -> Result<Vec<String>, marathon::Error> {
 
 /// Creates a pod, or creates or replaces the one with this id.
 pub async fn put(call: &Call, id: Option<&str>) -> Answer {
-    let (path, hints) = (id.map(valid).transpose()?, call.hints.clone());
+    let path = id.map(valid).transpose()?;
+    let hints = call.hints.clone();
     let pod = call
         .body(move |body| hints.collect(|hints| read::new_pod(body, path, hints)))
         .await?;
     let location = format!("/v2/pods{}", pod.0);
-    let (apps, mode) = (vec![pod], id.map_or(Mode::Create, |_| Mode::Put));
+    let apps = vec![pod];
+    let mode = id.map_or(Mode::Create, |_| Mode::Put);
     let changed = call.change(Change::Apps { apps, mode }).await?;
     let body = |json: &mut Object<'_>, changed: &Changed| {
         changed
@@ -70,8 +72,8 @@ pub async fn of_one(call: &Call, id: &str, part: &PodPart) -> Answer {
     let read = call.read(move |services, now| {
         let view = services
             .app(&id)
-            .filter(|view| view.definition.app.pod.is_some());
-        let view = view.ok_or_else(|| Error::unknown("Pod", &id))?;
+            .filter(|view| view.definition.app.pod.is_some())
+            .ok_or_else(|| Error::unknown("Pod", &id))?;
         let why = wants_why.then(|| services.why(now, &id)).flatten();
         Ok::<_, Error>((view, why, services.app_versions(&id), id))
     });

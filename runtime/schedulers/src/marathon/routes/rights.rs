@@ -176,8 +176,8 @@ impl Call {
     }
 
     pub fn require_volume(&self, key: &str) -> Result<(), Error> {
-        let id = PathId::of_volume(key);
-        let id = id.ok_or_else(|| Error::unknown("Volume", tepui_http::excerpt(key)))?;
+        let id = PathId::of_volume(key)
+            .ok_or_else(|| Error::unknown("Volume", tepui_http::excerpt(key)))?;
         self.require(Action::UpdateApps, &id)
     }
 
@@ -214,8 +214,10 @@ impl Call {
             return Ok(());
         }
         let all = self.read(|services, _| services.deployments()).await?;
-        let found = all.into_iter().find(|view| view.deployment.id == *id);
-        let found = found.ok_or_else(|| tepui_services::Error::NoDeployment(id.clone()))?;
+        let found = all
+            .into_iter()
+            .find(|view| view.deployment.id == *id)
+            .ok_or_else(|| tepui_services::Error::NoDeployment(id.clone()))?;
         let mut apps = found.deployment.apps.iter();
         apps.try_for_each(|app| self.require(Action::UpdateApps, &app.id))
     }

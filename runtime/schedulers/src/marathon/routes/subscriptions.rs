@@ -33,8 +33,10 @@ pub async fn list(call: &Call) -> Answer {
 pub async fn change(call: &Call, adds: bool) -> Answer {
     call.refuse_dry_run()?;
     call.require_admin()?;
-    let url = call.query.text("callbackUrl");
-    let url = url.ok_or_else(|| Error::bad_request("The parameter 'callbackUrl' is missing."))?;
+    let url = call
+        .query
+        .text("callbackUrl")
+        .ok_or_else(|| Error::bad_request("The parameter 'callbackUrl' is missing."))?;
     let (kind, request) = match adds {
         true => ("subscribe_event", Request::Subscribe(url.to_owned())),
         false => ("unsubscribe_event", Request::Unsubscribe(url.to_owned())),
@@ -51,7 +53,8 @@ pub async fn change(call: &Call, adds: bool) -> Answer {
     });
     stored.await.map_err(|_| Unavailable::Unconfirmed)???;
     // The event goes to other subscribers, which must not learn the password.
-    let (url, at) = (tepui_http::split_login(url).0, write::now());
+    let url = tepui_http::split_login(url).0;
+    let at = write::now();
     let keys = |json: &mut Object<'_>| {
         json.put("clientIp", call.client());
         json.put("callbackUrl", &url);

@@ -57,8 +57,8 @@ async fn list(call: &Call, mut apps: Vec<AppView>) -> Answer {
     aside(size, move || {
         let tasks = apps
             .iter()
-            .flat_map(|view| view.tasks.values().map(move |task| (task, view)));
-        let tasks = tasks.filter(|(task, _)| states.is_empty() || states.contains(&task.state()));
+            .flat_map(|view| view.tasks.values().map(move |task| (task, view)))
+            .filter(|(task, _)| states.is_empty() || states.contains(&task.state()));
         json(write::object(|json| {
             json.objects("tasks", tasks, |json, (one, view)| {
                 task::task(json, one, &view.definition.app, with_tepui);
@@ -145,7 +145,8 @@ pub async fn start_moves(call: &Call) -> Answer {
         let problems = read::Problems::default();
         let list = problems.root(body).at("moves").required();
         let one = |item: read::Field<'_>| {
-            let (task, agent) = (item.at("taskId").required(), item.at("agentId"));
+            let task = item.at("taskId").required();
+            let agent = item.at("agentId");
             let task_id = TaskId::new(task.text()?).map_err(|why| task.invalid(why.to_string()));
             let to = agent.text().map(AgentId::new).transpose();
             Some((

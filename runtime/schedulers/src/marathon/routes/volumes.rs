@@ -48,7 +48,8 @@ enum Row<'a> {
 }
 
 fn volume(json: &mut Object<'_>, view: &VolumeView, role: &Role, measured: &Measurements) {
-    let (app, agent) = (&view.definition.app, view.agent.as_deref());
+    let app = &view.definition.app;
+    let agent = view.agent.as_deref();
     let state = match view.state {
         VolumeState::Attached if view.task_id.is_some() => "used",
         VolumeState::Attached => "idle",

@@ -15,7 +15,8 @@ use tepui_services::{AppView, Failure, Health, PathId, Task};
 use tepui_workload::Agent;
 
 fn add_task_and_failure(view: &mut AppView) {
-    let (id, agent_id) = (TaskId::new("web.1").unwrap(), AgentId::new("a-1").unwrap());
+    let id = TaskId::new("web.1").unwrap();
+    let agent_id = AgentId::new("a-1").unwrap();
     view.last_failure = Some(Arc::new(Failure {
         task_id: id.clone(),
         state: TaskState::Failed,

@@ -182,8 +182,9 @@ async fn a_stream_has_the_chosen_events_and_ends_with_the_term() {
     while !text.contains("deployment_success") {
         text.push_str(str::from_utf8(&stream.next().await.unwrap().unwrap()).unwrap());
     }
-    let events = text.lines().filter_map(|line| line.strip_prefix("data: "));
-    let events: Vec<Value> = events
+    let events: Vec<Value> = text
+        .lines()
+        .filter_map(|line| line.strip_prefix("data: "))
         .map(|json| serde_json::from_str(json).unwrap())
         .collect();
     assert_eq!(events.len(), 2, "{text}");

@@ -17,8 +17,9 @@ pub struct Alerts {
 impl Alerts {
     pub fn of(measured: &Measurements, apps: &[AppView], mut warnings: Vec<DataWarning>) -> Alerts {
         let ids = apps.iter().map(|view| &view.definition.app.id);
-        let alerts = ids.filter_map(|id| Some((id.clone(), measured.alert(id)?.clone())));
-        let mut alerts: Vec<(PathId, Alert)> = alerts.collect();
+        let mut alerts: Vec<(PathId, Alert)> = ids
+            .filter_map(|id| Some((id.clone(), measured.alert(id)?.clone())))
+            .collect();
         alerts.sort_by_key(|(_, alert)| !alert.is_missing);
         alerts.truncate(ALERTS_MAX);
         warnings.truncate(ALERTS_MAX);

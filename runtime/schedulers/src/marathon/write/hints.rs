@@ -20,8 +20,10 @@ pub struct Advice {
 impl Advice {
     /// `root` and `apps` are all that the scheduler has.
     pub fn of(root: &Group, apps: &[AppView], context: &Context) -> Advice {
-        let failing = apps.iter().filter(|view| context.has_failed(view));
-        let failing = failing.map(|view| view.definition.app.id.clone());
+        let failing = apps
+            .iter()
+            .filter(|view| context.has_failed(view))
+            .map(|view| view.definition.app.id.clone());
         let apps: Vec<&App> = apps.iter().map(|view| &*view.definition.app).collect();
         let mut hints = unknown_dependencies(root, &apps);
         hints.extend(shared_ports(&apps));
@@ -50,8 +52,11 @@ fn unknown_dependencies(root: &Group, apps: &[&App]) -> Vec<(PathId, String)> {
         groups.extend(&group.groups);
         next += 1;
     }
-    let ids = groups.iter().map(|group| &group.id);
-    let ids: BTreeSet<&PathId> = ids.chain(apps.iter().map(|app| &app.id)).collect();
+    let ids: BTreeSet<&PathId> = groups
+        .iter()
+        .map(|group| &group.id)
+        .chain(apps.iter().map(|app| &app.id))
+        .collect();
     let of_groups = groups.iter().map(|one| (&one.id, &one.dependencies));
     let all = of_groups.chain(apps.iter().map(|app| (&app.id, &app.dependencies)));
     let hints = all.filter_map(|(id, dependencies)| {

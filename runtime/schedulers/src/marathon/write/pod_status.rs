@@ -9,7 +9,8 @@ use tepui_workload::{Network, Port, TaskAmounts};
 
 /// Marathon's `PodStatus`. `why` explains a pod that is not as it is defined.
 pub fn status(json: &mut Object<'_>, view: &AppView, why: Option<&str>) {
-    let (app, tasks) = (&view.definition.app, || view.tasks.values());
+    let app = &view.definition.app;
+    let tasks = || view.tasks.values();
     let is_complete = app.every_agent || view.tasks.len() == view.instances as usize;
     let is_stable = is_complete && tasks().all(|task| state(task) == "STABLE");
     json.put("id", app.id.as_str());
@@ -128,8 +129,9 @@ fn containers(json: &mut Object<'_>, task: &Task, pod: &Pod) {
                 json.put("lastUpdated", Timestamp(at));
                 json.put("lastChanged", Timestamp(at));
             });
-            let checked = pod.health_check_of(index);
-            let checked = checked.and_then(|check| app.health_checks[check].port_index);
+            let checked = pod
+                .health_check_of(index)
+                .and_then(|check| app.health_checks[check].port_index);
             json.objects("endpoints", pod.ports_of(index), |json, port| {
                 json.put("name", app.ports[port].name.as_deref().unwrap_or_default());
                 json.put_some("allocatedHostPort", assigned[port]);

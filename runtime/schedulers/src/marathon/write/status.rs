@@ -189,8 +189,12 @@ impl Context {
     fn task_stats(&self, json: &mut Object<'_>, view: &AppView) {
         let scaled_at = view.definition.last_scaling_at.0;
         let mut part = |key, belongs: &dyn Fn(&Task) -> bool| {
-            let tasks = view.tasks.values().map(|task| &**task);
-            let tasks: Vec<&Task> = tasks.filter(|task| belongs(task)).collect();
+            let tasks: Vec<&Task> = view
+                .tasks
+                .values()
+                .map(|task| &**task)
+                .filter(|task| belongs(task))
+                .collect();
             if !tasks.is_empty() {
                 json.object(key, |json| {
                     json.object("stats", |json| self.stats(json, &tasks));

@@ -37,7 +37,8 @@ impl Cluster {
         self.restart(0)?;
         self.nodes[0].command = later;
         for index in 1..self.nodes.len() {
-            let (address, is_master) = (self.address(index).to_owned(), index < self.plan.masters);
+            let address = self.address(index).to_owned();
+            let is_master = index < self.plan.masters;
             let at = self.network.as_ref().map(|network| network.node(index));
             hosts.join(index, (&address, at), is_master)?;
             self.restart(index)?;

@@ -80,7 +80,8 @@ impl Cluster {
             }
             if start.elapsed() > patience {
                 let there = &metrics["master/slaves_active"];
-                let (all, name) = (self.plan.agents, self.name(leader));
+                let all = self.plan.agents;
+                let name = self.name(leader);
                 return Err(format!(
                     "{there} of {all} agents are registered with {name}"
                 ));

@@ -93,8 +93,9 @@ impl Soak {
             overview.apps.push(self.app_row(app));
         }
         for deployment in list(&self.get(self.site.cluster.service(), "/v2/deployments")) {
-            let actions = list(&deployment["steps"]).flat_map(|step| list(&step["actions"]));
-            let actions: Vec<&Value> = actions.collect();
+            let actions: Vec<&Value> = list(&deployment["steps"])
+                .flat_map(|step| list(&step["actions"]))
+                .collect();
             let of_kind = |kind: &'static str| {
                 let all = actions.iter().copied();
                 all.filter(move |one| text(&one["action"]).unwrap().starts_with(kind))

@@ -39,7 +39,8 @@ fn a_driver_follows_a_leader_that_is_killed_or_frozen() {
 
     cluster.masters[first].start();
     cluster.until_replicated();
-    let (second, agent) = (cluster.leader(), cluster.agent_id());
+    let second = cluster.leader();
+    let agent = cluster.agent_id();
     cluster.masters[second].signal(Signal::SIGSTOP);
     puppet.does(&format!("blind swallowed {agent}"));
     follows(&mut puppet, cluster.address(second));
@@ -116,7 +117,8 @@ fn error_of(mut puppet: Puppet) -> String {
 #[test]
 fn a_wrong_address_is_one_line() {
     let Some(java) = Java::get() else { return };
-    let (cluster, nobody) = (cluster(1, &[]), free_address());
+    let cluster = cluster(1, &[]);
+    let nobody = free_address();
     for (address, why) in [
         ("localhost", "must be HOST:PORT"),
         (&nobody, "Connection refused"),
@@ -143,11 +145,9 @@ fn a_secure_cluster_takes_a_token_or_a_password() {
     let token = cluster.principal("ana", &rights);
     let ana = json!([{ "name": "ana", "rights": rights, "password": "right" }]);
     cluster.post(api::PRINCIPALS, &ana);
-    let (directory, master, file) = (
-        cluster.directory(),
-        cluster.master(),
-        cluster.authority_file(),
-    );
+    let directory = cluster.directory();
+    let master = cluster.master();
+    let file = cluster.authority_file();
     let authority = ("LIBPROCESS_SSL_CA_FILE", file.to_str().unwrap());
     for login in [
         &[("secret", &*token)][..],

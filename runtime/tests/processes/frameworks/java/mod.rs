@@ -111,7 +111,8 @@ fn a_scheduler_runs_tasks_and_its_own_executor() {
 fn an_update_that_is_not_acknowledged_goes_to_the_next_scheduler() {
     let Some(java) = Java::get() else { return };
     let cluster = cluster(1, &[]);
-    let (directory, master) = (cluster.directory(), cluster.master());
+    let directory = cluster.directory();
+    let master = cluster.master();
     let settings = [("explicit", ""), ("failover", "600")];
     let (mut first, id) = java.registered(directory, master, &settings);
     first.does("launch t sleep 600");

@@ -142,7 +142,8 @@ impl<'a> Session<'a> {
 #[test]
 fn it_is_redirected_runs_agents_and_finds_them_after_a_failover() {
     let mut cluster = Cluster::start(3, 1);
-    let (anyone, leader) = (Identity::default(), cluster.until_agents());
+    let anyone = Identity::default();
+    let leader = cluster.until_agents();
     let follower = cluster.address((leader + 1) % 3);
     let expected = format!("//{}{PATH}", cluster.address(leader));
     crate::support::until("a follower redirects", || {
@@ -164,7 +165,8 @@ fn it_is_redirected_runs_agents_and_finds_them_after_a_failover() {
 #[test]
 fn in_a_secure_cluster_it_needs_admin_or_an_id_from_the_master() {
     let (cluster, token) = secure_cluster();
-    let (master, jenkins) = (cluster.master(), cluster.bearer(&token));
+    let master = cluster.master();
+    let jenkins = cluster.bearer(&token);
     assert_eq!(
         subscribe(&cluster.anonymous(), master, INVENTED).status,
         401

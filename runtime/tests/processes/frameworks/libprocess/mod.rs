@@ -104,9 +104,11 @@ fn a_scheduler_runs_a_task_and_is_aborted() {
     driver.call(&id, "ACCEPT", &accept);
     loop {
         let message = driver.next::<StatusUpdateMessage>("StatusUpdate");
-        let (update, task_id) = (&message["update"], json!({ "value": "t" }));
+        let update = &message["update"];
+        let task_id = json!({ "value": "t" });
         assert!(message["pid"].is_string(), "{message}");
-        let (agent_id, uuid) = (&update["agent_id"], &update["uuid"]);
+        let agent_id = &update["agent_id"];
+        let uuid = &update["uuid"];
         let part = json!({ "agent_id": agent_id, "task_id": task_id, "uuid": uuid });
         driver.call(&id, "ACKNOWLEDGE", &part);
         if update["status"]["state"] == "TASK_FINISHED" {
@@ -204,7 +206,8 @@ fn bad_input_is_refused_with_the_reason() {
 #[test]
 fn schedulers_that_cannot_be_reached_make_no_framework_and_are_bounded() {
     let cluster = Cluster::with_masters(1, &[ON]);
-    let (mut driver, port) = (Driver::new(cluster.master()), free_ports(1)[0]);
+    let mut driver = Driver::new(cluster.master());
+    let port = free_ports(1)[0];
     for number in 1..=257 {
         driver.pid = format!("s({number})@127.0.0.1:{port}");
         let expected = if number <= 256 { 202 } else { 503 };

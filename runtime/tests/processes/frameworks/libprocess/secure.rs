@@ -30,7 +30,8 @@ pub fn cluster() -> (SecureCluster, String) {
 }
 
 fn store(cluster: &SecureCluster, principal: &str, secret: &str) {
-    let (name, file) = (format!("libprocess/{principal}"), cluster.path("secret"));
+    let name = format!("libprocess/{principal}");
+    let file = cluster.path("secret");
     fs::write(&file, secret).unwrap();
     cluster.says(&["secret", "set", &name, "--file", file.to_str().unwrap()]);
 }
@@ -53,7 +54,8 @@ fn without_named_networks_no_scheduler_is_admitted() {
 #[test]
 fn a_large_message_needs_a_login() {
     let (cluster, _) = cluster();
-    let (mut driver, mut large) = (Driver::new(cluster.master()), info());
+    let mut driver = Driver::new(cluster.master());
+    let mut large = info();
     large["labels"] = json!({ "labels": [{ "key": "k", "value": "v".repeat(5_000) }] });
     assert_eq!(driver.try_subscribe(&large), 413);
     // A message without a login also makes an inbox.

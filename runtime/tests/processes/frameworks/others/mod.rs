@@ -40,7 +40,8 @@ fn output_of(command: &mut Command, cluster: &Cluster) -> String {
     let path = cluster.path("output");
     command.stdout(File::create(&path).unwrap());
     let mut running = Running::start(command, &cluster.path("framework.log"));
-    let (code, output) = (running.wait(), fs::read_to_string(path).unwrap());
+    let code = running.wait();
+    let output = fs::read_to_string(path).unwrap();
     assert_eq!(code, 0, "{output}");
     output
 }
@@ -71,7 +72,8 @@ fn flink_runs_a_query_in_task_managers() {
     fs::create_dir(&conf).unwrap();
     let java = flink.join("java/lib/jvm");
     let settings = fs::read_to_string(fixture("others/flink-conf.yaml")).unwrap();
-    let (master, java) = (cluster.master(), java.display());
+    let master = cluster.master();
+    let java = java.display();
     let settings = format!("{settings}mesos.master: {master}\nenv.java.home: {java}\n");
     fs::write(conf.join("flink-conf.yaml"), settings).unwrap();
     fs::copy(
@@ -81,8 +83,10 @@ fn flink_runs_a_query_in_task_managers() {
     .unwrap();
     // Flink's entry point for Mesos loads classes of Hadoop, even if no job uses them.
     let hadoop = ["hadoop-client-api-3.3.4", "hadoop-client-runtime-3.3.4"];
-    let hadoop = hadoop.iter().chain(&["commons-logging-1.1.3"]);
-    let hadoop = hadoop.map(|name| spark.join(format!("jars/{name}.jar")));
+    let hadoop = hadoop
+        .iter()
+        .chain(&["commons-logging-1.1.3"])
+        .map(|name| spark.join(format!("jars/{name}.jar")));
     let hadoop = std::env::join_paths(hadoop).unwrap();
     let script = |name: &str| {
         let mut command = Command::new(flink.join("home/bin").join(name));

@@ -56,7 +56,8 @@ fn executors_run_in_an_image_with_and_without_docker_engine() {
     if !is_root() || !available(&["dockerd", "docker-registry", "umoci", "skopeo", "busybox"]) {
         return;
     }
-    let (registry, engine) = (Registry::start(), Engine::start(false).unwrap());
+    let registry = Registry::start();
+    let engine = Engine::start(false).unwrap();
     let socket = format!("--docker_socket={}", engine.socket());
     let Some((cluster, spark)) = pair(&[&socket]) else {
         return;
@@ -87,7 +88,8 @@ fn executors_use_the_reservations_of_their_role_on_agents_that_meet_the_constrai
     let settings = ["mesos.role=etl", "mesos.constraints=rack:b"];
     let log = spark.run_shuffle(cluster.master(), &settings);
     assert!(log.contains("unmet constraints"), "{log}");
-    let (tasks, agent) = (ended_tasks(&cluster, 1), &cluster.agents[1].api);
+    let tasks = ended_tasks(&cluster, 1);
+    let agent = &cluster.agents[1].api;
     assert_eq!(tasks.len(), 1, "{tasks:?}");
     assert_eq!(tasks[0]["role"], "etl");
     assert_eq!(tasks[0]["slave_id"], agent.get("/state").json()["id"]);

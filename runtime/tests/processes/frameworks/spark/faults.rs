@@ -8,14 +8,21 @@ use std::fs;
 
 /// Waits until the running tasks of a role have this many CPUs. Returns those of each agent.
 fn until_cpus(cluster: &Cluster, role: &str, wanted: f64) -> Vec<f64> {
-    let ids = cluster.agents.iter().map(|agent| agent.api.get("/state"));
-    let ids: Vec<Value> = ids.map(|state| state.json()["id"].clone()).collect();
+    let ids: Vec<Value> = cluster
+        .agents
+        .iter()
+        .map(|agent| agent.api.get("/state"))
+        .map(|state| state.json()["id"].clone())
+        .collect();
     until(&format!("{role} has {wanted} CPUs"), || {
         let tasks = cluster.ask_masters("/tasks")?;
         let on = |id: &Value| -> f64 {
-            let tasks = tasks["tasks"].as_array().into_iter().flatten();
-            let tasks = tasks.filter(|task| task["role"] == role && task["slave_id"] == *id);
-            let tasks = tasks.filter(|task| task["state"] == "TASK_RUNNING");
+            let tasks = tasks["tasks"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter(|task| task["role"] == role && task["slave_id"] == *id)
+                .filter(|task| task["state"] == "TASK_RUNNING");
             tasks.flat_map(|it| it["resources"]["cpus"].as_f64()).sum()
         };
         let cpus: Vec<f64> = ids.iter().map(on).collect();

@@ -26,7 +26,8 @@ struct Spark {
 impl Spark {
     fn find(directory: &Path) -> Option<Spark> {
         available(&["java", "javac", "jar", "python3"]).then_some(())?;
-        let (home, directory) = (spark_home()?.canonicalize().unwrap(), directory.to_owned());
+        let home = spark_home()?.canonicalize().unwrap();
+        let directory = directory.to_owned();
         Some(Spark { home, directory })
     }
 

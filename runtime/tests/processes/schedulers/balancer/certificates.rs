@@ -18,7 +18,8 @@ fn labels(host: &str, secret: &str) -> Value {
 
 /// The answer, if `host` is served with this certificate.
 fn fetch(proxy: &Proxy, host: &str, certificate: &str) -> Option<String> {
-    let (file, port) = (proxy.output.with_file_name("trusted.pem"), proxy.https);
+    let file = proxy.output.with_file_name("trusted.pem");
+    let port = proxy.https;
     fs::write(&file, certificate).unwrap();
     let mut curl = Command::new("curl");
     curl.args(["-sf", "--noproxy", "*", "-H", "X-Forwarded-Proto: made-up"]);
@@ -49,7 +50,8 @@ fn set_secret(cluster: &SecureCluster, name: &str, value: &str) {
 
 fn put_app(cluster: &SecureCluster, id: &str, labels: &Value) {
     let app = app(id, json!({ "labels": labels }));
-    let (operator, path) = (cluster.operator(), format!("/v2/apps/{id}"));
+    let operator = cluster.operator();
+    let path = format!("/v2/apps/{id}");
     (operator.call(cluster.service(), "PUT", &path, &app)).expect(201);
 }
 
@@ -90,10 +92,8 @@ fn certificates_are_renewed_and_a_bad_one_spoils_nothing() {
     shop["HAPROXY_0_REDIRECT_TO_HTTPS"] = json!("true");
     put("shop", shop);
     put("blog", labels("blog.example", "blog/tls"));
-    let (mut command, token) = (
-        tepui(),
-        cluster.says(&["principal", "add", "proxy", "--may=view", "--secrets=%"]),
-    );
+    let mut command = tepui();
+    let token = cluster.says(&["principal", "add", "proxy", "--may=view", "--secrets=%"]);
     command.env("TEPUI_TOKEN", token.trim());
     let mut proxy = Proxy::start(command, cluster.service(), cluster.directory(), &[]);
     proxy.until_logged("tepui principal set proxy --secrets 'tls:%'");
@@ -190,7 +190,8 @@ fn a_broken_version_and_a_drain_lose_no_request() {
         &["secret", "set", "tls", "--file", file.to_str().unwrap()],
     );
     let proxy = Proxy::start(tepui(), &service.api.0, site.directory(), &[]);
-    let (api, is_done) = (&service.api, |all: &Value| *all == json!([]));
+    let api = &service.api;
+    let is_done = |all: &Value| *all == json!([]);
     let mut web = app(
         "good",
         json!({ "instances": 2, "labels": labels("localhost", "tls") }),

@@ -84,7 +84,8 @@ struct Proxy {
 
 impl Proxy {
     fn start(mut command: Command, service: &str, directory: &Path, flags: &[&str]) -> Proxy {
-        let (ports, output) = (free_ports(3), directory.join("haproxy.cfg"));
+        let ports = free_ports(3);
+        let output = directory.join("haproxy.cfg");
         command.args(["haproxy", "--ip=127.0.0.1", "--marathon", service]);
         for (name, port) in ["http", "https", "health"].iter().zip(&ports) {
             command.arg(format!("--{name}_port={port}"));
@@ -131,13 +132,13 @@ impl Load {
         until("HAProxy serves", || {
             (identity.get(&address, "/").status == 200).then_some(())
         });
-        let (answers, is_over) = (
-            Arc::<Mutex<Vec<_>>>::default(),
-            Arc::<AtomicBool>::default(),
-        );
+        let answers = Arc::<Mutex<Vec<_>>>::default();
+        let is_over = Arc::<AtomicBool>::default();
         let client = |_| {
-            let (identity, address) = (identity.clone(), address.clone());
-            let (answers, is_over) = (answers.clone(), is_over.clone());
+            let identity = identity.clone();
+            let address = address.clone();
+            let answers = answers.clone();
+            let is_over = is_over.clone();
             std::thread::spawn(move || {
                 let mut kept = None;
                 while !is_over.load(Ordering::Relaxed) {

@@ -47,10 +47,8 @@ fn an_app_grows_with_its_requests_sleeps_and_is_woken() {
     }
     let site = Cluster::start(1, 1);
     let service = site.service(&[]);
-    let (api, proxy) = (
-        &service.api,
-        Proxy::start(tepui(), &service.api.0, site.directory(), &[]),
-    );
+    let api = &service.api;
+    let proxy = Proxy::start(tepui(), &service.api.0, site.directory(), &[]);
     let web = sleeper(&json!({ "HAPROXY_0_VHOST": "localhost" }));
     let tcp = sleeper(&json!({ "HAPROXY_0_MODE": "tcp" }));
     api.put("/v2/apps/web", &web).expect(201);
@@ -132,7 +130,8 @@ fn an_app_grows_and_shrinks_with_its_cpu_in_a_secure_cluster() {
         return;
     }
     let cluster = SecureCluster::start(&[]);
-    let (operator, service) = (cluster.operator(), cluster.service());
+    let operator = cluster.operator();
+    let service = cluster.service();
     let autoscale = json!({ "maxInstances": 2, "cpu": 0.2, "scaleDownAfterSeconds": 1 });
     let web = app("v1", json!({ "autoscale": autoscale, "labels": {} }));
     for (path, body) in [("/v2/apps/web", &web), ("/v2/pods/pod", &pod(&web))] {

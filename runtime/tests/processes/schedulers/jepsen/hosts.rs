@@ -81,11 +81,10 @@ impl Hosts {
     /// Drops all packets between the hosts of `side` and the others, or lets them pass again.
     pub fn set_partition(&mut self, side: &[usize], is_cut: bool) {
         let others = (0..HOSTS).filter(|host| !side.contains(host));
-        let pairs = others.flat_map(|a| side.iter().flat_map(move |b| [(a, *b), (*b, a)]));
-        let (pairs, network) = (
-            pairs.collect::<Vec<_>>(),
-            self.cluster.network.as_mut().unwrap(),
-        );
+        let pairs = others
+            .flat_map(|a| side.iter().flat_map(move |b| [(a, *b), (*b, a)]))
+            .collect::<Vec<_>>();
+        let network = self.cluster.network.as_mut().unwrap();
         match is_cut {
             true => network.cut(&pairs).unwrap(),
             false => network.heal(&pairs).unwrap(),

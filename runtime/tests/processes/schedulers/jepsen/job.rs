@@ -57,7 +57,8 @@ impl Job {
         // The last line may be incomplete.
         for line in text.split_inclusive('\n').filter(|one| one.ends_with('\n')) {
             let words: Vec<&str> = line.split_whitespace().collect();
-            let (due, at) = (words[1].parse().unwrap(), words[2].parse().unwrap());
+            let due = words[1].parse().unwrap();
+            let at = words[2].parse().unwrap();
             match (words[0], runs.last_mut().filter(|last| last.end.is_none())) {
                 ("start", None) => runs.push(Run {
                     due,

@@ -61,7 +61,8 @@ fn no_run_is_missed_or_doubled_while_leaders_die() {
     wait(&hosts, 9);
     depose(&mut hosts, Program::Cron, Signal::SIGSTOP);
     for job in &jobs {
-        let (api, name) = (hosts.api(0, Program::Cron), &job.name);
+        let api = hosts.api(0, Program::Cron);
+        let name = &job.name;
         let path = format!("/scheduler/status/{name}");
         let status = api.until(&path, "the job is used up", |status| {
             status["waiting"][0]["reason"] == "usedUp"

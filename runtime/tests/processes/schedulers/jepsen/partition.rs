@@ -84,7 +84,8 @@ fn smaller_half(rng: &mut Rng) -> Vec<usize> {
 
 fn new_job(rng: &mut Rng, number: usize) -> Job {
     let mut seconds = |bound: u64| rng.below(bound).cast_signed() * 1_000;
-    let (duration, epsilon) = (seconds(10), 10_000 + seconds(20));
+    let duration = seconds(10);
+    let epsilon = 10_000 + seconds(20);
     Job {
         name: format!("job-{number}"),
         start: now() + 10_000,
@@ -99,7 +100,8 @@ fn run(hosts: &mut Hosts) {
     let begin = now();
     let mut rng = Rng::from_seed(begin.unsigned_abs(), "jepsen");
     let side = smaller_half(&mut rng);
-    let (mut jobs, mut time) = (Vec::new(), 0..0);
+    let mut jobs = Vec::new();
+    let mut time = 0..0;
     let mut next_job = 0;
     for second in 0..=850 {
         let left = (begin + second * 1_000 - now()).max(0);
@@ -118,15 +120,18 @@ fn run(hosts: &mut Hosts) {
         }
     }
     let has_majority = side.iter().filter(|host| **host < MASTERS).count() * 2 > MASTERS;
-    let cut_off = (MASTERS..HOSTS).filter(|host| side.contains(host) != has_majority);
-    let cut_off = cut_off.map(super::hosts::hostname).collect();
+    let cut_off = (MASTERS..HOSTS)
+        .filter(|host| side.contains(host) != has_majority)
+        .map(super::hosts::hostname)
+        .collect();
     let counts = judge(hosts, &jobs, &Split { time, cut_off });
     println!("With the hosts {side:?} on one side: {counts:#?}");
 }
 
 /// Counts the scheduled times that must have a result by now.
 fn judge(hosts: &Hosts, jobs: &[Job], split: &Split) -> BTreeMap<&'static str, usize> {
-    let (api, read) = (hosts.api(0, Program::Cron), now());
+    let api = hosts.api(0, Program::Cron);
+    let read = now();
     let mut counts = BTreeMap::new();
     for job in jobs {
         let path = format!("/scheduler/status/{}", job.name);

@@ -72,7 +72,8 @@ fn assert_rows(rows: &[String], starts: &[&str]) {
 #[test]
 fn definitions_are_checked_imported_suspended_and_resumed() {
     let site = Cluster::start(1, 1);
-    let (service, cron) = (site.service(&[]), site.cron(&[]));
+    let service = site.service(&[]);
+    let cron = site.cron(&[]);
     let file = |flag: &str, content: &str| {
         std::fs::write(site.path(flag), content).unwrap();
         format!("--{flag}={}", site.path(flag).display())
@@ -120,10 +121,8 @@ fn definitions_are_checked_imported_suspended_and_resumed() {
 
     let (_, rows) = with("--resume");
     assert_rows(&rows, &["0 created, 4 resumed, 3 unchanged, 4 refused"]);
-    let (web, db) = (
-        settled(&service.api, "v1-4/web", 2),
-        settled(&service.api, "v1-9/db", 1),
-    );
+    let web = settled(&service.api, "v1-4/web", 2);
+    let db = settled(&service.api, "v1-9/db", 1);
     assert!(web["tasks"][0]["stagedAt"].as_str() >= db["tasks"][0]["startedAt"].as_str());
     assert_eq!(
         cron.api.get("/scheduler/job/nightly").json()["disabled"],
@@ -169,14 +168,16 @@ fn taken_service_ports_and_refused_dependencies_keep_an_app_out() {
 #[test]
 fn resuming_takes_the_latest_definitions_and_names_skipped_runs() {
     let site = Cluster::start(1, 0);
-    let (service, cron) = (site.service(&[]), site.cron(&[]));
+    let service = site.service(&[]);
+    let cron = site.cron(&[]);
     let with = |flag: &str, app: Value, start: &str| {
         let job = |name, start| {
             let schedule = format!("R1/{start}/P1D");
             json!({ "name": name, "command": "true", "schedule": schedule })
         };
         let jobs = json!([job("a b", start), job("later", "2099-01-01T00:00Z")]);
-        let (apps_file, jobs_file) = (site.path("apps"), site.path("jobs"));
+        let apps_file = site.path("apps");
+        let jobs_file = site.path("jobs");
         std::fs::write(&apps_file, json!({ "apps": [app] }).to_string()).unwrap();
         std::fs::write(&jobs_file, jobs.to_string()).unwrap();
         let (code, rows) = import(&[

@@ -59,7 +59,8 @@ fn checks_over_tls_and_tcp_pass_and_readiness_holds_a_deployment() {
     }
     let site = Cluster::start(1, 1);
     let service = site.service(&[]);
-    let (api, directory) = (&service.api, site.directory().to_str().unwrap());
+    let api = &service.api;
+    let directory = site.directory().to_str().unwrap();
     let key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=elsewhere";
     let request = format!("req -x509 {key} -keyout {directory}/key -out {directory}/certificate");
     run("openssl", &request.split(' ').collect::<Vec<_>>());

@@ -64,7 +64,8 @@ fn a_pod_shares_a_volume_and_is_replaced_as_a_whole() {
     }
     let site = Cluster::start(1, 1);
     let service = site.service(&["--task_drain_time=0"]);
-    let (api, volume) = (&service.api, json!({ "name": "files" }));
+    let api = &service.api;
+    let volume = json!({ "name": "files" });
     let accept = ["Accept: text/event-stream"];
     let mut events = api.begin("GET", "/v2/events", &accept, "").unwrap();
     tepui_testkit::http::Response::read_head(&mut events.reader).unwrap();

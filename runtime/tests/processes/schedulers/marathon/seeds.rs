@@ -98,7 +98,8 @@ fn with_engine(test: &str, directory: PathBuf, first: fn(&Seeds<'_>)) {
     if !is_root() || !available(&programs) || !apart(module_path!(), test, &addresses.join("\n")) {
         return;
     }
-    let (registry, engine) = (Registry::start(), Engine::start(true).unwrap());
+    let registry = Registry::start();
+    let engine = Engine::start(true).unwrap();
     let mut site = Cluster::start(1, 0);
     let mut replacements = stand_ins::images(&registry, site.directory());
     let archive = "http://get.dataman.io/packages/jenkins-on-mesos.tgz";

@@ -76,7 +76,8 @@ impl Site {
     /// Checks that `tepui volumes ..` fails with this message, and leaves the app as it is.
     #[track_caller]
     fn assert_refused(&self, arguments: &[&str], message: &str) {
-        let (version, states) = (self.app()["version"].take(), self.states());
+        let version = self.app()["version"].take();
+        let states = self.states();
         let arguments = [&["volumes"], arguments, &["--yes", "--timeout=10s"]].concat();
         let output = self.cluster.run(0, &arguments);
         let errors = String::from_utf8_lossy(&output.stderr);

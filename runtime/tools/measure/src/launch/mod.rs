@@ -237,8 +237,9 @@ impl Driver {
             self.say("DECLINE", decline);
             return;
         }
-        let names = (self.launched..self.launched + count).map(|n| format!("t{n}"));
-        let names: Vec<String> = names.collect();
+        let names: Vec<String> = (self.launched..self.launched + count)
+            .map(|n| format!("t{n}"))
+            .collect();
         let tasks: Vec<Value> = names.iter().map(|name| self.task(name, offer)).collect();
         let accept = json!({ "accept": {
             "offer_ids": [offer.id],

@@ -20,7 +20,8 @@ pub async fn measure(plan: Plan, times: &mut Times) -> Result<(), String> {
     let cluster = Simulated::start(due.div_ceil(TASKS_PER_AGENT)).await?;
     let instance = Instance::start("cron", cluster.master.address()).await?;
     times.stage = "posting the jobs";
-    let (start, later) = (Instant::now(), now().0 + HOUR_MILLIS);
+    let start = Instant::now();
+    let later = now().0 + HOUR_MILLIS;
     let spread = |number: usize| Wall(later + number as i64 * 500);
     post(&instance.api, due..jobs, spread).await?;
     // The jobs of the burst are posted last, and well before their time.
@@ -36,8 +37,8 @@ pub async fn measure(plan: Plan, times: &mut Times) -> Result<(), String> {
     times.stage = "waiting for the jobs to start";
     for (name, count) in [("first", 1), ("last", due)] {
         cluster.wait_for_launches(count).await;
-        let late = u64::try_from(now().0 - at.0);
-        let late = late.map_err(|_| String::from("a job has started before its scheduled time"))?;
+        let late = u64::try_from(now().0 - at.0)
+            .map_err(|_| String::from("a job has started before its scheduled time"))?;
         times.add(name, Duration::from_millis(late));
     }
     Ok(())

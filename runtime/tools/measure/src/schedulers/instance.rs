@@ -60,7 +60,8 @@ impl Instance {
 
     /// Returns the time at which the signal was sent.
     pub fn signal(&self, signal: Signal) -> Result<Instant, String> {
-        let (pid, at) = (self.process.id().cast_signed(), Instant::now());
+        let pid = self.process.id().cast_signed();
+        let at = Instant::now();
         kill(Pid::from_raw(pid), signal).map_err(|error| error.to_string())?;
         Ok(at)
     }
@@ -94,8 +95,8 @@ impl Api {
         let request = request
             .header("Host", &self.0)
             .header("Connection", "close")
-            .body(Full::new(Bytes::from(body)));
-        let request = request.map_err(|error| error.to_string())?;
+            .body(Full::new(Bytes::from(body)))
+            .map_err(|error| error.to_string())?;
         let (head, body) = client::Expect::Scheduler
             .send(&self.0, request)
             .await?

@@ -32,7 +32,8 @@ pub async fn measure(plan: Plan, times: &mut Times) -> Result<(), String> {
     }
     times.stage = "upgrading";
     for number in 0..(plan.rounds as usize).min(apps) {
-        let (before, start) = (cluster.launches(), Instant::now());
+        let before = cluster.launches();
+        let start = Instant::now();
         let change = json!({ "cmd": "exec sleep 601" });
         leader.api.send("PUT", &path(number), &change).await?;
         cluster.wait_for_launches(before + 1).await;
@@ -58,10 +59,12 @@ fn path(number: usize) -> String {
 /// Posts each app with a request of its own, while a client of the event stream never reads.
 async fn create(api: &Api, apps: usize, times: &mut Times) -> Result<(), String> {
     times.stage = "posting the apps";
-    let stalled = Connection::open_as(&crate::secure::identity(), &api.0, tepui_harness::PATIENCE);
-    let mut stalled = stalled.map_err(|error| error.to_string())?;
+    let mut stalled =
+        Connection::open_as(&crate::secure::identity(), &api.0, tepui_harness::PATIENCE)
+            .map_err(|error| error.to_string())?;
     stalled.send("GET", "/v2/events", &[], b"");
-    let (start, mut clients) = (Instant::now(), JoinSet::new());
+    let start = Instant::now();
+    let mut clients = JoinSet::new();
     for first in 0..CLIENTS {
         let api = api.clone();
         clients.spawn(async move {
@@ -91,8 +94,10 @@ async fn fail_over(
     times: &mut Times,
 ) -> Result<(), String> {
     times.stage = "waiting for a new leader";
-    let (leader, before) = (take_leader(instances).await, cluster.launches());
-    let (api, path) = (&instances[0].api, path(0) + "?force=true");
+    let leader = take_leader(instances).await;
+    let before = cluster.launches();
+    let api = &instances[0].api;
+    let path = path(0) + "?force=true";
     let start = leader.signal(Signal::SIGKILL)?;
     let one_more = json!({ "instances": INSTANCES + 1 });
     api.put_until_stored(&path, &one_more).await?;

@@ -123,7 +123,8 @@ struct Simulated {
 
 impl Simulated {
     async fn start(count: usize) -> Result<Simulated, String> {
-        let (master, launches) = (Master::start().await?, watch::Sender::new(0));
+        let master = Master::start().await?;
+        let launches = watch::Sender::new(0);
         let run = |agent, stream| {
             let launches = launches.clone();
             simulated_agent::run(agent, stream, move |message: &ToAgent| {

@@ -81,7 +81,8 @@ fn make_real(definition: &mut Value, parent: &str, directory: &Path) {
     };
     let own = std::env::current_exe().expect("the program exists");
     let real = |simulated: &mut Value| {
-        let (own, directory) = (own.display(), directory.display());
+        let own = own.display();
+        let directory = directory.display();
         // The comment tells versions apart.
         *simulated = format!("exec {own} serve {directory} {id} # {simulated}").into();
     };
@@ -107,8 +108,11 @@ fn make_real(definition: &mut Value, parent: &str, directory: &Path) {
 
 fn state(nodes: &Nodes) -> io::Result<State> {
     let export = nodes.export()?;
-    let apps = export.frameworks.iter().find_map(Framework::apps);
-    let apps = apps.ok_or_else(|| io::Error::other("the scheduler is missing"))?;
+    let apps = export
+        .frameworks
+        .iter()
+        .find_map(Framework::apps)
+        .ok_or_else(|| io::Error::other("the scheduler is missing"))?;
     let services = apps.restore(export.taken_at).map_err(io::Error::other)?;
     Ok(State {
         now: Now {
@@ -124,7 +128,9 @@ fn state(nodes: &Nodes) -> io::Result<State> {
 
 /// Waits until the instances that serve and the agents stay the same, or for [`WITHIN`].
 fn settle(nodes: &Nodes) -> io::Result<()> {
-    let (start, mut since, mut last) = (Instant::now(), Instant::now(), None);
+    let start = Instant::now();
+    let mut since = Instant::now();
+    let mut last = None;
     while since.elapsed() < SETTLED_AFTER && start.elapsed() < WITHIN {
         sleep(SAMPLE_EVERY * SAMPLES_PER_EXPORT);
         let state = state(nodes)?;
@@ -224,8 +230,10 @@ fn order(change: &Change, directory: &Path) -> Vec<String> {
         Action::Drain { host, .. } => format!("drain {host}"),
         Action::Lose(_) => unreachable!("no command cuts the power"),
     };
-    let words = line.split(' ').chain(["--yes"]);
-    let words = words.chain(change.force.then_some("--force"));
+    let words = line
+        .split(' ')
+        .chain(["--yes"])
+        .chain(change.force.then_some("--force"));
     words.map(String::from).collect()
 }
 
@@ -277,7 +285,8 @@ fn carry_out(
             }
         }
     }
-    let (start, mut fewest) = (Instant::now(), before.serving.clone());
+    let start = Instant::now();
+    let mut fewest = before.serving.clone();
     loop {
         for _ in 0..SAMPLES_PER_EXPORT {
             sleep(SAMPLE_EVERY);

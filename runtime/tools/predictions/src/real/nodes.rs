@@ -114,10 +114,8 @@ impl Nodes {
 
     fn start_agent(&mut self, info: &AgentInfo) -> io::Result<()> {
         let host = &info.hostname;
-        let (directory, mount) = (
-            self.directory.join(host),
-            self.directory.join(format!("{host}-disk")),
-        );
+        let directory = self.directory.join(host);
+        let mount = self.directory.join(format!("{host}-disk"));
         std::fs::create_dir_all(&mount)?;
         let resources = Value::from_iter(info.resources.iter().map(|one| resource(one, &mount)));
         let mut agent = self.command(&["agent"]);

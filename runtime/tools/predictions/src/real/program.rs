@@ -29,9 +29,11 @@ pub fn serve(directory: &Path, app: &str) -> io::Result<()> {
     let record = directory.join("tasks").join(std::process::id().to_string());
     fs::write(&record, format!("{host} "))?;
     thread::sleep(STARTS_IN);
-    let (flag, healthy) = (failure_flag(directory, app), Path::new("healthy"));
+    let flag = failure_flag(directory, app);
+    let healthy = Path::new("healthy");
     if let Ok(port) = env::var("PORT0") {
-        let (listener, flag) = (TcpListener::bind(format!("{host}:{port}"))?, flag.clone());
+        let listener = TcpListener::bind(format!("{host}:{port}"))?;
+        let flag = flag.clone();
         thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 let status = if flag.exists() { 500 } else { 200 };

@@ -52,15 +52,17 @@ pub fn any(field: &str, cluster: &Cluster) -> Result<Vec<Hosts>, Failure> {
         }
     }
     let is_host = tepui_plan::cluster::is_host(field);
-    let all = by_value.into_iter().map(|(value, machines)| Hosts {
-        name: if is_host {
-            value.into()
-        } else {
-            format!("{field}={value}")
-        },
-        machines,
-    });
-    let mut all: Vec<Hosts> = all.collect();
+    let mut all: Vec<Hosts> = by_value
+        .into_iter()
+        .map(|(value, machines)| Hosts {
+            name: if is_host {
+                value.into()
+            } else {
+                format!("{field}={value}")
+            },
+            machines,
+        })
+        .collect();
     all.sort_by_key(|hosts| Reverse(hosts.machines.iter().map(|one| tasks[*one]).sum::<usize>()));
     Ok(all)
 }

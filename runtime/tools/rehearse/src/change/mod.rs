@@ -130,7 +130,8 @@ impl Change {
 
     /// The first part of the change and the rest, if something happens in the middle of it.
     pub fn parts(&self) -> Option<[Change; 2]> {
-        let (mut first, mut rest) = (self.clone(), self.clone());
+        let mut first = self.clone();
+        let mut rest = self.clone();
         first.losses.clear();
         if self.deploys() {
             first.drain = Hosts::default();

@@ -58,7 +58,8 @@ fn no_scheduler() -> String {
 }
 
 fn of_one_app(id: &PathId, change: AppChange) -> Change {
-    let (apps, mode) = (vec![(id.clone(), change)], Mode::Put);
+    let apps = vec![(id.clone(), change)];
+    let mode = Mode::Put;
     Change::Apps { apps, mode }
 }
 

@@ -178,8 +178,10 @@ impl Adoption<'_> {
             *count += 1;
             *ports = ports.checked_add(&instance.ports).map_err(failure)?;
         }
-        let counts = placed.iter().map(|(id, (count, _))| (id.clone(), *count));
-        let counts: BTreeMap<AgentId, usize> = counts.collect();
+        let counts: BTreeMap<AgentId, usize> = placed
+            .iter()
+            .map(|(id, (count, _))| (id.clone(), *count))
+            .collect();
         let with_instances = |instances: usize| App {
             instances: instances as u32,
             autoscale: None,
@@ -187,8 +189,9 @@ impl Adoption<'_> {
         };
         self.put(with_instances(counts.values().sum()))?;
         self.request(Request::Prescribe([(app.id.clone(), counts)].into()))?;
-        let offers = placed.iter();
-        let offers = offers.map(|(agent_id, (_, ports))| self.offer(agent_id, ports, role));
+        let offers = placed
+            .iter()
+            .map(|(agent_id, (_, ports))| self.offer(agent_id, ports, role));
         let event = Event::Offers(offers.collect());
         for call in self.event(&event) {
             if let Call::Accept {

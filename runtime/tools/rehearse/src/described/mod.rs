@@ -159,8 +159,9 @@ fn listed_apps(
     let mut apps: BTreeMap<PathId, Listed> = BTreeMap::new();
     for item in items(&list["items"]) {
         let definition = item["progress"].get("spec").unwrap_or(&item["definition"]);
-        let scaled = item["scaled_to"].as_u64();
-        let scaled = scaled.or(item["progress"]["autoscale"]["instances"].as_u64());
+        let scaled = item["scaled_to"]
+            .as_u64()
+            .or(item["progress"]["autoscale"]["instances"].as_u64());
         for mut app in tepui_formats::apps(definition).map_err(failure)? {
             app.take_program();
             app.set_program("program 1");

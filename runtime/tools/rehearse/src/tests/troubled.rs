@@ -57,7 +57,8 @@ fn a_healthy_app_can_grow() {
 
 #[test]
 fn a_version_that_has_missed_its_deadline_is_not_trusted() {
-    let (mut cluster, mut broken) = (running(), never_ready());
+    let mut cluster = running();
+    let mut broken = never_ready();
     broken.rollout.deadline = Some(Duration::from_secs(30));
     broken.rollout.auto_revert = false;
     cluster.carry_out(&put(&[broken]));
@@ -92,7 +93,8 @@ fn a_host_that_a_new_leader_still_waits_for_leaves_no_verdict() {
 
 #[test]
 fn a_drain_of_the_canary_leaves_no_verdict() {
-    let (mut cluster, mut next) = (running(), web("next"));
+    let mut cluster = running();
+    let mut next = web("next");
     next.rollout.canaries = 1;
     assert_eq!(cluster.carry_out(&put(&[next])), Some(false));
     let view = cluster.services.app(&sample::path("/web")).unwrap();
@@ -112,15 +114,14 @@ fn a_drain_of_the_canary_leaves_no_verdict() {
 
 #[test]
 fn a_version_whose_deployment_was_cancelled_before_it_was_ready_is_not_trusted() {
-    let (mut cluster, mut next) = (running(), web("next"));
+    let mut cluster = running();
+    let mut next = web("next");
     // No agent has this much, so no task shows whether the program works.
     next.mem = Scalar::from_units(4096);
     cluster.carry_out(&put(&[next]));
     cluster.cancel_deployments();
-    let (app, export) = (
-        cluster.services.app(&sample::path("/web")),
-        cluster.export(),
-    );
+    let app = cluster.services.app(&sample::path("/web"));
+    let export = cluster.export();
     let services = &cluster.services;
     let reliability =
         services.reliability(&app.unwrap().definition.app, export.taken_at, &|_| true);

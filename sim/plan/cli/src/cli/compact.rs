@@ -207,8 +207,9 @@ fn try_policies<'w>(
     compaction: impl Fn(Policy) -> Compaction<'w>,
 ) -> Tried {
     let has_gpus = workload.gpu_milli() > 0;
-    let others = usual_policies(has_gpus).into_iter();
-    let others = others.filter(|policy| !arguments.policy.contains(policy));
+    let others = usual_policies(has_gpus)
+        .into_iter()
+        .filter(|policy| !arguments.policy.contains(policy));
     let named = arguments.policy.len();
     let policies: Vec<Policy> = arguments.policy.iter().copied().chain(others).collect();
     let mut tried = Tried {

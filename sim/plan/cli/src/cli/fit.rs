@@ -72,14 +72,14 @@ pub(super) fn run(arguments: &Fit, session: &Session<'_>) -> Done {
     let machines = snapshot.machines.len();
     let mut models = ModelNames(std::mem::take(&mut snapshot.models));
     let adapted: Vec<Wanted> = wanted.iter().map(|one| given.adapted(one)).collect();
-    let found = place_all(
+    let mut found = place_all(
         snapshot,
         &adapted,
         &arguments.role,
         &mut models,
         &session.budget,
-    );
-    let mut found = found.map_err(PlanError::Mismatch)?;
+    )
+    .map_err(PlanError::Mismatch)?;
     // The answer and the suggested commands repeat what the user wrote.
     for (found, wanted) in found.iter_mut().zip(wanted) {
         found.wanted = wanted;
@@ -184,7 +184,8 @@ fn show_all(
     let (Fit { input, filling, .. }, workload) = (arguments, &given.workload());
     let all = fit::headroom(&filled.snapshot, workload);
     let owners = owners(workload);
-    let (snapshot, daemons) = (&filled.snapshot, filled.snapshot.daemons());
+    let snapshot = &filled.snapshot;
+    let daemons = filled.snapshot.daemons();
     let policies = filling.policies(snapshot.has_gpus());
     let seeded = (&workload.measure(), filling.seed);
     let mix = match filled.pending.is_empty() {
@@ -250,8 +251,11 @@ fn owners(workload: &Workload) -> BTreeMap<&Demand, BTreeSet<&str>> {
 /// depends on them, or the applications that have it if there are at most two.
 fn described(workload: &Workload, demand: &Demand, owners: Option<&BTreeSet<&str>>) -> String {
     const NAMED_MAX: usize = 2;
-    let few = owners.filter(|owners| owners.len() <= NAMED_MAX && demand.application.is_empty());
-    let few = few.into_iter().flatten().copied();
+    let few = owners
+        .filter(|owners| owners.len() <= NAMED_MAX && demand.application.is_empty())
+        .into_iter()
+        .flatten()
+        .copied();
     let whose = [&*demand.application, &*demand.role].into_iter().chain(few);
     let whose: Vec<&str> = whose.filter(|text| !text.is_empty()).collect();
     let mut text = match whose.is_empty() {
@@ -306,8 +310,11 @@ fn name(cause: Cause) -> &'static str {
 fn line(found: &Found) -> Value {
     let Wanted { shape, count, .. } = &found.wanted;
     let why = &found.why;
-    let obstacles = why.obstacles.iter();
-    let obstacles: Map<String, Value> = obstacles.map(|(o, n)| (o.to_string(), json!(n))).collect();
+    let obstacles: Map<String, Value> = why
+        .obstacles
+        .iter()
+        .map(|(o, n)| (o.to_string(), json!(n)))
+        .collect();
     let missing = why.shortfalls.iter().map(|(resource, short)| {
         let figures = json!({
             "machines": short.machines,

@@ -96,7 +96,8 @@ fn next_steps(arguments: &Fragmentation, has_gpus: bool) -> Vec<Step> {
 
 fn answer((policy, load): (Policy, Option<u32>), found: &Fragmented<'_>, f_count: i64) -> Value {
     let all = found.sum();
-    let (has, idle) = (all.has[stranded::GPUS], all.idle[stranded::GPUS]);
+    let has = all.has[stranded::GPUS];
+    let idle = all.idle[stranded::GPUS];
     let line = |machine: &&OfMachine| {
         json!({
             "name": machine.name,

@@ -64,14 +64,17 @@ pub(super) struct Grow {
 const STEPS: (u64, u64, u64) = (160_000, 900, 5_000);
 
 pub(super) fn run(arguments: &Grow, session: &Session<'_>) -> Done {
-    let (input, filling, budget) = (&arguments.input, &arguments.filling, &session.budget);
+    let input = &arguments.input;
+    let filling = &arguments.filling;
+    let budget = &session.budget;
     let grows = arguments.growth != "0%" || arguments.headroom > 0;
     let needs = Needs::Purchase { grows };
     let mut given = input.given_for(needs, session.ask, filling.policy)?;
     // Place all arrivals together, on the present machines and on those that are bought. To place
     // some of them before anything is bought would waste room.
     let pending = input.coming(&given, filling)?;
-    let (mut snapshot, workload) = (given.snapshot.clone(), given.workload());
+    let mut snapshot = given.snapshot.clone();
+    let workload = given.workload();
     let mut types = read_types(
         &arguments.types,
         &mut snapshot,
@@ -105,8 +108,11 @@ pub(super) fn run(arguments: &Grow, session: &Session<'_>) -> Done {
     budget.tell("looking for a first mix");
     let (mut grown, better) = arguments.search(&question, all.has_gpus(), &moments, &types);
     grown.places = located.add_up(&types, &mut grown.best);
-    let others = grown.daemons.iter_mut().map(|(after, _)| after);
-    let others = others.chain(grown.exchange.iter_mut().map(|one| &mut one.after));
+    let others = grown
+        .daemons
+        .iter_mut()
+        .map(|(after, _)| after)
+        .chain(grown.exchange.iter_mut().map(|one| &mut one.after));
     (others.chain(&mut grown.moved)).for_each(|after| located.add_up_moved(&types, after));
     let next = better.iter().map(|one| arguments.other_policy(one));
     session.answer(Answer {
@@ -138,7 +144,8 @@ fn as_nodes(types: &mut [MachineType], snapshot: &Snapshot) -> Option<String> {
         let node = nodes.find(|one| one.attributes.get("type") == Some(label));
         let mut machine = kind.machine();
         if let Some(node) = node {
-            let (has, own) = (&node.capacity, &mut machine.capacity);
+            let has = &node.capacity;
+            let own = &mut machine.capacity;
             own.cpu_milli = own.cpu_milli.min(has.cpu_milli);
             own.memory_mib = own.memory_mib.min(has.memory_mib);
             own.ports = has.ports;
@@ -174,7 +181,8 @@ impl Grow {
             true => &[Arrange::AsGiven][..],
             false => &Arrange::ALL,
         };
-        let (mut others, asked) = (usual_policies(has_gpus), self.filling.policies(has_gpus));
+        let mut others = usual_policies(has_gpus);
+        let asked = self.filling.policies(has_gpus);
         others.retain(|policy| !asked.contains(policy));
         let found = best(question, &asked, orders, moments);
         let rank = found.as_ref().map_or((usize::MAX, i64::MAX), Best::rank);
@@ -286,14 +294,18 @@ impl Grow {
     /// are added to the snapshot.
     fn headroom(&self, given: &Given, snapshot: &mut Snapshot) -> Result<Headroom, PlanError> {
         let mut models = ModelNames(std::mem::take(&mut snapshot.models));
-        let shapes = self.headroom_shape.iter().map(|one| given.adapted(one));
-        let shapes: Vec<Wanted> = shapes.collect();
-        let demands = demands(snapshot, &shapes, ANY, &mut models);
-        let demands =
-            demands.map_err(|why| PlanError::Mismatch(format!("--headroom-shape: {why}")));
+        let shapes: Vec<Wanted> = self
+            .headroom_shape
+            .iter()
+            .map(|one| given.adapted(one))
+            .collect();
+        let demands = demands(snapshot, &shapes, ANY, &mut models)
+            .map_err(|why| PlanError::Mismatch(format!("--headroom-shape: {why}")));
         snapshot.models = models.0;
-        let counts = shapes.iter().map(|wanted| wanted.count.unwrap_or(1));
-        let counts = counts.map(|count| usize::try_from(count).unwrap_or(0));
+        let counts = shapes
+            .iter()
+            .map(|wanted| wanted.count.unwrap_or(1))
+            .map(|count| usize::try_from(count).unwrap_or(0));
         Ok(Headroom {
             percent: self.headroom,
             shapes: demands?.into_iter().zip(counts).collect(),

@@ -95,7 +95,9 @@ impl Mend {
     /// Sentences about tasks that no machine helps.
     pub(super) fn notes(&self) -> impl Iterator<Item = String> {
         self.remedy.left_out.iter().map(|one| {
-            let (tasks, example, why) = (counted(&one.tasks, "task"), &one.example, &one.why);
+            let tasks = counted(&one.tasks, "task");
+            let example = &one.example;
+            let why = &one.why;
             format!("No new machine helps {tasks}, such as {example}: {why}.")
         })
     }
@@ -174,7 +176,8 @@ fn buy<'a>(
         Some(_) => simulator.has_places(&with(one, add), one.1.best().waits + hopeless),
     };
     // The best case is the same with each seed.
-    let (mut seen, mut cases) = (BTreeSet::new(), short.to_vec());
+    let mut seen = BTreeSet::new();
+    let mut cases = short.to_vec();
     cases.retain(|one| best(one).is_none() || seen.insert(one.1.lost.clone()));
     let is_enough = enlarge(&mut remedy.add, |add| {
         all(simulator, &cases, |one| has_places(one, add))
@@ -245,8 +248,7 @@ fn enlarge(
         return Ok(false);
     }
     let larger = |(first, others): (usize, usize)| {
-        let all = add.iter().enumerate();
-        let all = all.map(|(number, one)| {
+        let all = add.iter().enumerate().map(|(number, one)| {
             let percent = if number == 0 { first } else { others };
             Addition {
                 what: one.what.clone(),

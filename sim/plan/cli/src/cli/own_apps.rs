@@ -98,8 +98,8 @@ impl OwnApps {
         if *changes != losses || !given.arrivals.is_empty() || loses_nothing {
             return Ok(None);
         }
-        let capacity = Capacity::of(export);
-        let mut capacity = capacity.map_err(|why| PlanError::Mismatch(why.to_string()))?;
+        let mut capacity =
+            Capacity::of(export).map_err(|why| PlanError::Mismatch(why.to_string()))?;
         capacity.set_steps(STEPS_MAX);
         let machines = &given.snapshot.machines;
         let always = changes.lost(machines)?;
@@ -123,8 +123,8 @@ impl OwnApps {
             let lost = chosen
                 .iter()
                 .flat_map(|one| &domains[*one].1)
-                .chain(&always);
-            let lost = lost.filter_map(|one| AgentId::new(&machines[*one].name).ok());
+                .chain(&always)
+                .filter_map(|one| AgentId::new(&machines[*one].name).ok());
             let verdict = capacity.outage(&Vec::from_iter(lost), Outage::Loss);
             let names = chosen.iter().map(|one| domains[*one].0.clone());
             let name = Vec::from_iter(names.chain(named.clone())).join(" and ");

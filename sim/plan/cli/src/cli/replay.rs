@@ -58,8 +58,11 @@ impl Replay {
 
 pub(super) fn run(arguments: &Replay, session: &Session<'_>) -> Done {
     let read = arguments.input.read(session.ask)?;
-    let (workload, measure) = (&read.workload, &read.measure);
-    let (policies, watch, mut done) = (arguments.policies(), session.budget.watch(), Vec::new());
+    let workload = &read.workload;
+    let measure = &read.measure;
+    let policies = arguments.policies();
+    let watch = session.budget.watch();
+    let mut done = Vec::new();
     let places: Vec<usize> = (0..policies.len()).collect();
     // All policies are compared on the same seeds, so a budget can only leave out whole seeds.
     for seed in arguments.seeds() {
@@ -69,7 +72,8 @@ pub(super) fn run(arguments: &Replay, session: &Session<'_>) -> Done {
         }
         let order = &arguments.input.order(workload, seed)?;
         done.extend(in_parallel(&places, |place| {
-            let (began, policy) = (Instant::now(), policies[*place]);
+            let began = Instant::now();
+            let policy = policies[*place];
             watch.tell(format!(
                 "seed {seed}: {policy}, {} of {}",
                 place + 1,
@@ -142,8 +146,10 @@ fn line(replayed: &Replayed, seed: u64) -> Value {
 /// a table of their own and are not part of reports.
 fn times(policies: &[ReplayPolicy], runs: &[(u64, Replayed)], took: &[Duration]) -> Table {
     let of = |policy: &ReplayPolicy| {
-        let own = runs.iter().zip(took);
-        let own = own.filter(|((_, run), _)| run.policy == *policy);
+        let own = runs
+            .iter()
+            .zip(took)
+            .filter(|((_, run), _)| run.policy == *policy);
         Vec::from_iter(own.map(|(_, took)| took.as_secs_f64() * 1e3))
     };
     let shortest = |policy| of(policy).into_iter().fold(f64::INFINITY, f64::min);

@@ -96,7 +96,8 @@ impl<'a> Session<'a> {
 
     /// Writes and prints the answer, and returns its exit status.
     pub(super) fn answer(&self, mut answer: Answer<'_>) -> Done {
-        let (headline, steps) = (&mut answer.headline, self.budget.used());
+        let headline = &mut answer.headline;
+        let steps = self.budget.used();
         if self.budget.has_ended() {
             headline.notes.push(format!(
                 "this is the best answer after {} steps. --budget {steps} repeats it; more steps, \
@@ -150,8 +151,10 @@ fn say_text(headline: &Headline, details: &dyn Fn()) {
 }
 
 fn add_headline(headline: &Headline, object: &mut Value) {
-    let next = headline.next.iter();
-    let next = next.map(|step| json!({ "what": step.what, "command": step.command }));
+    let next = headline
+        .next
+        .iter()
+        .map(|step| json!({ "what": step.what, "command": step.command }));
     object["verdict"] = json!(headline.verdict);
     object["baseline"] = json!(headline.baseline);
     object["notes"] = json!(headline.notes);
@@ -160,7 +163,8 @@ fn add_headline(headline: &Headline, object: &mut Value) {
 
 /// Shows progress, and ends the search after `time`. `goes_on` waits, and says if the work goes on.
 fn watch_over(watch: &Watch, mut time: Duration, goes_on: impl Fn(Duration) -> bool) {
-    let (began, on_terminal) = (Instant::now(), std::io::stderr().is_terminal());
+    let began = Instant::now();
+    let on_terminal = std::io::stderr().is_terminal();
     // A terminal shows one line that changes; a log gets a line each time.
     let (clear, end) = if on_terminal {
         ("\r\x1b[K", "")
@@ -173,7 +177,8 @@ fn watch_over(watch: &Watch, mut time: Duration, goes_on: impl Fn(Duration) -> b
             time = Duration::MAX;
             continue;
         }
-        let (seconds, progress) = (began.elapsed().as_secs(), watch.progress());
+        let seconds = began.elapsed().as_secs();
+        let progress = watch.progress();
         eprint!("{clear}tepui plan: {seconds} s: {}{end}", plain(&progress));
     }
     eprint!("{clear}");

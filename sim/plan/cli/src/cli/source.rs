@@ -164,7 +164,8 @@ impl Source {
     /// Describes the cluster that the answer is about: the running tasks, how arrivals were placed,
     /// and the tasks without a place.
     pub(super) fn baseline(&self, given: &Given, filling: &Filling, filled: &Filled) -> String {
-        let (snapshot, pending) = (&filled.snapshot, &filled.pending);
+        let snapshot = &filled.snapshot;
+        let pending = &filled.pending;
         let known = given.snapshot.running.len();
         let placed = Placed {
             tasks: snapshot.running.len() - known,
@@ -302,8 +303,11 @@ impl Source {
     pub(super) fn coming(&self, given: &Given, filling: &Filling) -> Result<Vec<Task>, PlanError> {
         let arrivals = given.arrivals();
         let order = self.order(&arrivals, filling.seed)?;
-        let there = given.snapshot.running.iter();
-        let there = there.map(|running| running.task.shape.gpu_milli_total());
+        let there = given
+            .snapshot
+            .running
+            .iter()
+            .map(|running| running.task.shape.gpu_milli_total());
         let load = filling.load.unwrap_or(u32::MAX);
         let coming = arrivals_up_to_load(&arrivals, &order, there.sum(), load);
         Ok(coming.map(|task| arrivals.tasks[task].clone()).collect())

@@ -187,7 +187,8 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
     let WhatIf { input, filling, .. } = arguments;
     let given = input.given(session.ask, filling.policy)?;
     let filled = input.filled(&given, filling)?;
-    let (snapshot, budget) = (&filled.snapshot, &session.budget);
+    let snapshot = &filled.snapshot;
+    let budget = &session.budget;
     let settings = arguments.settings(&given, &filled)?;
     let seeds = arguments.seeds.as_ref();
     budget.by_default(usual_steps(snapshot, seeds));
@@ -295,7 +296,9 @@ pub(super) fn with_unsure<'a>(
     futures: &'a [Changes],
     any: Option<&str>,
 ) -> Unsure<'a> {
-    let (mut worse, mut hosts, mut fields) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    let mut worse = Vec::new();
+    let mut hosts = BTreeSet::new();
+    let mut fields = BTreeSet::new();
     for future in futures {
         let mut more = Vec::new();
         for loss in &future.lose {
@@ -354,8 +357,10 @@ pub(super) fn simulate<'a>(
     seeds: Option<&RangeInclusive<u64>>,
     settings: &Settings,
 ) -> Result<(Vec<&'a Changes>, Vec<Answer>), PlanError> {
-    let (mut chosen, mut runs) = (Vec::from_iter(futures), Vec::<(_, Answer)>::new());
-    let (first, mut failed) = (settings.seed, 0);
+    let mut chosen = Vec::from_iter(futures);
+    let mut runs = Vec::<(_, Answer)>::new();
+    let first = settings.seed;
+    let mut failed = 0;
     let usual = first..=first.saturating_add(SEEDS - 1);
     for seed in seeds.cloned().unwrap_or(usual) {
         for future in &chosen {
@@ -381,7 +386,8 @@ pub(super) fn simulate<'a>(
 /// Finds how few tasks need to wait after each loss that the cluster does not survive. If the
 /// budget ends, the milder losses are left out.
 fn best_cases(simulator: &Simulator<'_>, runs: &[Run<'_>]) -> Result<Vec<BestCase>, PlanError> {
-    let (mut seen, mut found) = (BTreeSet::new(), BTreeMap::new());
+    let mut seen = BTreeSet::new();
+    let mut found = BTreeMap::new();
     let failed = runs.iter().filter(|(_, one)| !one.survives);
     let mut failed = Vec::from_iter(failed.filter(|(_, one)| seen.insert(&one.lost)).enumerate());
     failed.sort_by_key(|(_, (_, one))| Reverse(one.more_waiting()));

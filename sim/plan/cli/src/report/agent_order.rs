@@ -169,9 +169,11 @@ impl Compared<'_> {
             let labels = [title, "load, % of all GPUs", y];
             Figure::new(name, self.reading(compared), labels, self.curves(points))
         };
-        let (mut figures, gpus) = (Vec::new(), "% of all GPUs");
+        let mut figures = Vec::new();
+        let gpus = "% of all GPUs";
         if self.loads().len() > 1 {
-            let (title, y) = ("Failed launches by load", "launches that failed, %");
+            let title = "Failed launches by load";
+            let y = "launches that failed, %";
             figures.push(by_load("agent-order-failed", failed, title, y));
             let title = "Fragments by load";
             figures.push(by_load("agent-order-fragments", fragments, title, gpus));
@@ -182,7 +184,8 @@ impl Compared<'_> {
             first.map(|at| (at.at_s as f64, at.frag_pct)).collect()
         });
         let title = format!("Fragments over time at a load of {most} %, one seed");
-        let (reading, labels) = (self.reading(fragments), [&*title, "seconds", gpus]);
+        let reading = self.reading(fragments);
+        let labels = [&*title, "seconds", gpus];
         figures.push(Figure::new("agent-order-time", reading, labels, shape));
         figures
     }

@@ -59,7 +59,8 @@ impl Headroom<'_> {
     #[must_use]
     pub fn verdict(&self) -> String {
         let has_room = self.shapes.iter().filter(|shape| shape.fit_more > 0);
-        let (room, all) = (has_room.count(), self.shapes.len());
+        let room = has_room.count();
+        let all = self.shapes.len();
         if all == 0 {
             return "No task runs whose shape could be tried: add --shape cpus=1,mem=1024."
                 .to_owned();
@@ -111,7 +112,8 @@ impl Headroom<'_> {
                 false => ", each by itself",
             }
         )];
-        let (fit, totals) = (sum(|s| s.fit_more), sum(|s| s.by_totals));
+        let fit = sum(|s| s.fit_more);
+        let totals = sum(|s| s.by_totals);
         if fit > 0.0 {
             text.push(format!(
                 "All shapes together, the totals promise {:.2} times what really fits.",
@@ -270,8 +272,10 @@ impl Headroom<'_> {
             .with("wanted", |one| or_empty(one.wanted.map(Cell::from)))
             .with("fit_more", |one| one.fit_more)
             .with("by_totals", |one| one.by_totals);
-        let all = self.shapes.iter();
-        let all = all.flat_map(|one| one.runs_out.iter().map(move |cause| (one, cause)));
+        let all = self
+            .shapes
+            .iter()
+            .flat_map(|one| one.runs_out.iter().map(move |cause| (one, cause)));
         let runs_out = Columns::of(all)
             .with("shape", |(one, _)| &*one.shape)
             .with("resource", |(_, (resource, _))| resource.as_str())

@@ -168,8 +168,12 @@ pub(super) fn of_many(outcomes: &[Outcome<'_>], unlisted: usize, cases: &str) ->
     };
     let moved = with(|reason| matches!(reason, Reason::Moves(_)));
     if !moved.is_empty() {
-        let moves = moved.iter().filter_map(|one| one.best);
-        let moves = moves.map(|best| best.moved).max().unwrap_or(0);
+        let moves = moved
+            .iter()
+            .filter_map(|one| one.best)
+            .map(|best| best.moved)
+            .max()
+            .unwrap_or(0);
         sentences.push(format!(
             "{} all tasks fit, but only if up to {} moved.",
             after(&moved),
@@ -200,26 +204,34 @@ pub(super) fn of_many(outcomes: &[Outcome<'_>], unlisted: usize, cases: &str) ->
 /// the loss of rack=r1, 2 after r2 or r3`.
 fn numbers(outcomes: &[&Outcome<'_>]) -> String {
     let range = |one: &Outcome<'_>| one.best.map(|best| (best.most, best.least));
-    let ranges = outcomes.iter().filter_map(|one| range(one)).map(Reverse);
-    let ranges: BTreeSet<Reverse<(usize, usize)>> = ranges.collect();
+    let ranges: BTreeSet<Reverse<(usize, usize)>> = outcomes
+        .iter()
+        .filter_map(|one| range(one))
+        .map(Reverse)
+        .collect();
     let field = common_field(outcomes);
-    let shown = ranges.iter().take(NUMBERS_MAX).enumerate();
-    let shown = shown.map(|(number, Reverse((most, least)))| {
-        let same = outcomes
+    let shown =
+        ranges
             .iter()
-            .filter(|one| range(one) == Some((*most, *least)));
-        let same: Vec<&Outcome<'_>> = same.copied().collect();
-        let names = names(&same);
-        let range = (*least, *most);
-        if number == 0 {
-            let have = if *most == 1 { "has" } else { "have" };
-            return format!("{} {have} no place after the loss of {names}", tasks(range));
-        }
-        let names = field
-            .and_then(|field| names.strip_prefix(field))
-            .unwrap_or(&names);
-        format!("{} after {names}", range_alone(range))
-    });
+            .take(NUMBERS_MAX)
+            .enumerate()
+            .map(|(number, Reverse((most, least)))| {
+                let same: Vec<&Outcome<'_>> = outcomes
+                    .iter()
+                    .filter(|one| range(one) == Some((*most, *least)))
+                    .copied()
+                    .collect();
+                let names = names(&same);
+                let range = (*least, *most);
+                if number == 0 {
+                    let have = if *most == 1 { "has" } else { "have" };
+                    return format!("{} {have} no place after the loss of {names}", tasks(range));
+                }
+                let names = field
+                    .and_then(|field| names.strip_prefix(field))
+                    .unwrap_or(&names);
+                format!("{} after {names}", range_alone(range))
+            });
     let mut text = shown.collect::<Vec<String>>().join(", ");
     if ranges.len() > NUMBERS_MAX {
         text += ", fewer after others";
@@ -243,12 +255,15 @@ fn common_field<'a>(outcomes: &[&'a Outcome<'_>]) -> Option<&'a str> {
 /// The names of these losses: `rack=r1, r2 or r3`.
 fn names(outcomes: &[&Outcome<'_>]) -> String {
     let field = common_field(outcomes);
-    let shown = outcomes.iter().take(NAMES_MAX).enumerate();
-    let shown = shown.map(|(number, one)| {
-        let rest = field.and_then(|field| one.lost.strip_prefix(field));
-        rest.filter(|_| number > 0).unwrap_or(&one.lost).to_owned()
-    });
-    let mut shown: Vec<String> = shown.collect();
+    let mut shown: Vec<String> = outcomes
+        .iter()
+        .take(NAMES_MAX)
+        .enumerate()
+        .map(|(number, one)| {
+            let rest = field.and_then(|field| one.lost.strip_prefix(field));
+            rest.filter(|_| number > 0).unwrap_or(&one.lost).to_owned()
+        })
+        .collect();
     if outcomes.len() > NAMES_MAX {
         shown.push(format!("{} others", count(outcomes.len() - NAMES_MAX)));
     }
@@ -258,8 +273,10 @@ fn names(outcomes: &[&Outcome<'_>]) -> String {
 
 /// A sentence for each constraint that needs more values, such as racks, than are left.
 fn too_few(outcomes: &[Outcome<'_>]) -> Vec<String> {
-    let all = outcomes.iter().filter_map(|one| one.best);
-    let all = all.flat_map(|best| &best.too_few);
+    let all = outcomes
+        .iter()
+        .filter_map(|one| one.best)
+        .flat_map(|best| &best.too_few);
     let mut constraints: BTreeSet<(&str, u32, usize)> = BTreeSet::new();
     constraints.extend(
         all.clone()
@@ -268,8 +285,12 @@ fn too_few(outcomes: &[Outcome<'_>]) -> Vec<String> {
     let sentence = |(field, needs, left): &(&str, u32, usize)| {
         let same =
             |one: &&TooFew| (one.field.as_str(), one.needs, one.left) == (*field, *needs, *left);
-        let names = all.clone().filter(same).flat_map(|one| &one.applications);
-        let names: BTreeSet<&str> = names.map(|name| &**name).collect();
+        let names: BTreeSet<&str> = all
+            .clone()
+            .filter(same)
+            .flat_map(|one| &one.applications)
+            .map(|name| &**name)
+            .collect();
         let first = names.iter().take(APPLICATIONS_MAX);
         let mut shown: Vec<String> = first.map(ToString::to_string).collect();
         if names.len() > APPLICATIONS_MAX {

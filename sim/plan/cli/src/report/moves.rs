@@ -18,12 +18,12 @@ const NAMED_MAX: (usize, usize) = (3, 8);
 #[must_use]
 pub fn violated(all: &[Violation]) -> String {
     let named = all.iter().map(|one| {
-        let counts = one.counts.iter().map(ToString::to_string);
-        let mut counts: Vec<String> = counts.collect();
+        let mut counts: Vec<String> = one.counts.iter().map(ToString::to_string).collect();
         if counts.len() > NAMED_MAX.1 {
             counts.splice(NAMED_MAX.1 - 2..counts.len() - 1, ["..".to_owned()]);
         }
-        let (name, counts) = (&one.application, counts.join("/"));
+        let name = &one.application;
+        let counts = counts.join("/");
         format!("{name} is {counts} under {}", one.constraint)
     });
     first_of(named, NAMED_MAX.0, |more| {
@@ -43,7 +43,8 @@ fn proven(moves: usize, least: usize) -> String {
 /// Says which violations there are, and which are left after so many moves.
 #[must_use]
 pub fn spread_verdict(before: &[Violation], moves: usize, after: &[Violation]) -> String {
-    let (now, least) = (violated(before), least_moves(before));
+    let now = violated(before);
+    let least = least_moves(before);
     let made = counted(moves, "move", "moves");
     match (moves, after) {
         _ if before.is_empty() => "No application violates GROUP_BY, UNIQUE or MAX_PER.".to_owned(),
@@ -63,7 +64,8 @@ pub fn spread_verdict(before: &[Violation], moves: usize, after: &[Violation]) -
 /// Says how many waiting tasks have a place, with and without moves.
 #[must_use]
 pub fn room_verdict(made: &RoomMade) -> String {
-    let (placed, moves) = (made.places.iter().flatten().count(), made.moves.len());
+    let placed = made.places.iter().flatten().count();
+    let moves = made.moves.len();
     let all = counted(made.places.len(), "task", "tasks");
     let have = format!("There is room for {} of {all}", count(placed));
     match moves {
@@ -168,7 +170,8 @@ impl Moved<'_> {
 
     /// A picture of how much benefit the moves bring up to each total cost.
     fn picture(&self) -> Figure {
-        let (mut cost, mut benefit) = (0, 0);
+        let mut cost = 0;
+        let mut benefit = 0;
         let mut points = vec![(0.0, 0.0)];
         let mut half = None;
         for group in &self.found.groups {
@@ -187,10 +190,8 @@ impl Moved<'_> {
             _ => "No move brings anything.".to_owned(),
         };
         let title = "What the moves bring, by what they cost";
-        let (x, y) = (
-            "cost of all moves until then",
-            format!("{} gained", self.unit),
-        );
+        let x = "cost of all moves until then";
+        let y = format!("{} gained", self.unit);
         let shape = lines([("gained".to_owned(), points)]);
         Figure::new("benefit", reading, [title, x, &y], shape)
     }
@@ -198,7 +199,8 @@ impl Moved<'_> {
     /// The report.
     #[must_use]
     pub fn report(&self) -> Report {
-        let (figures, moves) = (self.figures(), self.moves(usize::MAX));
+        let figures = self.figures();
+        let moves = self.moves(usize::MAX);
         Report {
             title: "The moves that free the most".to_owned(),
             parts: vec![Part {

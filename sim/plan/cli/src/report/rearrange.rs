@@ -61,8 +61,9 @@ impl Emptied<'_> {
     /// The part of the verdict that counts the machines and the moves.
     #[must_use]
     pub fn saving(&self) -> String {
-        let idle = Some(self.idle()).filter(|idle| *idle > 0);
-        let idle = idle.map_or("none".to_owned(), count);
+        let idle = Some(self.idle())
+            .filter(|idle| *idle > 0)
+            .map_or("none".to_owned(), count);
         let moves = match self.drained.moves.len() {
             0 => "without any move".to_owned(),
             moves => format!(
@@ -118,7 +119,8 @@ impl Emptied<'_> {
     /// switched off.
     fn spare(&self) -> String {
         let left = self.drained.machines.len() - self.drained.freed.machines;
-        let (least, most) = (*self.drained.spare.start(), *self.drained.spare.end());
+        let least = *self.drained.spare.start();
+        let most = *self.drained.spare.end();
         let spare = match (least, most) {
             (least, _) if least == left => {
                 return "Then any one of the others may fail.".to_owned();
@@ -159,7 +161,8 @@ impl Emptied<'_> {
     /// The names of all machines that can be switched off, as lines for a terminal.
     #[must_use]
     pub fn lists(&self) -> Vec<String> {
-        let (mut lines, nothing) = (Vec::new(), self.nothing());
+        let mut lines = Vec::new();
+        let nothing = self.nothing();
         for (group, machines) in self.groups() {
             let idle = machines.iter().filter(|(one, _)| one.tasks == 0).count();
             let many = counted(machines.len(), "machine", "machines");
@@ -307,7 +310,8 @@ impl Emptied<'_> {
     /// A picture of how many machines must stay on, and how many can be switched off.
     fn picture(&self) -> Figure {
         let machines = &self.drained.machines;
-        let (idle, off) = (self.idle(), self.drained.freed.machines);
+        let idle = self.idle();
+        let off = self.drained.freed.machines;
         let kinds = [
             "run on",
             "off once their tasks are moved",
@@ -329,7 +333,8 @@ impl Emptied<'_> {
     /// The report.
     #[must_use]
     pub fn report(&self) -> Report {
-        let (agents, moves) = (self.agents(), self.moves(usize::MAX));
+        let agents = self.agents();
+        let moves = self.moves(usize::MAX);
         Report {
             title: "What could be switched off".to_owned(),
             summary: self.summary(),

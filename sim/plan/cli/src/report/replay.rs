@@ -185,18 +185,21 @@ impl Compared<'_> {
     /// Policies that differ by less than 0.1 % of the tasks count as equal.
     #[must_use]
     pub fn verdict(&self) -> String {
-        let failed = self
+        let mut failed: Vec<_> = self
             .policies
             .iter()
-            .map(|policy| (self.failed(*policy), *policy));
-        let mut failed: Vec<_> = failed.collect();
+            .map(|policy| (self.failed(*policy), *policy))
+            .collect();
         failed.sort_by(|left, right| left.0.total_cmp(&right.0).then(left.1.cmp(&right.1)));
         let (Some(least), Some(most)) = (failed.first(), failed.last()) else {
             return String::new();
         };
         let tie = self.arrivals() as f64 / 1000.0;
-        let best = failed.iter().filter(|(tasks, _)| tasks - least.0 <= tie);
-        let best: Vec<String> = best.map(|(_, policy)| policy.to_string()).collect();
+        let best: Vec<String> = failed
+            .iter()
+            .filter(|(tasks, _)| tasks - least.0 <= tie)
+            .map(|(_, policy)| policy.to_string())
+            .collect();
         if failed.len() == 1 {
             let left = number(least.0, 0);
             let tasks = tepui_core::words::by_number(&left, "task finds", "tasks find");

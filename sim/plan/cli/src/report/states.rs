@@ -17,7 +17,8 @@ pub fn tables(answer: &Answer) -> Vec<Table> {
             Some(percent) => Cell::number(percent, 2),
             None => Cell::from("-"),
         });
-    let (before, after) = (answer.before(), answer.after());
+    let before = answer.before();
+    let after = answer.after();
     let mut tables = vec![stages.table(), roles(before, after)];
     if !after.headroom.is_empty() {
         let headroom = Columns::of(before.headroom.iter().zip(&after.headroom))
@@ -52,8 +53,10 @@ fn guarantee(role: &RoleState) -> String {
         None => "-".to_owned(),
         Some(true) => "met".to_owned(),
         Some(false) => {
-            let lacks = role.lacks.iter();
-            let lacks = lacks.map(|(name, amount)| format!("{amount} {name}"));
+            let lacks = role
+                .lacks
+                .iter()
+                .map(|(name, amount)| format!("{amount} {name}"));
             format!("lacks {}", joined(lacks, ", "))
         }
     }

@@ -335,11 +335,13 @@ fn newly_waiting(answer: &Answer) -> Vec<Waiting> {
         all.find(same).map_or(0, |was| was.tasks)
     };
     let after = answer.after().waiting.iter();
-    let new = after.map(|one| Waiting {
-        tasks: one.tasks.saturating_sub(before(one)),
-        ..one.clone()
-    });
-    let mut new: Vec<Waiting> = new.filter(|one| one.tasks > 0).collect();
+    let mut new: Vec<Waiting> = after
+        .map(|one| Waiting {
+            tasks: one.tasks.saturating_sub(before(one)),
+            ..one.clone()
+        })
+        .filter(|one| one.tasks > 0)
+        .collect();
     new.sort_by_key(|one| Reverse(one.tasks));
     new
 }
@@ -381,8 +383,10 @@ pub fn sentences(answer: &Answer) -> Vec<String> {
         };
         format!("{tasks} ran on {}{ended}: {rest}.", lost(answer))
     });
-    let refused = answer.refused.iter();
-    let refused = refused.map(|what| format!("The master refuses {what}."));
+    let refused = answer
+        .refused
+        .iter()
+        .map(|what| format!("The master refuses {what}."));
     let notes = answer.notes.iter().map(|note| format!("Note: {note}."));
     let lines = hit.into_iter().chain(waiting).chain(more);
     lines.chain(refused).chain(notes).collect()

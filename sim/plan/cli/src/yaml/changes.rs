@@ -26,8 +26,7 @@ pub fn read_changes(path: &str, text: &str) -> Result<Changes, PlanError> {
     let bad = |why: String| PlanError::Mismatch(format!("{path}: {why}"));
     let written: Written = serde_saphyr::from_str(text).map_err(|error| bad(error.to_string()))?;
     fn all<T: FromStr<Err = String>>(key: &str, list: &[String]) -> Result<Vec<T>, String> {
-        let parsed = list.iter().map(|text| text.parse());
-        let parsed: Result<Vec<T>, String> = parsed.collect();
+        let parsed: Result<Vec<T>, String> = list.iter().map(|text| text.parse()).collect();
         parsed.map_err(|why| format!("{key}: {why}"))
     }
     Ok(Changes {

@@ -54,13 +54,17 @@ fn keep(
     is_usable: impl Fn(&MachineType) -> bool,
     why: &str,
 ) -> Option<String> {
-    let others = types.iter().filter(|kind| !is_usable(kind));
-    let others: Vec<&str> = others.map(|kind| kind.name.as_str()).collect();
+    let others: Vec<&str> = types
+        .iter()
+        .filter(|kind| !is_usable(kind))
+        .map(|kind| kind.name.as_str())
+        .collect();
     // A list with only such types is the user's choice.
     if others.is_empty() || others.len() == types.len() {
         return None;
     }
-    let (number, names) = (counted(&others.len(), "type"), some_of(&others));
+    let number = counted(&others.len(), "type");
+    let names = some_of(&others);
     let note = format!("left out {number} {why}: {names}. A list of your own may have them.");
     types.retain(is_usable);
     Some(note)

@@ -254,8 +254,8 @@ impl Group {
             let amounts = read(text, for_all)?;
             *reserved.entry(role).or_default() += amounts;
         }
-        let reserved = files::reservations(reserved, &capacity);
-        let reserved = reserved.map_err(|why| (line(&self.resources), why))?;
+        let reserved =
+            files::reservations(reserved, &capacity).map_err(|why| (line(&self.resources), why))?;
         let price = self.price.map(|price| files::price(&price.to_string()));
         let price_milli = price.transpose().map_err(|why| (at, why))?;
         for number in 0..count {
@@ -265,8 +265,10 @@ impl Group {
                     values.get(number as usize % values.len().max(1)).cloned()
                 }
             };
-            let attributes = self.attributes.iter();
-            let attributes = attributes.filter_map(|(name, of)| Some((name.clone(), value(of)?)));
+            let attributes = self
+                .attributes
+                .iter()
+                .filter_map(|(name, of)| Some((name.clone(), value(of)?)));
             machines.push(Machine {
                 name: match self.count {
                     Some(_) => format!("{}-{}", self.name, number + 1),
@@ -355,8 +357,10 @@ impl Application {
             return Err((at, format!("instances must be at most {COUNT_MAX}")));
         }
         let role = self.role()?;
-        let demand = self.amounts()?.demand(models, &role);
-        let demand = demand.map_err(|why| (at, why))?;
+        let demand = self
+            .amounts()?
+            .demand(models, &role)
+            .map_err(|why| (at, why))?;
         let application: Arc<str> = Arc::from(self.name.as_str());
         let task = |number: u32| Task {
             name: format!("{}-{:05}", self.name, number + 1),
@@ -444,7 +448,8 @@ fn place(
     let measure = workload.measure();
     let all: Vec<usize> = (0..workload.machines.len()).collect();
     let mut placer = Placer::of(&workload, &all, &measure, policy, 0);
-    let (mut known, mut entries) = (Vec::new(), Vec::new());
+    let mut known = Vec::new();
+    let mut entries = Vec::new();
     for (at, tasks, app) in apps.iter().filter(|(_, _, app)| !app.on.is_empty()) {
         let on = app.machines(&workload.machines)?;
         known.extend(tasks.iter().zip(on.into_iter().cycle()));
@@ -452,7 +457,8 @@ fn place(
     }
     let mut running = on_machines(&workload.machines, &known).map_err(|number| {
         let (task, machine) = known[number];
-        let (task, machine) = (&task.name, &workload.machines[machine].name);
+        let task = &task.name;
+        let machine = &workload.machines[machine].name;
         let problem = format!("{task} does not fit on '{machine}' beside the others");
         (entries[number].0, problem)
     })?;

@@ -146,14 +146,15 @@ fn equip(types: &mut [MachineType], snapshot: &Snapshot) -> Option<String> {
 }
 
 fn listed(document: &Document, models: &mut ModelNames) -> Result<Vec<MachineType>, PlanError> {
-    let types = parse_types(document.list(), models)?.into_iter();
-    let types = types.map(|(machine, most)| MachineType {
-        name: machine.name,
-        capacity: machine.capacity,
-        attributes: machine.attributes,
-        price_milli: machine.price_milli.unwrap_or(0),
-        most,
-    });
+    let types = parse_types(document.list(), models)?
+        .into_iter()
+        .map(|(machine, most)| MachineType {
+            name: machine.name,
+            capacity: machine.capacity,
+            attributes: machine.attributes,
+            price_milli: machine.price_milli.unwrap_or(0),
+            most,
+        });
     Ok(types.collect())
 }
 
@@ -243,12 +244,12 @@ pub fn read_growth(text: &str) -> Result<Vec<Moment>, PlanError> {
             let part = part.trim();
             let percent = part
                 .strip_suffix('%')
-                .and_then(|number| number.parse::<f64>().ok());
-            let percent = percent.ok_or_else(|| {
-                bad(format!(
-                    "'{part}' is no percentage: write 0%,20%,100%, or name a file"
-                ))
-            });
+                .and_then(|number| number.parse::<f64>().ok())
+                .ok_or_else(|| {
+                    bad(format!(
+                        "'{part}' is no percentage: write 0%,20%,100%, or name a file"
+                    ))
+                });
             percent.map(|percent| (part.to_owned(), 1.0 + percent / 100.0))
         };
         text.split(',').map(one).collect::<Result<_, PlanError>>()?
@@ -288,8 +289,8 @@ mod tests {
             models: vec!["T4".to_owned()],
             ..Snapshot::default()
         };
-        let read = read_types(&path, &mut snapshot, Platform::Tepui, &mut Vec::new());
-        let read = read.map_err(|error| error.to_string());
+        let read = read_types(&path, &mut snapshot, Platform::Tepui, &mut Vec::new())
+            .map_err(|error| error.to_string());
         std::fs::remove_file(&path).unwrap();
         read
     }

@@ -108,7 +108,9 @@ fn packing_orders_leave_room_for_large_tasks_and_harm_no_share() {
 #[test]
 fn a_run_is_a_function_of_its_options() {
     for order in ["random", "fgd"] {
-        let (one, again, other) = (outcome(order, 1), outcome(order, 1), outcome(order, 2));
+        let one = outcome(order, 1);
+        let again = outcome(order, 1);
+        let other = outcome(order, 2);
         assert_eq!(one, again);
         assert_ne!(one, other);
         assert!(one.arrived > 100 && one.checks > 1 && one.offers > 0);

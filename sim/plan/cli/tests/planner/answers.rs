@@ -141,7 +141,8 @@ fn shapes_without_a_count_are_tried_by_themselves() {
         let command = format!("fit --cluster c.yaml{}", shapes.concat());
         says(name, &[("c.yaml", cluster)], &command, status, &[verdict]);
     };
-    let (small, large) = ("cpus=1,mem=1024", "cpus=6,mem=1024");
+    let small = "cpus=1,mem=1024";
+    let large = "cpus=6,mem=1024";
     let both = "There is room for 16 of 1 cpu, 1 GiB, or for 2 of 6 cpus, 1 GiB.";
     fit("fit-both", &[small, large], 0, both);
     let none = "or for none of 9 cpus, 1 GiB.";

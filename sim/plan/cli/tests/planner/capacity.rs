@@ -47,7 +47,8 @@ fn what_is_free_in_pieces_is_of_no_use_to_what_is_large() {
 fn a_filled_cluster_accounts_for_every_task() {
     let tasks = vec![task(0, shape(3000, 0, 0, 0)), task(1, shape(3000, 0, 0, 0))];
     let workload = Workload::new(vec![machine(0, 4000, 0, 0)], tasks, Vec::new());
-    let (order, measure) = (Order::by_name(&workload), workload.measure());
+    let order = Order::by_name(&workload);
+    let measure = workload.measure();
     let (snapshot, pending) =
         Snapshot::filled(&workload, &order, &measure, Policy::FirstFit, (u32::MAX, 1));
     assert_eq!((snapshot.running.len(), pending.len()), (1, 1));
@@ -108,7 +109,8 @@ proptest! {
     ) {
         let mut machines = cluster.clone();
         machines.shapes.push(asked);
-        let (measure, new) = (cluster.measure(), cluster.shapes.len());
+        let measure = cluster.measure();
+        let new = cluster.shapes.len();
         let free = empty(&cluster.machines);
         let mut placer = Placer::new(policy, free, &machines.shapes, &measure, 1);
         for shape in cluster.shape_of.iter().take(10) {

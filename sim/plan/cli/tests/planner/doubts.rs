@@ -97,8 +97,10 @@ fn an_ambiguous_column_gets_a_question_and_each_offered_answer_works() {
         ),
     ] {
         let question = read("unclear", nodes, "", &[]).expect_err(nodes);
-        let flags = question.split("\n  ").skip(1);
-        let flags = flags.map(|rest| rest.split('\'').nth(1).unwrap());
+        let flags = question
+            .split("\n  ")
+            .skip(1)
+            .map(|rest| rest.split('\'').nth(1).unwrap());
         let cpus = flags.map(|flag| open_cpus(&read("unclear", nodes, "", &[flag]).unwrap()));
         assert_eq!(cpus.collect::<Vec<_>>(), answers, "{question}");
     }
@@ -159,8 +161,10 @@ fn an_executor_moves_with_its_task_and_other_use_stays() {
     let mut pages = Pages::default();
     pages.add("state", state.as_bytes()).unwrap();
     let given = pages.given().unwrap();
-    let running = given.snapshot.running.iter();
-    let running: Vec<_> = running
+    let running: Vec<_> = given
+        .snapshot
+        .running
+        .iter()
         .map(|one| (one.task.shape.cpu_milli, one.pinned))
         .collect();
     assert_eq!(running, [(5000, false), (2000, true)]);

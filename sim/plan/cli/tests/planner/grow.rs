@@ -172,8 +172,8 @@ fn what_was_bought_is_kept() {
         &tasks,
         &types,
         (&Headroom::default(), &[0, 100, 50, 200]),
-    );
-    let points = points.unwrap();
+    )
+    .unwrap();
     let mixes: Vec<&[usize]> = points.iter().map(|point| point.mix.as_slice()).collect();
     // For sixteen tasks alone, one big machine would be cheaper, but the two small ones of the
     // first moment are kept. For the last moment, this mix is the cheapest.
@@ -194,11 +194,11 @@ fn what_no_purchase_helps_is_named_and_the_rest_is_planned() {
     ];
     let plan = planned(&[], &tasks, &types, (&none, &[0])).unwrap();
     assert_eq!((plan.points[0].mix[0], plan.points[0].tasks), (1, 1));
-    let left = plan
+    let left: Vec<_> = plan
         .left_out
         .iter()
-        .map(|one| (one.tasks, one.why.as_str()));
-    let left: Vec<_> = left.collect();
+        .map(|one| (one.tasks, one.why.as_str()))
+        .collect();
     assert_eq!(
         left,
         [
@@ -279,8 +279,11 @@ fn devices_for(free: &Free, shape: &Shape) -> Vec<Devices> {
     if !shape.is_share() {
         return vec![free.usual_devices(shape)];
     }
-    let devices = free.devices().iter().enumerate();
-    let devices = devices.filter(|(_, device)| **device >= shape.gpu_milli);
+    let devices = free
+        .devices()
+        .iter()
+        .enumerate()
+        .filter(|(_, device)| **device >= shape.gpu_milli);
     devices.map(|(bit, _)| Devices(1 << bit)).collect()
 }
 
@@ -398,8 +401,7 @@ proptest! {
         let bound = least(&tasks, &machines, 0);
         for kept in 0_u32..1 << machines.len() {
             let all = machines.iter().enumerate();
-            let some = all.filter(|(place, _)| kept >> place & 1 == 1);
-            let mut some: Vec<Free> = some.map(|(_, machine)| machine.free()).collect();
+            let mut some: Vec<Free> = all.filter(|(place, _)| kept >> place & 1 == 1).map(|(_, machine)| machine.free()).collect();
             if fits(&mut some, &tasks) {
                 let bound = bound.expect("some machines are enough, so all are");
                 prop_assert!(bound <= some.len(), "{bound} of {}", some.len());
@@ -439,8 +441,7 @@ proptest! {
             return Ok(());
         };
         let point = &plan.points[0];
-        let machines = types.iter().zip(&point.mix);
-        let machines = machines.flat_map(|(kind, count)| {
+        let machines = types.iter().zip(&point.mix).flat_map(|(kind, count)| {
             std::iter::repeat_n(Free::all_of(&kind.capacity), *count)
         });
         let mut free: Vec<Free> = machines.collect();
@@ -489,7 +490,8 @@ proptest! {
         for point in &plan.points {
             prop_assert!(before.iter().zip(&point.mix).all(|(before, now)| before <= now));
             prop_assert!(point.bound_milli <= point.price_milli);
-            let (free, capacity) = (&point.free.amounts, &point.capacity.amounts);
+            let free = &point.free.amounts;
+            let capacity = &point.capacity.amounts;
             prop_assert!(100 * free.cpu_milli >= headroom.percent * capacity.cpu_milli);
             prop_assert!(100 * free.gpu_milli >= headroom.percent * capacity.gpu_milli);
             before.clone_from(&point.mix);

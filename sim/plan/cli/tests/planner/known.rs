@@ -14,8 +14,10 @@ use tepui_plan::replay::replay;
 /// Machines with 4 cpus and one GPU, and tasks with these cpus and 100 thousandths of a GPU.
 fn workload(machines: usize, cpus: &[i64]) -> Workload {
     let machines = (0..machines).map(|number| machine(number, 4000, 1024, 1));
-    let tasks = cpus.iter().enumerate();
-    let tasks = tasks.map(|(number, cpus)| task(number, shape(1000 * cpus, 0, 1, 100)));
+    let tasks = cpus
+        .iter()
+        .enumerate()
+        .map(|(number, cpus)| task(number, shape(1000 * cpus, 0, 1, 100)));
     Workload::new(machines.collect(), tasks.collect(), Vec::new())
 }
 
@@ -39,7 +41,8 @@ fn tasks_arrive_in_the_order_of_a_file() {
 #[test]
 fn each_shape_has_its_headroom_and_the_most_common_is_first() {
     let workload = workload(4, &[3, 3, 3, 2]);
-    let (order, measure) = (Order::by_name(&workload), workload.measure());
+    let order = Order::by_name(&workload);
+    let measure = workload.measure();
     let (filled, _) =
         Snapshot::filled(&workload, &order, &measure, Policy::FirstFit, (u32::MAX, 1));
     let found: Vec<_> = headroom(&filled, &workload)
@@ -53,7 +56,8 @@ fn each_shape_has_its_headroom_and_the_most_common_is_first() {
 #[test]
 fn a_compaction_finds_the_machines_that_are_needed() {
     let workload = workload(9, &[3, 3, 3, 3, 1, 1]);
-    let (order, measure) = (Order::by_name(&workload), workload.measure());
+    let order = Order::by_name(&workload);
+    let measure = workload.measure();
     let compaction = Compaction::new(&workload, &order, &measure, Policy::FirstFit, u32::MAX);
     assert_eq!(compaction.tasks(), 6);
     // No two large tasks share a machine, and the small ones fit beside them.

@@ -181,7 +181,8 @@ proptest! {
                  "rack:UNLIKE:r1", "hostname:GROUP_BY"], 0..3),
         limit in 1..60,
     ) {
-        let (mut text, mut on) = (String::from("machines:\n"), vec!["m0".to_owned()]);
+        let mut text = String::from("machines:\n");
+        let mut on = vec!["m0".to_owned()];
         for (number, (cpus, rack, running)) in machines.into_iter().enumerate() {
             text += &format!(
                 "  - {{ name: m{number}, resources: 'cpus:{}', \

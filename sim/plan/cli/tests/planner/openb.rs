@@ -116,15 +116,17 @@ fn as_much_fits_as_expected() {
             let (filled, _) = Snapshot::filled(&workload, &order, &measure, policy, (load, 1));
             fit::headroom(&filled, &workload)
         });
-        let found = all.iter().find(|headroom| {
-            let shape = &headroom.demand.shape;
-            shape.cpu_milli == number("class_cpu")
-                && shape.memory_mib == number("class_mem")
-                && i64::from(shape.gpus) == number("class_num")
-                && i64::from(shape.gpu_milli) == number("class_milli")
-                && headroom.count as i64 == number("class_count")
-        });
-        let found = found.map(|headroom| (headroom.fit_more, headroom.by_totals));
+        let found = all
+            .iter()
+            .find(|headroom| {
+                let shape = &headroom.demand.shape;
+                shape.cpu_milli == number("class_cpu")
+                    && shape.memory_mib == number("class_mem")
+                    && i64::from(shape.gpus) == number("class_num")
+                    && i64::from(shape.gpu_milli) == number("class_milli")
+                    && headroom.count as i64 == number("class_count")
+            })
+            .map(|headroom| (headroom.fit_more, headroom.by_totals));
         let theirs = (number("fit_more"), number("by_totals"));
         if found != Some(theirs) {
             wrong.push(format!("{row:?}: {found:?}"));
@@ -166,7 +168,8 @@ fn other_traces_replay_to_the_expected_figures() {
     let mut done = BTreeMap::new();
     for row in rows(&directory.join("expected/other_traces.csv")) {
         let policy = Policy::from_str(&row["policy"]).unwrap();
-        let (trace, seed) = (row["trace"].clone(), row["seed"].clone());
+        let trace = row["trace"].clone();
+        let seed = row["seed"].clone();
         let replayed = done
             .entry((trace, seed, policy))
             .or_insert_with_key(|(trace, seed, _)| {

@@ -20,18 +20,21 @@ type Size = (i64, i64);
 /// A cluster with these machines and running tasks. Tasks for which the last value is set may not
 /// share a host with each other.
 fn snapshot(machines: &[Size], tasks: &[(Size, usize, bool)]) -> Snapshot {
-    let running = tasks.iter().enumerate();
-    let running = running.map(|(number, ((cpus, gib), machine, alone))| Running {
-        task: Task {
-            application: Arc::from(if *alone { "alone" } else { "any" }),
-            ..task(number, shape(1000 * cpus, 1024 * gib, 0, 0))
-        },
-        machine: *machine,
-        ..Running::default()
-    });
-    let machines = machines.iter().enumerate();
-    let machines =
-        machines.map(|(number, (cpus, gib))| machine(number, 1000 * cpus, 1024 * gib, 0));
+    let running = tasks
+        .iter()
+        .enumerate()
+        .map(|(number, ((cpus, gib), machine, alone))| Running {
+            task: Task {
+                application: Arc::from(if *alone { "alone" } else { "any" }),
+                ..task(number, shape(1000 * cpus, 1024 * gib, 0, 0))
+            },
+            machine: *machine,
+            ..Running::default()
+        });
+    let machines = machines
+        .iter()
+        .enumerate()
+        .map(|(number, (cpus, gib))| machine(number, 1000 * cpus, 1024 * gib, 0));
     let unique: Constraint = "hostname:UNIQUE".parse().unwrap();
     Snapshot {
         machines: machines.collect(),
@@ -46,12 +49,13 @@ fn drained(snapshot: &Snapshot) -> Drained {
     let measure = snapshot.workload().measure();
     let drained = drain(snapshot, &terms, &measure, Policy::FirstFit, 1);
     let after = carry_out(snapshot, &drained.moves).unwrap();
-    let left = after
+    let left: BTreeSet<usize> = after
         .running
         .iter()
         .zip(&terms.ends)
-        .filter(|(_, ends)| !**ends);
-    let left: BTreeSet<usize> = left.map(|(running, _)| running.machine).collect();
+        .filter(|(_, ends)| !**ends)
+        .map(|(running, _)| running.machine)
+        .collect();
     assert!(
         left.iter()
             .all(|machine| !drained.machines[*machine].together)
@@ -133,7 +137,8 @@ fn usable(free: &Free, kinds: &[Shape], used: [i64; COUNT], most: &mut [i64; COU
             }
         };
         for devices in each {
-            let (mut free, mut used) = (*free, used);
+            let mut free = *free;
+            let mut used = used;
             free.take(kind, devices);
             used[0] += kind.cpu_milli;
             used[1] += kind.memory_mib;
@@ -186,7 +191,8 @@ proptest! {
 #[test]
 fn nearly_always_as_many_are_switched_off_as_moves_can_empty() {
     let mut runner = TestRunner::deterministic();
-    let (mut most, mut found) = (0, 0);
+    let mut most = 0;
+    let mut found = 0;
     for _ in 0..300 {
         let cluster = a_small_cluster().new_tree(&mut runner).unwrap();
         let (machines, tasks) = cluster.current();

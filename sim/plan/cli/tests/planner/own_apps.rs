@@ -70,7 +70,8 @@ fn volumes_stay_and_a_fixed_port_keeps_instances_apart() {
         let snapshot = given(cluster.export()).snapshot;
         let pinned = Vec::from_iter(snapshot.running.iter().filter(|one| one.pinned));
         assert_eq!((pinned.len(), snapshot.running.len()), (1, 3));
-        let (task, machine) = (&pinned[0].task, pinned[0].machine);
+        let task = &pinned[0].task;
+        let machine = pinned[0].machine;
         assert_eq!((&*task.application, machine), ("marathon/db", 0));
         assert_eq!((task.shape.cpu_milli, task.shape.disk_mib), (1000, 100));
         assert_eq!(snapshot.free()[0].cpu_milli, 2500);

@@ -102,16 +102,18 @@ running:
 /// task is pinned. Tasks with 2 cpus may not share a host.
 fn drained(tasks: &[(usize, i64, i64, bool)], exempt: &[&str]) -> Drained {
     let machines: Vec<Machine> = (0..3).map(|number| machine(number, 8000, 8, 0)).collect();
-    let running = tasks.iter().enumerate();
-    let running = running.map(|(number, (machine, cpus, mib, pinned))| Running {
-        task: Task {
-            application: Arc::from(if *cpus == 2 { "alone" } else { "" }),
-            ..task(number, shape(1000 * cpus, *mib, 0, 0))
-        },
-        machine: *machine,
-        pinned: *pinned,
-        ..Running::default()
-    });
+    let running = tasks
+        .iter()
+        .enumerate()
+        .map(|(number, (machine, cpus, mib, pinned))| Running {
+            task: Task {
+                application: Arc::from(if *cpus == 2 { "alone" } else { "" }),
+                ..task(number, shape(1000 * cpus, *mib, 0, 0))
+            },
+            machine: *machine,
+            pinned: *pinned,
+            ..Running::default()
+        });
     let snapshot = Snapshot {
         running: running.collect(),
         machines,

@@ -62,10 +62,12 @@ fn types_that_differ_only_in_their_rack_do_not_weaken_the_bound() {
         pending.extend((0..count).map(|_| task(0, shape)));
     }
     for racks in [1, 4] {
-        let types = sizes.iter().flat_map(|(name, size, price)| {
-            (0..racks).map(move |rack| kind(&format!("{name}-{rack}"), *size, *price))
-        });
-        let types: Vec<MachineType> = types.collect();
+        let types: Vec<MachineType> = sizes
+            .iter()
+            .flat_map(|(name, size, price)| {
+                (0..racks).map(move |rack| kind(&format!("{name}-{rack}"), *size, *price))
+            })
+            .collect();
         let point = bought(&Snapshot::default(), &pending, &types);
         assert_eq!(point.bound_milli, 294_000, "{racks} racks");
         assert_eq!(point.price_milli, 294_000, "{racks} racks");
@@ -135,24 +137,20 @@ proptest! {
         types in prop::collection::vec((5_i64..12, 5_i64..12, 1_i64..9), 2),
         tasks in prop::collection::vec((1_i64..6, 1_i64..6, any::<bool>()), 1..6),
     ) {
-        let machines = there.iter().enumerate();
-        let machines = machines.map(|(n, (cpus, memory))| machine(n, 1000 * cpus, *memory, 0));
-        let machines: Vec<Machine> = machines.collect();
+        let machines: Vec<Machine> = there.iter().enumerate().map(|(n, (cpus, memory))| machine(n, 1000 * cpus, *memory, 0)).collect();
         let unique = vec!["hostname:UNIQUE".parse().unwrap()];
         let snapshot = Snapshot {
             machines,
             constraints: BTreeMap::from([(Arc::from(UNIQUE), unique)]),
             ..Snapshot::default()
         };
-        let pending = tasks.iter().enumerate().map(|(number, (cpus, memory, is_unique))| Task {
+        let pending: Vec<Task> = tasks.iter().enumerate().map(|(number, (cpus, memory, is_unique))| Task {
             application: Arc::from(if *is_unique { UNIQUE } else { "web" }),
             ..task(number, shape(1000 * cpus, *memory, 0, 0))
-        });
-        let pending: Vec<Task> = pending.collect();
-        let types = types.iter().enumerate().map(|(number, (cpus, memory, price))| {
+        }).collect();
+        let types: Vec<MachineType> = types.iter().enumerate().map(|(number, (cpus, memory, price))| {
             kind(&number.to_string(), (*cpus, *memory, 0), *price)
-        });
-        let types: Vec<MachineType> = types.collect();
+        }).collect();
         let point = bought(&snapshot, &pending, &types);
         let mut cheapest = i64::MAX;
         for mix in (0..=pending.len()).flat_map(|a| (0..=pending.len()).map(move |b| [a, b])) {

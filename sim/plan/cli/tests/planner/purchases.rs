@@ -185,7 +185,8 @@ running:
         let types =
             format!("types: [ {{ name: large, cpus: {cpus}, mem: 4096, price: {price} }} ]");
         let fleet = |large: i64| large * price + 5 * (hosts - large * (cpus - 1)).max(0);
-        let (least, now) = ((0..=hosts).map(fleet).min().unwrap(), fleet(0));
+        let least = (0..=hosts).map(fleet).min().unwrap();
+        let now = fleet(0);
         let files = [("c.yaml", cluster.as_str()), ("t.yaml", types.as_str())];
         let (status, page) = ask("exchange", &files, "grow --cluster c.yaml --types t.yaml");
         let said = format!("costs {least} instead of {now}; no fleet costs less than {least}.");

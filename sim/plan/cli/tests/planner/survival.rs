@@ -36,7 +36,8 @@ fn says(name: &str, [nodes, tasks]: [&str; 2], command: &str, status: u8, texts:
 
 #[test]
 fn one_pinned_task_among_many_hosts_is_found() {
-    let (nodes, tasks) = (hosts(100, 1), web(99, 1, ""));
+    let nodes = hosts(100, 1);
+    let tasks = web(99, 1, "");
     let all = ["The cluster survives the loss of any one host."];
     says("any", [&nodes, &tasks], "what-if --lose-any host", 0, &all);
     let tasks = tasks + "db,100,64,0,h31,db,hostname:IS:h31\n";
@@ -51,7 +52,8 @@ fn one_pinned_task_among_many_hosts_is_found() {
 
 #[test]
 fn a_sample_is_no_verdict() {
-    let (nodes, tasks) = (hosts(100, 1), web(50, 1, ""));
+    let nodes = hosts(100, 1);
+    let tasks = web(50, 1, "");
     let files = [nodes.as_str(), &tasks];
     let any = "what-if --lose-any host --times";
     let all = ["The cluster survives the loss of any 2 of host together."];
@@ -126,7 +128,8 @@ fn crowded(seed: u64) -> Snapshot {
         let constraint = rules[random.below(rules.len())].parse().into_iter();
         (snapshot.constraints).insert(task.application.clone(), constraint.collect());
         for instance in 0..=random.below(8) {
-            let (free, rules) = (snapshot.free(), snapshot.rules());
+            let free = snapshot.free();
+            let rules = snapshot.rules();
             let tenant = rules.tenant(&Demand::of(&task));
             let mut order = random.shuffled(free.len()).into_iter();
             let Some(machine) = order.find(|one| rules.allows(*one, &free[*one], &tenant)) else {
@@ -150,9 +153,11 @@ fn crowded(seed: u64) -> Snapshot {
 
 #[test]
 fn shortcuts_miss_no_loss_that_a_simulation_fails() {
-    let (mut failures, mut shortcuts) = (0, 0);
+    let mut failures = 0;
+    let mut shortcuts = 0;
     for seed in 0..25 {
-        let (snapshot, budget) = (crowded(seed), Budget::default());
+        let snapshot = crowded(seed);
+        let budget = Budget::default();
         let simulator = Simulator::new((&snapshot, &[]), Platform::Tepui, &budget).unwrap();
         let settings = Settings {
             policy: [Policy::FirstFit, Policy::Random][seed as usize % 2],
@@ -166,8 +171,9 @@ fn shortcuts_miss_no_loss_that_a_simulation_fails() {
             draws: None,
             seeds: seed..=seed,
         };
-        let losses = simulator.losses(&any, &Changes::default(), &settings);
-        let losses = losses.unwrap();
+        let losses = simulator
+            .losses(&any, &Changes::default(), &settings)
+            .unwrap();
         let shown = BTreeSet::from_iter(&losses.sets);
         assert_eq!(shown.len(), losses.sets.len());
         for machine in snapshot.machines.iter().filter(|_| !losses.is_sample()) {
@@ -191,7 +197,8 @@ fn shortcuts_miss_no_loss_that_a_simulation_fails() {
 
 #[test]
 fn the_largest_saving_keeps_a_spare_host() {
-    let (nodes, tasks) = (hosts(12, 3), web(12, 1, ""));
+    let nodes = hosts(12, 3);
+    let tasks = web(12, 1, "");
     let files = [nodes.as_str(), &tasks];
     let texts = ["9 of 12 machines", "no other machine", "--survive host"];
     says("tight", files, "compact --drain", 0, &texts);
@@ -204,7 +211,8 @@ fn the_largest_saving_keeps_a_spare_host() {
 
 #[test]
 fn the_machines_that_survive_a_rack_are_spread_over_the_racks() {
-    let (nodes, tasks) = (hosts(16, 4), web(12, 2, ""));
+    let nodes = hosts(16, 4);
+    let tasks = web(12, 2, "");
     let texts = ["8 of 16 machines", "survives the loss of any one rack."];
     says(
         "rack",
@@ -234,7 +242,8 @@ fn room_stays_free_where_a_task_has_its_only_other_place() {
 
 #[test]
 fn replicas_on_all_machines_that_stay_are_no_daemon() {
-    let (nodes, tasks) = (hosts(20, 1), web(8, 1, "hostname:UNIQUE"));
+    let nodes = hosts(20, 1);
+    let tasks = web(8, 1, "hostname:UNIQUE");
     let texts = ["11 of 20 machines"];
     says(
         "replicas",
@@ -247,7 +256,8 @@ fn replicas_on_all_machines_that_stay_are_no_daemon() {
 
 #[test]
 fn a_cluster_that_does_not_survive_now_saves_nothing() {
-    let (nodes, tasks) = (hosts(4, 1), web(1, 1, "hostname:IS:h0"));
+    let nodes = hosts(4, 1);
+    let tasks = web(1, 1, "hostname:IS:h0");
     let texts = ["does not survive the loss of any one host now"];
     says(
         "never",

@@ -76,7 +76,8 @@ fn bought(snapshot: &Snapshot, pending: &[Task], types: &[MachineType]) -> (Best
 #[test]
 fn a_placement_that_no_order_gives_is_found() {
     // Seven cpus are used by 3 + 2 + 2. The policy puts both large tasks on the first machine.
-    let (snapshot, pending) = (cluster(&[7, 7], &[]), tasks(&[3, 3, 2, 2, 2, 2]));
+    let snapshot = cluster(&[7, 7], &[]);
+    let pending = tasks(&[3, 3, 2, 2, 2, 2]);
     let (found, _) = bought(&snapshot, &pending, &[kind(7, 5)]);
     assert_eq!(found.plan.points[0].price_milli, 0);
     // `fit` places tasks with the same search.
@@ -99,7 +100,8 @@ fn the_usual_mix_has_a_bound_with_any_budget() {
     let seeded = (&Measure::new(&[], []), 1);
     let mix = |budget: &Budget| mix_left(&snapshot, &[Policy::FirstFit], seeded, budget).unwrap();
     let budget = Budget::default();
-    let (best, first) = (mix(&budget), mix(&Budget::of(1)));
+    let best = mix(&budget);
+    let first = mix(&Budget::of(1));
     assert_eq!((best.tasks, best.bound), (6, Some(best.percent)));
     assert_eq!((first.tasks, first.bound), (0, best.bound));
     assert_eq!(mix(&Budget::of(budget.used())), best);

@@ -118,11 +118,13 @@ fn small_workload() -> Workload {
 #[test]
 fn offers_place_all_that_fits_and_the_same_for_a_seed() {
     let workload = small_workload();
-    let (order, measure) = (Order::by_name(&workload), workload.measure());
+    let order = Order::by_name(&workload);
+    let measure = workload.measure();
     let burst = |count| NonZeroUsize::new(count).unwrap();
     for count in [1, 7, 120] {
         let run = |seed| replay_offers(&workload, &order, &measure, burst(count), seed).unwrap();
-        let (first, again) = (run(3), run(3));
+        let first = run(3);
+        let again = run(3);
         assert_eq!(first, again);
         assert_eq!(first.arrivals, 120);
         // There are 40 GPUs. 30 tasks request 0.3 of a GPU, 30 request one, and 30 request two. So
@@ -227,8 +229,9 @@ fn what_fits_without_any_one_rack_survives() {
         };
         let budget = Budget::default();
         let simulator = Simulator::new((&snapshot, &[]), Platform::Tepui, &budget).unwrap();
-        let racks = simulator.losses(&any, &Changes::default(), &settings());
-        let racks = racks.unwrap();
+        let racks = simulator
+            .losses(&any, &Changes::default(), &settings())
+            .unwrap();
         assert_eq!(racks.sets.len(), 3);
         for lose in racks.sets {
             let changes = Changes {

@@ -81,12 +81,16 @@ fn objects(document: &Document) -> Result<Vec<Object>, PlanError> {
 }
 
 pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<(), PlanError> {
-    let (mut nodes, mut pods, mut volumes) = (Nodes::default(), Vec::new(), Vec::new());
+    let mut nodes = Nodes::default();
+    let mut pods = Vec::new();
+    let mut volumes = Vec::new();
     nodes.machines = std::mem::take(&mut inventory.given.snapshot.machines);
-    let (mut unread, mut seen) = (BTreeSet::new(), BTreeSet::new());
+    let mut unread = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     for document in documents {
         for object in objects(document)? {
-            let (kind, meta) = (object.kind.as_str(), &object.metadata);
+            let kind = object.kind.as_str();
+            let meta = &object.metadata;
             let name = format!("{kind} {}/{}", meta.namespace, meta.name);
             if meta.name.is_empty() {
                 return Err(document.wrong(format!("an object of the kind '{kind}' has no name")));
@@ -155,7 +159,8 @@ pub(crate) fn complete(given: &mut Given, pods: &BTreeSet<Arc<str>>) {
     let snapshot = &mut given.snapshot;
     let usual = snapshot.constraints.get("").cloned().unwrap_or_default();
     let running = snapshot.running.iter_mut().map(|one| &mut one.task);
-    let (mut adopted, mut any) = (BTreeSet::new(), false);
+    let mut adopted = BTreeSet::new();
+    let mut any = false;
     for task in running.chain(&mut given.arrivals) {
         (task.shape.ports, any) = (1, true);
         let is_new = !task.application.is_empty() && !pods.contains(&task.application);

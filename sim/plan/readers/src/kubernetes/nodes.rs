@@ -58,7 +58,9 @@ pub(super) struct Nodes {
 impl Nodes {
     /// Adds a node. Returns whether it has more GPUs than a machine can have.
     pub(super) fn add(&mut self, node: &Object, models: &mut ModelNames) -> Result<bool, String> {
-        let (name, labels, status) = (&node.metadata.name, &node.metadata.labels, &node.status);
+        let name = &node.metadata.name;
+        let labels = &node.metadata.labels;
+        let status = &node.status;
         let has = match status.allocatable.is_empty() {
             true => &status.capacity,
             false => &status.allocatable,
@@ -86,8 +88,11 @@ impl Nodes {
         if let Some(model) = labels.get("nvidia.com/gpu.product").filter(|_| gpus > 0) {
             capacity.model = models.bit(model)?;
         }
-        let taints = node.spec.taints.iter();
-        let taints = taints.filter(|taint| taint.effect != "PreferNoSchedule");
+        let taints = node
+            .spec
+            .taints
+            .iter()
+            .filter(|taint| taint.effect != "PreferNoSchedule");
         let (states, taints): (Vec<Taint>, Vec<Taint>) = taints.cloned().partition(is_state);
         if !taints.is_empty() {
             let words = taints.iter().map(|taint| match taint.value.as_str() {
@@ -111,8 +116,9 @@ impl Nodes {
     }
 
     fn attributes(&mut self, node: &str, labels: &Labels) -> Labels {
-        let all = labels.iter();
-        let all = all.map(|(label, value)| (attribute(label).to_owned(), value.clone()));
+        let all = labels
+            .iter()
+            .map(|(label, value)| (attribute(label).to_owned(), value.clone()));
         let mut attributes: Labels = all.collect();
         if let Some(host) = attributes.remove("hostname") {
             self.names.insert(host, node.to_owned());
@@ -135,8 +141,10 @@ impl Nodes {
     pub(super) fn untolerated(&self, tolerations: &[Taint]) -> Option<String> {
         let is_tolerated = |taint| tolerations.iter().any(|one| one.tolerates(taint));
         let all = self.taints.iter();
-        let barred = all.filter(|(_, taints)| !taints.iter().all(is_tolerated));
-        let barred: Vec<&str> = barred.map(|(text, _)| text.as_str()).collect();
+        let barred: Vec<&str> = all
+            .filter(|(_, taints)| !taints.iter().all(is_tolerated))
+            .map(|(text, _)| text.as_str())
+            .collect();
         match barred.len() {
             0 => None,
             all if all == self.taints.len() => Some(format!("{TAINTS}:UNLIKE:.+")),
@@ -146,7 +154,8 @@ impl Nodes {
 
     /// The constraint that a label has one of these values, or with `is_in` false none of them.
     pub(super) fn among(&self, label: &str, values: &[String], is_in: bool) -> String {
-        let (field, values) = (attribute(label), self.renamed(label, values));
+        let field = attribute(label);
+        let values = self.renamed(label, values);
         match (&values[..], is_in) {
             // `IS` would take 1.10 for 1.1.
             ([one], true) if one.starts_with(char::is_alphabetic) => format!("{field}:IS:{one}"),
@@ -233,9 +242,10 @@ impl Nodes {
             .iter()
             .fold(field.to_owned(), |key, one| format!("{key}\n{one}"));
         *self.domains.entry(key).or_insert_with(|| {
-            let machines = self.machines.iter();
-            let machines =
-                machines.filter(|machine| eligible.iter().all(|one| one.admits(machine)));
+            let machines = self
+                .machines
+                .iter()
+                .filter(|machine| eligible.iter().all(|one| one.admits(machine)));
             let values: BTreeSet<&str> = machines.filter_map(|one| one.value(field)).collect();
             values.len()
         })

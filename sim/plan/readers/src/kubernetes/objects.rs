@@ -301,7 +301,8 @@ impl Taint {
 
 impl Selector {
     pub(super) fn matches(&self, labels: &Labels) -> bool {
-        let (mut equal, mut others) = (self.match_labels.iter(), self.match_expressions.iter());
+        let mut equal = self.match_labels.iter();
+        let mut others = self.match_expressions.iter();
         equal.all(|(key, value)| labels.get(key) == Some(value))
             && others.all(|one| one.accepts(labels.get(&one.key).map(String::as_str)))
     }

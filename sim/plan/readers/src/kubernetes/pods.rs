@@ -78,11 +78,16 @@ fn owners(pods: &[Object]) -> Vec<Owner<'_>> {
             true => qualified(namespace, name),
             false => format!("{}.{kind}", qualified(namespace, name)),
         };
-        let newest = pods.iter().copied().max_by(|left: &&Object, right| {
-            let (left, right) = (&left.metadata, &right.metadata);
-            (&left.creation_timestamp, &left.name).cmp(&(&right.creation_timestamp, &right.name))
-        });
-        let newest = newest.expect("an owner has a pod");
+        let newest = pods
+            .iter()
+            .copied()
+            .max_by(|left: &&Object, right| {
+                let left = &left.metadata;
+                let right = &right.metadata;
+                (&left.creation_timestamp, &left.name)
+                    .cmp(&(&right.creation_timestamp, &right.name))
+            })
+            .expect("an owner has a pod");
         Owner {
             name,
             kind,
@@ -143,7 +148,8 @@ pub(super) fn add(
         added.map_err(|why| format!("{}: {why}", owner.name))?;
     }
     translator.keep_control_plane()?;
-    let (assumed, inventory) = (Vec::from_iter(translator.assumed), translator.inventory);
+    let assumed = Vec::from_iter(translator.assumed);
+    let inventory = translator.inventory;
     if !assumed.is_empty() {
         inventory.given.doubts.push(format!(
             "the volumes of {} are assumed to be usable in their pod's whole zone, and only there. \
@@ -151,12 +157,14 @@ pub(super) fn add(
             some_of(&assumed)
         ));
     }
-    let bare = owners
+    let bare: Vec<&str> = owners
         .iter()
-        .filter(|one| one.kind.is_empty() && !one.newest.is_row);
-    let bare: Vec<&str> = bare.map(|one| one.name.as_str()).collect();
+        .filter(|one| one.kind.is_empty() && !one.newest.is_row)
+        .map(|one| one.name.as_str())
+        .collect();
     if !bare.is_empty() {
-        let (pods, names) = (counted(&bare.len(), "pod"), some_of(&bare));
+        let pods = counted(&bare.len(), "pod");
+        let names = some_of(&bare);
         let rule = "that a pod without a controller is not started again after a loss";
         let text = format!("{pods} without a controller cannot be moved: {names}.");
         inventory.given.doubts.push(text);
@@ -168,8 +176,10 @@ pub(super) fn add(
 }
 
 fn host_ports(pod: &Spec) -> BTreeSet<u16> {
-    let sidecars = pod.init_containers.iter();
-    let sidecars = sidecars.filter(|one| one.restart_policy == "Always");
+    let sidecars = pod
+        .init_containers
+        .iter()
+        .filter(|one| one.restart_policy == "Always");
     let ports = pod
         .containers
         .iter()
@@ -229,7 +239,8 @@ impl<'a> Translator<'a> {
         let daemons = self.owners.iter().filter(|one| one.is_daemon());
         let pods = daemons.flat_map(|one| &one.pods);
         let kept: BTreeSet<&str> = pods.map(|pod| &*pod.spec.node_name).collect();
-        let (mut all, mut bare) = (Vec::new(), Vec::new());
+        let mut all = Vec::new();
+        let mut bare = Vec::new();
         for node in (self.nodes.machines.iter_mut()).filter(|one| one.is_control_plane()) {
             all.push(node.name.clone());
             // An input without pods must stay one, to get its own note.
@@ -289,8 +300,10 @@ impl<'a> Translator<'a> {
     /// The constraints for the selectors of an owner, and for resources that not all nodes have.
     fn selected(&mut self, owner: &Owner<'_>) -> Vec<String> {
         let pod = &owner.newest.spec;
-        let labels = pod.node_selector.iter();
-        let labels = labels.map(|(label, value)| self.nodes.among(label, from_ref(value), true));
+        let labels = pod
+            .node_selector
+            .iter()
+            .map(|(label, value)| self.nodes.among(label, from_ref(value), true));
         let mut all: Vec<String> = labels.collect();
         let terms = &pod.affinity.node_affinity.required.node_selector_terms;
         let hosts = || owner.pods.iter().map(|pod| pod.spec.node_name.clone());
@@ -335,8 +348,10 @@ impl<'a> Translator<'a> {
 
     /// The constraints that keep an owner's pods apart: anti-affinity, and ports of the host.
     fn apart(&mut self, owner: &Owner<'_>) -> Result<Vec<Constraint>, String> {
-        let (pod, own) = (&owner.newest.spec, &owner.newest.metadata.namespace);
-        let (ports, mut fields) = (host_ports(pod), BTreeSet::new());
+        let pod = &owner.newest.spec;
+        let own = &owner.newest.metadata.namespace;
+        let ports = host_ports(pod);
+        let mut fields = BTreeSet::new();
         for term in &pod.affinity.pod_anti_affinity.required {
             // The labels of namespaces are not in the input, so a selector may match any of them.
             let counts = |namespace: &String| {
@@ -385,7 +400,8 @@ impl<'a> Translator<'a> {
                 .iter()
                 .filter(|_| spread.node_taints_policy == "Honor");
             let eligible: Vec<&Constraint> = selected.chain(tolerated).collect();
-            let (field, skew) = (attribute(&spread.topology_key), spread.max_skew.max(1));
+            let field = attribute(&spread.topology_key);
+            let skew = spread.max_skew.max(1);
             let domains = self.nodes.domains(field, &eligible).max(spread.min_domains);
             // Only nodes with the label are eligible, also for pods that do not count themselves.
             texts.push(format!("{field}:LIKE:.*"));
@@ -400,9 +416,13 @@ impl<'a> Translator<'a> {
     /// Where a pod's volumes are: a suffix for the name of its application, the constraints, and
     /// whether a volume is on the node itself.
     fn reach(&mut self, owner: &'a Owner<'a>, pod: &'a Object) -> (String, Vec<String>, bool) {
-        let (mut all, mut is_local) = (BTreeSet::new(), false);
-        let claims = pod.spec.volumes.iter();
-        let claims = claims.filter_map(|one| one.persistent_volume_claim.as_ref());
+        let mut all = BTreeSet::new();
+        let mut is_local = false;
+        let claims = pod
+            .spec
+            .volumes
+            .iter()
+            .filter_map(|one| one.persistent_volume_claim.as_ref());
         for claim in claims.filter(|_| !owner.is_daemon()) {
             let key = (&*pod.metadata.namespace, &*claim.claim_name);
             if let Some(&volume) = self.volumes.get(&key) {
@@ -446,7 +466,8 @@ impl<'a> Translator<'a> {
     }
 
     fn count_unmodelled(&mut self, owner: &Owner<'_>) {
-        let (pod, moves) = (&owner.newest.spec, !owner.is_daemon());
+        let pod = &owner.newest.spec;
+        let moves = !owner.is_daemon();
         let differs = |other: &&Object| {
             let other = &other.spec;
             (&other.node_selector, &other.affinity, &other.tolerations)

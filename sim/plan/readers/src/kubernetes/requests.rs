@@ -11,8 +11,10 @@ pub(super) type Requests<'a> = BTreeMap<&'a str, i64>;
 
 /// The effective requests of a pod: the most that it needs at any time, plus its overhead.
 pub(super) fn effective(pod: &Object) -> Requests<'_> {
-    let (status, pod) = (&pod.status, &pod.spec);
-    let (mut running, mut peak) = (Requests::new(), Requests::new());
+    let status = &pod.status;
+    let pod = &pod.spec;
+    let mut running = Requests::new();
+    let mut peak = Requests::new();
     for container in &pod.init_containers {
         // A sidecar keeps running beside all containers that start after it.
         if container.restart_policy == "Always" {
@@ -69,8 +71,10 @@ fn held<'a>(container: &'a Container, all: &'a [ContainerStatus], pod: &Status) 
 
 /// A limit without a request is the request, too.
 fn of_container(resources: &Requirements) -> impl Iterator<Item = (&str, i64)> {
-    let limits = resources.limits.iter();
-    let limits = limits.filter(|(name, _)| !resources.requests.contains_key(*name));
+    let limits = resources
+        .limits
+        .iter()
+        .filter(|(name, _)| !resources.requests.contains_key(*name));
     let all = resources.requests.iter().chain(limits);
     all.map(|(name, amount)| (name.as_str(), amount.0))
 }
@@ -93,8 +97,11 @@ fn raise<'a>(most: &mut Requests<'a>, other: Requests<'a>) {
 pub(super) fn shape(requests: &Requests<'_>) -> Shape {
     let up = |milli: i64, unit: i64| (milli / unit + i64::from(milli % unit > 0)).min(AMOUNT_MAX);
     let amount = |name: &str, unit| requests.get(name).map_or(0, |milli| up(*milli, unit));
-    let gpus = requests.iter().filter(|(name, _)| is_gpu(name));
-    let gpus: i64 = gpus.map(|(_, milli)| up(*milli, 1000)).sum();
+    let gpus: i64 = requests
+        .iter()
+        .filter(|(name, _)| is_gpu(name))
+        .map(|(_, milli)| up(*milli, 1000))
+        .sum();
     Shape {
         cpu_milli: amount("cpu", 1),
         memory_mib: amount("memory", MIB),

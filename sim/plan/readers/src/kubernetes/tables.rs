@@ -117,12 +117,14 @@ pub(super) fn objects(document: &Document) -> Result<Vec<Object>, PlanError> {
 fn row(columns: &[Column], line: &str, is_pod: bool) -> Result<Object, String> {
     let cells: Vec<&str> = line.split_whitespace().collect();
     if cells.len() != columns.len() {
-        let (cells, columns) = (cells.len(), columns.len());
+        let cells = cells.len();
+        let columns = columns.len();
         return Err(format!(
             "it has {cells} cells for {columns} columns: {COMMANDS}"
         ));
     }
-    let (mut object, mut owner) = (Object::default(), Reference::default());
+    let mut object = Object::default();
+    let mut owner = Reference::default();
     let mut amounts = Quantities::new();
     for (column, cell) in columns
         .iter()

@@ -45,7 +45,8 @@ fn allowed(mut spec: Value) -> String {
     spec["nodeName"] = json!("a1");
     let given = cluster(&[pod("ReplicaSet", "web", &spec)]);
     assert_eq!(given.unmodelled.sentence(given.platform), None);
-    let (snapshot, rules) = (&given.snapshot, given.snapshot.rules());
+    let snapshot = &given.snapshot;
+    let rules = given.snapshot.rules();
     let tenant = rules.tenant(&tepui_plan::cluster::Demand::of(&snapshot.running[0].task));
     let all = snapshot.machines.iter().enumerate();
     let open = all.filter(|(place, one)| rules.allows(*place, &one.free(), &tenant));
@@ -77,7 +78,8 @@ fn a_pod_requests_its_peak_and_its_overhead() {
         "overhead": { "cpu": "250m", "memory": "100Mi" },
     });
     let given = cluster(&[pod("Job", "job", &spec)]);
-    let (asked, has) = (given.arrivals[0].shape, given.snapshot.machines[0].capacity);
+    let asked = given.arrivals[0].shape;
+    let has = given.snapshot.machines[0].capacity;
     assert_eq!(
         (asked.cpu_milli, asked.memory_mib, asked.ports),
         (2350, 1700, 1)

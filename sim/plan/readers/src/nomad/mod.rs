@@ -173,8 +173,9 @@ struct Reader<'a> {
 impl<'a> Reader<'a> {
     fn new(answers: &'a Answers, inventory: &'a mut Inventory) -> Reader<'a> {
         let nodes = || answers.nodes.values();
-        let cpus = nodes().filter_map(|node| Some(&node.node_resources.as_ref()?.cpu));
-        let cpus = cpus.filter(|cpu| *cpu.cores > 0);
+        let cpus = nodes()
+            .filter_map(|node| Some(&node.node_resources.as_ref()?.cpu))
+            .filter(|cpu| *cpu.cores > 0);
         let mhz: i64 = cpus.clone().filter_map(|cpu| cpu.mhz).map(i64::from).sum();
         let cores: i64 = cpus.map(|cpu| i64::from(*cpu.cores)).sum();
         // A host that joins again with a new id keeps its name.
@@ -364,8 +365,12 @@ impl<'a> Reader<'a> {
     /// Drops the attributes that are of no use, and adds the notes.
     fn finish(self, answers: &Answers) {
         let given = &mut self.inventory.given;
-        let used = self.compiled.values().flatten();
-        let used: BTreeSet<&str> = used.map(|constraint| &*constraint.field).collect();
+        let used: BTreeSet<&str> = self
+            .compiled
+            .values()
+            .flatten()
+            .map(|constraint| &*constraint.field)
+            .collect();
         // A node has dozens of fingerprints, and some make each node a kind of its own.
         let first = given.snapshot.machines.len() - answers.nodes.len();
         for machine in &mut given.snapshot.machines[first..] {
@@ -390,8 +395,12 @@ impl<'a> Reader<'a> {
                         constraint=pool:IS:default for one of them.";
             given.doubts.push(text.to_owned());
         }
-        let limited = answers.nodes.values().filter(|one| one.node_max_allocs > 0);
-        let limited: Vec<&str> = limited.map(|node| node.name.as_str()).collect();
+        let limited: Vec<&str> = answers
+            .nodes
+            .values()
+            .filter(|one| one.node_max_allocs > 0)
+            .map(|node| node.name.as_str())
+            .collect();
         if !limited.is_empty() {
             let text = format!("node_max_allocs of {} is not modelled.", some_of(&limited));
             given.doubts.push(text);

@@ -53,7 +53,8 @@ impl Needs {
     pub(super) fn requested(job: &Object, group: &Group, core_mhz: i64) -> Needs {
         let mut needs = Needs::default();
         for task in group.tasks.iter() {
-            let (asked, mut amounts) = (&task.resources, Amounts::default());
+            let asked = &task.resources;
+            let mut amounts = Amounts::default();
             let memory = asked.memory.unwrap_or(DEFAULTS.1);
             amounts[Dimension::Memory] = i64::from(memory) + i64::from(*asked.secrets);
             for device in asked.devices.iter() {
@@ -88,7 +89,8 @@ impl Needs {
         }
         let all = group.services.iter().filter_map(|one| one.connect.as_ref());
         for connect in all.filter(|one| one.sidecar_service.is_some() || one.gateway.is_some()) {
-            let (asked, main) = (&connect.sidecar_task.resources, &mut self.phases[1]);
+            let asked = &connect.sidecar_task.resources;
+            let main = &mut self.phases[1];
             main[Dimension::Cpu] += i64::from(asked.mhz.unwrap_or(PROXY.0));
             main[Dimension::Memory] += i64::from(asked.memory.unwrap_or(PROXY.1));
             self.amounts[Dimension::Ports] += i64::from(connect.sidecar_service.is_some());
@@ -154,9 +156,12 @@ impl Needs {
             }
         }
         if !job.datacenters.is_empty() {
-            let globs = job.datacenters.iter();
-            let globs = globs.map(|glob| regex::escape(glob).replace("\\*", ".*"));
-            let globs = globs.collect::<Vec<String>>().join("|");
+            let globs = job
+                .datacenters
+                .iter()
+                .map(|glob| regex::escape(glob).replace("\\*", ".*"))
+                .collect::<Vec<String>>()
+                .join("|");
             self.constraints.insert(format!("datacenter:LIKE:{globs}"));
         }
         let pool = super::or_default(&job.node_pool);

@@ -42,8 +42,9 @@ pub(super) fn quoted(text: &str, is_header: impl Fn(&[&str]) -> bool) -> Option<
 /// The cells of a line. Surplus bars belong to a free text: the first with which the other cells
 /// make sense.
 fn split<'a>(line: &'a str, names: &[&str]) -> Vec<&'a str> {
-    let columns = FREE_TEXTS.iter();
-    let columns = columns.filter_map(|wanted| names.iter().position(|name| name == wanted));
+    let columns = FREE_TEXTS
+        .iter()
+        .filter_map(|wanted| names.iter().position(|name| name == wanted));
     let readings: Vec<Vec<&str>> = columns.map(|free| around(line, free, names)).collect();
     let makes_sense = |cells: &&Vec<&str>| {
         names.iter().zip(*cells).all(|(name, cell)| match *name {

@@ -125,8 +125,8 @@ pub(super) fn job(record: &Record<'_>) -> Result<Option<Job>, String> {
     }
     let rules = RULES
         .iter()
-        .filter(|(names, _)| record.get(names).is_some());
-    let rules = rules.map(|(_, rule)| *rule);
+        .filter(|(names, _)| record.get(names).is_some())
+        .map(|(_, rule)| *rule);
     let limit = array
         .filter(|all| all.contains('%'))
         .map(|_| "an array's limit");
@@ -146,8 +146,9 @@ pub(super) fn job(record: &Record<'_>) -> Result<Option<Job>, String> {
 
 impl Job {
     fn add_amounts(&mut self, record: &Record<'_>) -> Result<(), String> {
-        let all = record.get("AllocTRES TRES_ALLOC ReqTRES");
-        let all = all.unwrap_or_default();
+        let all = record
+            .get("AllocTRES TRES_ALLOC ReqTRES")
+            .unwrap_or_default();
         // `squeue -O` cuts a cell off at 20 characters, and does not mark that.
         if record.has("TRES_ALLOC") && all.len() == 20 && !all.contains("billing") {
             return Err(cut_off(all));
@@ -194,8 +195,11 @@ impl Job {
         self.amounts[Dimension::Gpu] = gpus.max(whole.gpus).saturating_mul(GPU);
         let requested = of("ReqTRES")?.models.into_iter();
         self.model = requested.chain(each.models).chain(whole.models).next();
-        let others = generic.others.into_iter().chain(each.others);
-        let others = others.map(|name| format!("the resource {name}"));
+        let others = generic
+            .others
+            .into_iter()
+            .chain(each.others)
+            .map(|name| format!("the resource {name}"));
         self.unmodelled.extend(others);
         self.unmodelled.dedup();
         Ok(())

@@ -29,8 +29,11 @@ const UNITS: [(Dimension, i64); 3] = [
 ];
 
 pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<(), PlanError> {
-    let (mut nodes, mut jobs, mut ended) = (BTreeMap::new(), BTreeMap::new(), 0);
-    let (mut tasks, mut lacks_state) = (0_usize, false);
+    let mut nodes = BTreeMap::new();
+    let mut jobs = BTreeMap::new();
+    let mut ended = 0;
+    let mut tasks = 0_usize;
+    let mut lacks_state = false;
     for document in documents {
         records::for_each(document, |record| {
             if !record.has(records::JOB_ID) {
@@ -125,8 +128,9 @@ impl<'a> Reader<'a> {
         if let Some(names) = &job.partitions {
             let machines = &self.inventory.given.snapshot.machines;
             if !self.partitions.contains_key(names.as_str()) {
-                let constraint = lists_any("partition", names).parse::<Constraint>();
-                let constraint = constraint.map_err(|why| why.to_string())?;
+                let constraint = lists_any("partition", names)
+                    .parse::<Constraint>()
+                    .map_err(|why| why.to_string())?;
                 let constraint = matters(&constraint, machines).then_some(constraint);
                 self.partitions.insert(names, constraint);
             }
@@ -194,8 +198,9 @@ impl<'a> Reader<'a> {
                 let used = self.used.get(host).map_or(0, |used| used[resource]);
                 Some((all.unwrap_or(node.has[resource]) - used).max(0) / unit)
             };
-            let rooms = (0..job.nodes).map(|part| (room(part).unwrap_or(i64::MAX), part));
-            let mut rooms: Vec<(i64, usize)> = rooms.collect();
+            let mut rooms: Vec<(i64, usize)> = (0..job.nodes)
+                .map(|part| (room(part).unwrap_or(i64::MAX), part))
+                .collect();
             rooms.sort_unstable();
             let mut left = job.amounts[resource] / unit;
             // Nodes may be shared, or listed at another moment. Then their figures do not help.
@@ -216,10 +221,12 @@ impl<'a> Reader<'a> {
 
     /// Adds what is allocated beyond the listed jobs, as one task on each node.
     fn add_unnamed(self) -> Result<(), String> {
-        let (mut named, mut guessed) = (Vec::new(), Vec::new());
+        let mut named = Vec::new();
+        let mut guessed = Vec::new();
         for (name, node) in self.nodes.iter().filter(|(_, node)| node.is_busy) {
             let used = self.used.get(name.as_str());
-            let (mut rest, cpus) = (Amounts::default(), node.has[Dimension::Cpu].max(1));
+            let mut rest = Amounts::default();
+            let cpus = node.has[Dimension::Cpu].max(1);
             // Without figures, a node counts as full, and memory and GPUs go with the cpus.
             let busy = node.allocated.get(&Dimension::Cpu).copied().unwrap_or(cpus);
             let mut is_guess = false;

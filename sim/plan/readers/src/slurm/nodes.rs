@@ -69,8 +69,9 @@ impl Node {
         let by_state = split("CPUS(A/I/O/T)", '/')?;
         let by_state = Some(by_state).filter(|all| all.len() == 4 && hosts == 1);
         let layout = split("S:C:T", ':')?.into_iter().reduce(i64::saturating_mul);
-        let cpus = number("CPUS")?;
-        let cpus = cpus.or(by_state.as_ref().map(|all| all[3])).or(layout);
+        let cpus = number("CPUS")?
+            .or(by_state.as_ref().map(|all| all[3]))
+            .or(layout);
         let (Some(cpus @ ..=1_000_000), Some(memory)) = (cpus, record.get("MEMORY")) else {
             return Err("it does not have the cpus and the memory of each node".to_owned());
         };
@@ -84,15 +85,21 @@ impl Node {
         node.has[Dimension::Disk] = number("TMP_DISK")?.unwrap_or(0);
         node.has[Dimension::Gpu] = generic.gpus * GPU;
         if hosts == 1 {
-            let (cpus, memory) = (by_state.map(|all| all[0] * 1000), number("ALLOCMEM")?);
-            let gpus = record.get("GRES_USED").map(gres).transpose()?;
-            let gpus = gpus.map(|used| used.gpus * GPU);
+            let cpus = by_state.map(|all| all[0] * 1000);
+            let memory = number("ALLOCMEM")?;
+            let gpus = record
+                .get("GRES_USED")
+                .map(gres)
+                .transpose()?
+                .map(|used| used.gpus * GPU);
             let all = [Dimension::Cpu, Dimension::Memory, Dimension::Gpu];
             let all = all.into_iter().zip([cpus, memory, gpus]);
             node.allocated = all.filter_map(|(one, used)| Some((one, used?))).collect();
         }
-        let partitions = record.get("PARTITION");
-        let partitions = partitions.into_iter().flat_map(|all| all.split(','));
+        let partitions = record
+            .get("PARTITION")
+            .into_iter()
+            .flat_map(|all| all.split(','));
         node.partitions = partitions
             .map(|one| one.trim_end_matches('*').to_owned())
             .collect();

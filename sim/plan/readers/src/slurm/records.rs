@@ -65,7 +65,8 @@ pub(super) fn for_each(
     mut each: impl FnMut(&Record<'_>) -> Result<(), String>,
 ) -> Result<(), PlanError> {
     if is_other_form(document) {
-        let (nodes, jobs) = (super::nodes::COMMAND, super::jobs::COMMAND);
+        let nodes = super::nodes::COMMAND;
+        let jobs = super::jobs::COMMAND;
         return Err(document.wrong(format!(
             "only Slurm's tables are read: save {nodes} and {jobs}"
         )));

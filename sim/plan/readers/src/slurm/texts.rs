@@ -75,7 +75,8 @@ pub(super) fn array_size(text: &str) -> Result<usize, String> {
     }
     let size = |part: &str| {
         let (numbers, step) = part.split_once(':').unwrap_or((part, "1"));
-        let (numbers, step) = (range(numbers)?, step.parse().ok()?);
+        let numbers = range(numbers)?;
+        let step = step.parse().ok()?;
         Some((numbers.end() - numbers.start()).checked_div(step)? as usize + 1)
     };
     let ranges = text.split('%').next().unwrap_or_default();
@@ -115,7 +116,9 @@ pub(super) struct Gres {
 
 /// Parses GRES such as `gpu:a100:4(S:0-1),mps:100`, or those among TRES: `cpu=8,gres/gpu=2`.
 pub(super) fn gres(text: &str) -> Result<Gres, String> {
-    let (mut gres, mut untyped, mut typed) = (Gres::default(), 0, 0);
+    let mut gres = Gres::default();
+    let mut untyped = 0;
+    let mut typed = 0;
     if text.ends_with(['+', '=', ',']) || text.matches('(').count() != text.matches(')').count() {
         return Err(cut_off(text));
     }

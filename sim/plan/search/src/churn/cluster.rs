@@ -79,10 +79,12 @@ impl<'a> Cluster<'a> {
             agent_order: options.order,
             ..Allocating::default()
         };
-        let asked = shapes.iter();
-        let asked = asked.map(|s| resources(s.cpu_milli, s.memory_mib, i64::from(s.gpus)));
+        let asked = shapes
+            .iter()
+            .map(|s| resources(s.cpu_milli, s.memory_mib, i64::from(s.gpus)));
         let agents = workload.machines.iter().map(|machine| {
-            let (name, has) = (&machine.name, &machine.capacity);
+            let name = &machine.name;
+            let has = &machine.capacity;
             let bad = |why| PlanError::Mismatch(format!("machine '{name}': {why}"));
             let id = AgentId::new(name).map_err(bad)?;
             Ok((
@@ -185,7 +187,8 @@ impl<'a> Cluster<'a> {
 
     /// Whether a task fits on an offer of this machine, which has all that is idle there.
     fn fits(&self, shape: usize, machine: usize) -> bool {
-        let (shape, idle) = (&self.shapes[shape], &self.idle[machine]);
+        let shape = &self.shapes[shape];
+        let idle = &self.idle[machine];
         idle.memory_mib >= shape.memory_mib && idle.runs(shape)
     }
 
@@ -195,7 +198,8 @@ impl<'a> Cluster<'a> {
         let mut room = Room::new(&offer.resources);
         let mut waiting = std::mem::take(&mut self.frameworks.all[number].waiting);
         waiting.retain(|task| {
-            let (shape, fits) = (&self.shapes[task.shape], self.fits(task.shape, machine));
+            let shape = &self.shapes[task.shape];
+            let fits = self.fits(task.shape, machine);
             let Some(resources) = fits.then(|| room.take(&self.asked[task.shape])).flatten() else {
                 return true;
             };
@@ -221,7 +225,8 @@ impl<'a> Cluster<'a> {
 
     /// The state of the cluster after a cycle.
     pub(super) fn look(&mut self, second: u64, measure: &Measure) -> Point {
-        let (mut fragments, mut idle) = (0, 0);
+        let mut fragments = 0;
+        let mut idle = 0;
         for (free, known) in self.idle.iter().zip(&mut self.fragments) {
             fragments += *known.get_or_insert_with(|| measure.of(free));
             idle += free.gpu_milli;

@@ -53,18 +53,23 @@ pub fn run_all(
     budget: &Budget,
 ) -> Result<Vec<Run>, PlanError> {
     let shapes: Vec<Shape> = workload.shapes.iter().map(whole).collect();
-    let (measure, mut done) = (measure(workload, &shapes), Vec::new());
+    let measure = measure(workload, &shapes);
+    let mut done = Vec::new();
     for some in all.chunks(TOGETHER_MAX) {
-        let runs = some.iter().map(|options| {
-            options.check()?;
-            let load = Load::new(workload, &shapes, options)?;
-            let cluster = Cluster::new(workload, &shapes, options)?;
-            Ok((options, Mutex::new((load, cluster, Outcome::default()))))
-        });
-        let runs: Vec<_> = runs.collect::<Result<_, PlanError>>()?;
+        let runs: Vec<_> = some
+            .iter()
+            .map(|options| {
+                options.check()?;
+                let load = Load::new(workload, &shapes, options)?;
+                let cluster = Cluster::new(workload, &shapes, options)?;
+                Ok((options, Mutex::new((load, cluster, Outcome::default()))))
+            })
+            .collect::<Result<_, PlanError>>()?;
         let end = some.iter().map(Options::end_s).max().unwrap_or(0);
         for start in (0..end).step_by(ROUND_S as usize) {
-            let (first, last, all) = (done.len() + 1, done.len() + some.len(), all.len());
+            let first = done.len() + 1;
+            let last = done.len() + some.len();
+            let all = all.len();
             budget.tell(format!(
                 "runs {first} to {last} of {all}: second {start} of {end}"
             ));

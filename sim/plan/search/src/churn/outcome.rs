@@ -78,7 +78,8 @@ impl Outcome {
     }
 
     pub(super) fn finish(&mut self) {
-        let (mean, count) = (&mut self.mean, self.counted_s.max(1) as f64);
+        let mean = &mut self.mean;
+        let count = self.counted_s.max(1) as f64;
         mean.alloc_pct /= count;
         mean.frag_pct /= count;
         mean.frag_idle_pct /= count;

@@ -93,8 +93,9 @@ impl FromStr for Constraint {
             (*value, skew) = (values, more);
         }
         let written = tepui_workload::Constraint::read(&parts).map_err(bad)?;
-        let condition = planner_only(&written).map_or_else(|| Condition::of(&written), Ok);
-        let condition = condition.map_err(bad)?;
+        let condition = planner_only(&written)
+            .map_or_else(|| Condition::of(&written), Ok)
+            .map_err(bad)?;
         // Constraints that differ only in the spelling of a count are equal.
         let value = match (written.operator, &condition) {
             (Operator::Unique, _) | (_, Condition::Together | Condition::Spread(0)) => None,
@@ -266,7 +267,8 @@ impl Spread {
     pub fn tables(&self) -> impl Iterator<Item = (&Constraint, &[u32], &[bool], Vec<u32>)> {
         self.constraints.iter().map(|one| {
             let column = &*one.column;
-            let (values, allowed) = (&column.group_of[..], &column.allowed[..]);
+            let values = &column.group_of[..];
+            let allowed = &column.allowed[..];
             (&column.constraint, values, allowed, one.instances.to_vec())
         })
     }
@@ -352,7 +354,8 @@ impl Counted {
     }
 
     fn allows(&self, machine: usize, replaced: Option<usize>) -> bool {
-        let (column, constraint) = (&*self.column, &self.column.constraint);
+        let column = &*self.column;
+        let constraint = &self.column.constraint;
         let group = column.group_of[machine] as usize;
         if !column.allowed[group] {
             return false;
@@ -375,9 +378,11 @@ impl Counted {
     /// machine.
     fn stays_even(&self, group: usize, from: usize, least: u32) -> bool {
         let left = self.column.group_of[from] as usize;
-        let (here, skew) = (self.instances[group], self.column.constraint.skew);
+        let here = self.instances[group];
+        let skew = self.column.constraint.skew;
         let here = here - u32::from(group == left);
-        let (mut values, mut smallest) = (self.sizes.values().sum::<u32>(), u32::MAX);
+        let mut values = self.sizes.values().sum::<u32>();
+        let mut smallest = u32::MAX;
         match self.instances[left] {
             0 => {}
             1 => values -= 1,

@@ -52,8 +52,10 @@ impl Daemons {
             one.is_daemon != Some(false)
                 && (*one == unique || per_host(one, &snapshot.machines) == Some(1))
         };
-        let constrained = snapshot.constraints.iter();
-        let constrained = constrained.filter(|(_, all)| all.iter().any(one_per_host));
+        let constrained = snapshot
+            .constraints
+            .iter()
+            .filter(|(_, all)| all.iter().any(one_per_host));
         let mut tasks: BTreeMap<&Arc<str>, (Vec<&Running>, Vec<&Task>)> = BTreeMap::new();
         tasks.extend(constrained.map(|(application, _)| (application, Default::default())));
         for one in &snapshot.running {
@@ -92,8 +94,9 @@ impl Daemons {
     #[must_use]
     pub fn without_surplus(&self, waiting: &[Task]) -> Vec<Task> {
         let all = self.all.iter();
-        let left = all.map(|(application, daemon)| (&**application, daemon.left));
-        let mut left: BTreeMap<&str, usize> = left.collect();
+        let mut left: BTreeMap<&str, usize> = all
+            .map(|(application, daemon)| (&**application, daemon.left))
+            .collect();
         let mut needs_place = |task: &&Task| match left.get_mut(&*task.application) {
             None => true,
             Some(0) => false,
@@ -180,9 +183,11 @@ impl Daemon {
                 return None;
             }
         }
-        let used = running.iter();
-        let used = used.map(|one| snapshot.machines[one.machine].host());
-        let used: BTreeSet<&str> = used.filter(|host| hosts.contains(host)).collect();
+        let used: BTreeSet<&str> = running
+            .iter()
+            .map(|one| snapshot.machines[one.machine].host())
+            .filter(|host| hosts.contains(host))
+            .collect();
         let is_on_most = |used: usize| 100 * used >= HOSTS_PERCENT * hosts.len();
         let left = hosts.len() - used.len();
         let coming = coming.len();

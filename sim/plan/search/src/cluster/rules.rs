@@ -184,7 +184,8 @@ impl Rules {
             limits: set.limits.clone(),
             used: reserved_for(&machines, role),
         });
-        let (mut spreads, mut spread_of) = (Vec::new(), BTreeMap::new());
+        let mut spreads = Vec::new();
+        let mut spread_of = BTreeMap::new();
         let mut columns = Columns::default();
         for (application, constraints) in constraints {
             if !constraints.is_empty() {
@@ -340,8 +341,10 @@ impl Rules {
         let Some(limit) = tenant.limit.map(|limit| &self.limits[limit]) else {
             return Some(i64::MAX);
         };
-        let each = limit.limits.iter();
-        let each = each.map(|(one, most)| times(most - limit.used[*one], tenant.asked[*one]));
+        let each = limit
+            .limits
+            .iter()
+            .map(|(one, most)| times(most - limit.used[*one], tenant.asked[*one]));
         each.min().filter(|_| tenant.chain.is_empty())
     }
 
@@ -414,7 +417,8 @@ fn reserved_for(machines: &[&Machine], role: &str) -> Amounts {
 
 /// The resources of which too little is free for a shape, without regard to reservations.
 fn short_of(free: &Free, shape: &Shape) -> Vec<Obstacle> {
-    let (have, asked) = (Amounts::of_free(free), Amounts::of_shape(shape));
+    let have = Amounts::of_free(free);
+    let asked = Amounts::of_shape(shape);
     let short = |resource: &Dimension| match resource {
         Dimension::Gpu if shape.gpus == 0 => false,
         Dimension::Gpu => {

@@ -84,9 +84,13 @@ impl Workload {
     /// The names of GPU models as the input lists them, `A|B`; empty for any model.
     #[must_use]
     pub fn models_text(&self, models: Models) -> String {
-        let named = self.models.iter().enumerate();
-        let named = named.filter(|(bit, _)| models.0 >> bit & 1 == 1);
-        let named: Vec<&str> = named.map(|(_, name)| name.as_str()).collect();
+        let named: Vec<&str> = self
+            .models
+            .iter()
+            .enumerate()
+            .filter(|(bit, _)| models.0 >> bit & 1 == 1)
+            .map(|(_, name)| name.as_str())
+            .collect();
         named.join("|")
     }
 
@@ -96,8 +100,11 @@ impl Workload {
     #[must_use]
     pub fn classes(&self) -> Vec<Class> {
         let typical_of = |least: u32| {
-            let shapes = self.tasks.iter().map(|task| &task.shape);
-            let shapes = shapes.filter(|shape| shape.gpus >= least);
+            let shapes = self
+                .tasks
+                .iter()
+                .map(|task| &task.shape)
+                .filter(|shape| shape.gpus >= least);
             typical(shapes, |models| self.models_text(models))
         };
         let classes = typical_of(0);

@@ -19,7 +19,8 @@ const WORTHWHILE: f64 = 0.9;
 pub fn balance(snapshot: &Snapshot, terms: &Terms, most: usize, budget: &Budget) -> Vec<Move> {
     let mut board = Board::new(snapshot, terms);
     // The machines from which no move was found.
-    let (mut stuck, mut made) = (BTreeSet::new(), 0);
+    let mut stuck = BTreeSet::new();
+    let mut made = 0;
     while board.moves.len() < most && board.spend(budget) {
         let load = |machine: &usize| load(snapshot, &board, *machine, None);
         let left = (0..board.free.len()).filter(|one| terms.open[*one] && !stuck.contains(one));
@@ -42,7 +43,8 @@ pub fn balance(snapshot: &Snapshot, terms: &Terms, most: usize, budget: &Budget)
 
 /// The load of a machine, if a task is added to it (1) or removed from it (-1).
 fn load(snapshot: &Snapshot, board: &Board<'_>, machine: usize, with: Option<(usize, i64)>) -> f64 {
-    let (all, free) = (&snapshot.machines[machine].capacity, &board.free[machine]);
+    let all = &snapshot.machines[machine].capacity;
+    let free = &board.free[machine];
     let (cpus, memory) = with.map_or((0, 0), |(task, sign)| {
         let shape = board.shape(task);
         (sign * shape.cpu_milli, sign * shape.memory_mib)

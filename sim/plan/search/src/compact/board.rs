@@ -44,11 +44,14 @@ pub(super) struct Board<'a> {
 
 impl<'a> Board<'a> {
     pub(super) fn new(snapshot: &Snapshot, terms: &'a Terms) -> Board<'a> {
-        let (workload, rules) = (snapshot.workload(), snapshot.rules());
+        let workload = snapshot.workload();
+        let rules = snapshot.rules();
         let count = snapshot.machines.len();
-        let (mut on, mut at) = (vec![Vec::new(); count], Vec::new());
+        let mut on = vec![Vec::new(); count];
+        let mut at = Vec::new();
         for (task, running) in snapshot.running.iter().enumerate() {
-            let (place, devices) = (running.machine, running.devices);
+            let place = running.machine;
+            let devices = running.devices;
             on[place].extend((!terms.ends[task]).then_some(task));
             at.push(Placement { place, devices });
         }
@@ -114,7 +117,8 @@ impl<'a> Board<'a> {
 
     /// Takes a task off its machine. `at` keeps the place where it was.
     pub(super) fn lift(&mut self, task: usize) {
-        let (tenant, at) = (&self.tenants[self.kind_of[task]], self.at[task]);
+        let tenant = &self.tenants[self.kind_of[task]];
+        let at = self.at[task];
         self.free[at.place].give_back(tenant.shape(), at.devices);
         self.rules.remove(at.place, tenant);
         self.on[at.place].retain(|one| *one != task);
@@ -165,7 +169,8 @@ impl<'a> Board<'a> {
 
     /// The same if the machine had these free resources.
     pub(super) fn would_allow(&self, task: usize, machine: usize, free: &Free) -> bool {
-        let (tenant, from) = (self.tenant(task), self.at[task].place);
+        let tenant = self.tenant(task);
+        let from = self.at[task].place;
         self.open[machine]
             && self.rules.has_room(machine, free, tenant)
             && !(self.rules).waits_to_move(machine, tenant, self.stays_even.then_some(from))
@@ -174,7 +179,8 @@ impl<'a> Board<'a> {
 
     /// The first machine to which a task may go.
     pub(super) fn first(&mut self, task: usize) -> Option<Placement> {
-        let (shape, mut all) = (self.shape(task), self.order.iter());
+        let shape = self.shape(task);
+        let mut all = self.order.iter();
         let rank = all.position(|one| self.free[*one].fits(shape) && self.allows(task, *one));
         self.steps += 5 + rank.unwrap_or(self.order.len()) as u64 / 2;
         Some(self.usual(task, self.order[rank?]))
@@ -188,8 +194,10 @@ impl<'a> Board<'a> {
         score: impl Fn(&mut Board<'a>, usize) -> (i64, Devices),
     ) -> Option<(Placement, i64)> {
         let key = (*self.shape(task), self.tenant(task).chain().to_vec());
-        let tree = self.trees.remove(&key);
-        let mut tree = tree.unwrap_or_else(|| Tournament::new(self.free.len()));
+        let mut tree = self
+            .trees
+            .remove(&key)
+            .unwrap_or_else(|| Tournament::new(self.free.len()));
         let ((mut marks, mark), changes) = (take(&mut self.marks), take(&mut self.changes));
         tree.update(&changes, (&mut marks, mark + 1), |rank| {
             let one = self.order[rank];

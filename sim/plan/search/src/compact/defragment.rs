@@ -189,7 +189,8 @@ pub fn defragment(
     };
     let least = limits.min_benefit * goal.unit(measure) as f64;
     let enough = |group: &Group| group.benefit as f64 >= least * group.cost as f64;
-    let (mut groups, mut before) = (Vec::new(), usize::MAX);
+    let mut groups = Vec::new();
+    let mut before = usize::MAX;
     while groups.len() != before && board.moves.len() < limits.moves {
         before = groups.len();
         // The best group of each machine, and after how many groups it was evaluated.
@@ -213,7 +214,8 @@ pub fn defragment(
             // Without a budget, the group is not compared with the others again.
             if age == groups.len() || !goes_on && enough(&group) {
                 for step in &group.moves {
-                    let (place, devices) = (step.to, step.devices);
+                    let place = step.to;
+                    let devices = step.devices;
                     board.go(step.task, Placement { place, devices });
                     search.loose[step.task] = false;
                 }
@@ -229,8 +231,10 @@ pub fn defragment(
 
 /// The index of the best group; the last one of several.
 fn best(seen: &[Option<(Group, usize)>]) -> Option<usize> {
-    let seen = seen.iter().enumerate();
-    let seen = seen.filter_map(|(rank, one)| Some((rank, &one.as_ref()?.0)));
+    let seen = seen
+        .iter()
+        .enumerate()
+        .filter_map(|(rank, one)| Some((rank, &one.as_ref()?.0)));
     Some(seen.max_by(|left, right| left.1.compare(right.1))?.0)
 }
 
@@ -266,7 +270,8 @@ impl Search<'_> {
 
     /// How much a task changes the value of a machine on which it fits, and the GPUs to use.
     fn gain(&self, board: &mut Board<'_>, machine: usize, task: usize) -> (i64, Devices) {
-        let (before, kind) = (self.worth_now(board, machine), board.kind_of[task]);
+        let before = self.worth_now(board, machine);
+        let kind = board.kind_of[task];
         board.rules.add(machine, &board.tenants[kind]);
         let (after, devices) = best_devices(&board.free[machine], board.shape(task), |after| {
             self.worth(board, machine, after, 1)
@@ -279,14 +284,16 @@ impl Search<'_> {
     /// The tasks of one machine whose moves have the best benefit for their cost; `None` if no
     /// group has a benefit. The board does not change.
     fn group(&self, board: &mut Board<'_>, machine: usize) -> Option<Group> {
-        let (start, tasks) = (board.moves.len(), &board.on[machine]);
+        let start = board.moves.len();
+        let tasks = &board.on[machine];
         let most = GROUP_MAX.min(self.most - start);
         let may_gain = match self.goal {
             Goal::Fragments => !board.free[machine].devices().is_empty(),
             Goal::Machines => tasks.len() <= most && tasks.iter().all(|task| self.loose[*task]),
             Goal::Headroom(_) => true,
         };
-        let (mut now, mut best) = (Group::default(), None::<Group>);
+        let mut now = Group::default();
+        let mut best = None::<Group>;
         while may_gain
             && now.moves.len() < most
             && let Some((task, to, benefit)) = self.next(board, machine)
@@ -315,7 +322,8 @@ impl Search<'_> {
             else {
                 continue;
             };
-            let (mut rest, kind) = (board.free[machine], board.kind_of[task]);
+            let mut rest = board.free[machine];
+            let kind = board.kind_of[task];
             rest.give_back(board.shape(task), board.at[task].devices);
             board.rules.remove(machine, &board.tenants[kind]);
             let after = self.worth(board, machine, &rest, board.on[machine].len() - 1);
@@ -342,8 +350,10 @@ impl Search<'_> {
         let gpus = free.devices().iter().map(|one| wanted.gpu_milli.min(*one));
         has.gpu_milli = gpus.map(i64::from).sum();
         let asked = Amounts::of_shape(wanted);
-        let parts = asked.iter().filter(|(_, asked)| *asked > 0);
-        let parts = parts.map(|(resource, asked)| 1000 * (has[resource] % asked) / asked);
+        let parts = asked
+            .iter()
+            .filter(|(_, asked)| *asked > 0)
+            .map(|(resource, asked)| 1000 * (has[resource] % asked) / asked);
         parts.min().unwrap_or(0)
     }
 }

@@ -55,8 +55,10 @@ pub fn soften(workload: &Workload, soft: Soft, daemons: &Daemons) -> (Workload, 
     let mut constraints = workload.constraints.clone();
     constraints.retain(|application, _| stays(application));
     let all = workload.constraints.keys();
-    let ignored = all.filter(|application| !constraints.contains_key(*application));
-    let ignored = ignored.cloned().collect();
+    let ignored = all
+        .filter(|application| !constraints.contains_key(*application))
+        .cloned()
+        .collect();
     let softer = Workload::ruled(
         workload.machines.clone(),
         workload.tasks.clone(),

@@ -71,11 +71,13 @@ pub enum Blocked {
 /// # Errors
 /// The first move that cannot be carried out.
 pub fn carry_out(snapshot: &Snapshot, moves: &[Move]) -> Result<Snapshot, Blocked> {
-    let (mut after, mut occupied) = (snapshot.clone(), Occupied::of(snapshot));
+    let mut after = snapshot.clone();
+    let mut occupied = Occupied::of(snapshot);
     for (number, step) in moves.iter().enumerate() {
         let running = after.running.get_mut(step.task);
-        let running = running.filter(|running| running.machine == step.from);
-        let running = running.ok_or(Blocked::NotThere(number))?;
+        let running = running
+            .filter(|running| running.machine == step.from)
+            .ok_or(Blocked::NotThere(number))?;
         if !step.make(running, &mut occupied) {
             return Err(Blocked::NoRoom(number));
         }
@@ -158,10 +160,14 @@ impl Terms {
         known("agent", &exempt.machines, machines.collect())?;
         let holds = |list: &[String], name: &str| list.iter().any(|one| one == name);
         let machines = snapshot.machines.iter();
-        let left_alone = machines.map(|machine| holds(&exempt.machines, &machine.name));
-        let left_alone: Vec<bool> = left_alone.collect();
-        let takes = snapshot.machines.iter().zip(&left_alone);
-        let takes = takes.map(|(machine, left_alone)| !machine.closed && !left_alone);
+        let left_alone: Vec<bool> = machines
+            .map(|machine| holds(&exempt.machines, &machine.name))
+            .collect();
+        let takes = snapshot
+            .machines
+            .iter()
+            .zip(&left_alone)
+            .map(|(machine, left_alone)| !machine.closed && !left_alone);
         let movable = snapshot.running.iter().map(|running| {
             !running.pinned
                 && !left_alone[running.machine]

@@ -45,7 +45,8 @@ pub fn make_room(
     most: usize,
     budget: &Budget,
 ) -> RoomMade {
-    let (running, mut rules) = (snapshot.running.len(), snapshot.rules());
+    let running = snapshot.running.len();
+    let mut rules = snapshot.rules();
     let mut mover = Mover::new(snapshot, terms, waiting, most, budget);
     let task = |index: usize| &waiting[index - running];
     let tenant = |index: usize| rules.tenant(&Demand::of(task(index)));
@@ -72,7 +73,8 @@ pub fn make_room(
         let application = &one.task.application;
         *loose &= !ruled.contains(application) || !snapshot.constraints.contains_key(application);
     }
-    let (mut placed, all) = (at_once, waiting.len());
+    let mut placed = at_once;
+    let all = waiting.len();
     for depth in DEPTHS {
         for (demand, tasks) in &kinds {
             budget.tell(format!("{placed} of {all} waiting tasks have a place"));
@@ -135,19 +137,20 @@ fn least_moves(snapshot: &Snapshot, crowd: &Crowd, kind: (&Demand, usize), count
     let (demand, task) = kind;
     let alone = is_alone(snapshot, &demand.application);
     let is_own = |one: &usize| snapshot.running[*one].task.application == demand.application;
-    let each = able(snapshot, demand).take_while(|_| count > 0);
-    let each = each.filter_map(|machine| {
-        let mut own = crowd
-            .tasks_on(machine)
-            .iter()
-            .filter(|one| alone && is_own(one));
-        let own = own
-            .next()
-            .map_or(Some(0), |one| crowd.loose[*one].then_some(1))?;
-        let tasks = loose_on(crowd, machine);
-        Some(fewest(crowd, missing(crowd, task, machine), &tasks)?.max(own))
-    });
-    let mut each: Vec<usize> = each.collect();
+    let mut each: Vec<usize> = able(snapshot, demand)
+        .take_while(|_| count > 0)
+        .filter_map(|machine| {
+            let mut own = crowd
+                .tasks_on(machine)
+                .iter()
+                .filter(|one| alone && is_own(one));
+            let own = own
+                .next()
+                .map_or(Some(0), |one| crowd.loose[*one].then_some(1))?;
+            let tasks = loose_on(crowd, machine);
+            Some(fewest(crowd, missing(crowd, task, machine), &tasks)?.max(own))
+        })
+        .collect();
     each.sort_unstable();
     each.iter().take(if alone { count } else { 1 }).sum()
 }
@@ -223,7 +226,8 @@ impl<'a> Mover<'a> {
     /// The ways to make room for a task, the best first: how many tasks may leave which machine.
     pub(super) fn ways(&mut self, task: usize, among: impl Fn(usize) -> bool) -> Vec<[usize; 2]> {
         self.crowd.open.clone_from(&self.terms.open);
-        let (crowd, mut ways) = (&self.crowd, Vec::new());
+        let crowd = &self.crowd;
+        let mut ways = Vec::new();
         if self.made == self.most || !self.budget.spend(50 * crowd.open.len() as u64) {
             return ways;
         }
@@ -250,7 +254,9 @@ impl<'a> Mover<'a> {
     ) -> usize {
         let mut tasks = tasks.to_vec();
         tasks.retain(|task| self.crowd.machine_of(*task).is_none());
-        let (all, tenant, mut before) = (tasks.len(), rules.tenant(demand), usize::MAX);
+        let all = tasks.len();
+        let tenant = rules.tenant(demand);
+        let mut before = usize::MAX;
         while let Some(first) = tasks.last().filter(|_| tasks.len() < before) {
             before = tasks.len();
             let ways = self.ways(*first, |machine| !rules.waits(machine, &tenant));
@@ -273,7 +279,8 @@ impl<'a> Mover<'a> {
 
     /// Starts or moves a task by one of its [`Mover::ways`], or changes nothing.
     pub(super) fn seat(&mut self, task: usize, [count, machine]: [usize; 2], depth: usize) -> bool {
-        let (before, was_open) = (self.crowd.steps().len(), self.crowd.open[machine]);
+        let before = self.crowd.steps().len();
+        let was_open = self.crowd.open[machine];
         let tasks = loose_on(&self.crowd, machine);
         let count = count.min(self.most - self.made);
         let is_found = self.clear((task, machine), &tasks, (count, depth), &mut { TRIES });
@@ -302,7 +309,8 @@ impl<'a> Mover<'a> {
             return true;
         }
         for (index, other) in tasks.iter().enumerate().take_while(|_| count > 0) {
-            let (mut short, rest) = (missing(&self.crowd, task, machine), &tasks[index + 1..]);
+            let mut short = missing(&self.crowd, task, machine);
+            let rest = &tasks[index + 1..];
             short -= Amounts::of_shape(self.crowd.shape(*other));
             if *tries == 0 || !self.budget.spend(10 + tasks.len() as u64) {
                 break;

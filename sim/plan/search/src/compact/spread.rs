@@ -47,8 +47,9 @@ pub fn violations(snapshot: &Snapshot) -> Vec<Violation> {
 /// How many moves these violations need at least. One move may repair several of an application.
 #[must_use]
 pub fn least_moves(violations: &[Violation]) -> usize {
-    let each = violations.chunk_by(|left, right| left.application == right.application);
-    let each = each.filter_map(|own| own.iter().map(|one| one.misplaced).max());
+    let each = violations
+        .chunk_by(|left, right| left.application == right.application)
+        .filter_map(|own| own.iter().map(|one| one.misplaced).max());
     each.sum()
 }
 
@@ -99,11 +100,10 @@ fn uneven(counts: &[usize], skew: usize) -> usize {
 /// tasks make room where that is needed.
 #[must_use]
 pub fn spread(snapshot: &Snapshot, terms: &Terms, most: usize, budget: &Budget) -> Vec<Move> {
-    let (mut mover, mut all) = (
-        Mover::new(snapshot, terms, &[], most, budget),
-        instances(snapshot),
-    );
-    let (violated, rules) = (violations(snapshot), snapshot.rules());
+    let mut mover = Mover::new(snapshot, terms, &[], most, budget);
+    let mut all = instances(snapshot);
+    let violated = violations(snapshot);
+    let rules = snapshot.rules();
     let violated: BTreeSet<&Arc<str>> = violated.iter().map(|one| &one.application).collect();
     all.retain(|application, _| violated.contains(application));
     // Instances of these applications move only to repair them, not to make room.

@@ -33,8 +33,11 @@ pub(super) fn allowed(spread: Option<&Spread>, each: &mut [i64]) -> Option<i64> 
     let level = match constraint.condition {
         Condition::AtMost(most) => i64::from(most),
         Condition::Spread(least) => {
-            let full = running.clone().zip(&more).map(|(now, more)| now + more);
-            let full = full.filter(|count| *count > 0);
+            let full = running
+                .clone()
+                .zip(&more)
+                .map(|(now, more)| now + more)
+                .filter(|count| *count > 0);
             let smallest = full.clone().min().unwrap_or(0);
             // A value that is not in use yet holds the others back only after its first instance,
             // unless the constraint waits for so many values.

@@ -39,11 +39,13 @@ pub fn verdict(found: &[Found]) -> String {
             ),
         }),
     };
-    let each = open.iter().map(|found| match found.fit {
-        0 => format!("for none of {}", name(found)),
-        fit => format!("for {fit} of {}", name(found)),
-    });
-    let each: Vec<String> = each.collect();
+    let each: Vec<String> = open
+        .iter()
+        .map(|found| match found.fit {
+            0 => format!("for none of {}", name(found)),
+            fit => format!("for {fit} of {}", name(found)),
+        })
+        .collect();
     let room = match counted.is_some() {
         true => "Beside that, there is room",
         false => "There is room",

@@ -45,15 +45,19 @@ pub fn headroom(snapshot: &Snapshot, workload: &Workload) -> Vec<Headroom> {
     for shape in &workload.shape_of {
         counts[*shape] += 1;
     }
-    let demands = workload.demands.iter().zip(counts);
-    let demands = demands.filter(|(demand, _)| !asks_for_nothing(&demand.shape));
-    let mut demands: Vec<(&Demand, usize)> = demands.collect();
+    let mut demands: Vec<(&Demand, usize)> = workload
+        .demands
+        .iter()
+        .zip(counts)
+        .filter(|(demand, _)| !asks_for_nothing(&demand.shape))
+        .collect();
     demands.sort_unstable();
     let mut all = Vec::new();
     // Applications with the same shape and role differ only by their constraints.
     for alike in demands.chunk_by(|(a, _), (b, _)| (a.shape, &a.role) == (b.shape, &b.role)) {
         let first = occupied.tenant(alike[0].0);
-        let (fits, by_totals) = (occupied.fits(&first), occupied.by_totals(&first));
+        let fits = occupied.fits(&first);
+        let by_totals = occupied.by_totals(&first);
         for (demand, count) in alike.iter().copied() {
             let mut fits = fits.clone();
             all.push(Headroom {

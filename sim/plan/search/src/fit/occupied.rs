@@ -88,7 +88,8 @@ impl Occupied {
 
     /// How many more tasks fit on a machine, without regard to constraints and limits.
     pub(super) fn fits_on(&self, machine: usize, tenant: &Tenant) -> Fits {
-        let (free, shape) = (&self.free[machine], tenant.shape());
+        let free = &self.free[machine];
+        let shape = tenant.shape();
         // This is called for each kind on each machine, and a view is a copy.
         let (fit, lacks) = match self.rules.is_reserved(machine) || self.rules.is_closed(machine) {
             true => on_machine(&self.rules.view(machine, free, tenant), shape),

@@ -96,29 +96,32 @@ pub fn place_all(
     let open = (0..empty.free.len()).filter(|machine| !empty.rules.is_closed(*machine));
     let free = total(open.map(|machine| Amounts::of_free(&empty.free[machine])));
     let (best, tried) = place_counted((&empty, &free), &tenants, wanted, budget);
-    let (counts, full, missing) = (best.counts, best.full, best.missing);
+    let counts = best.counts;
+    let full = best.full;
+    let missing = best.missing;
     let orders = (missing > 0 && !is_too_much((&empty, free), &tenants, wanted)).then_some(tried);
-    let found = wanted.iter().zip(&demands).zip(tenants).zip(counts);
-    let found = found.map(|(((wanted, demand), tenant), placed)| {
-        let (start, fit, why) = match placed {
-            Some(placed) => (&empty, placed, full.why_not(&tenant)),
-            None => {
-                let mut more = full.clone();
-                let fit = more.place(&tenant, i64::MAX);
-                (&full, fit, more.why_not(&tenant))
+    let found = wanted.iter().zip(&demands).zip(tenants).zip(counts).map(
+        |(((wanted, demand), tenant), placed)| {
+            let (start, fit, why) = match placed {
+                Some(placed) => (&empty, placed, full.why_not(&tenant)),
+                None => {
+                    let mut more = full.clone();
+                    let fit = more.place(&tenant, i64::MAX);
+                    (&full, fit, more.why_not(&tenant))
+                }
+            };
+            Found {
+                wanted: wanted.clone(),
+                role: Arc::clone(&demand.role),
+                has_rules: !tenant.is_plain(),
+                fit,
+                by_totals: start.by_totals(&tenant),
+                causes: start.causes(&tenant),
+                why,
+                orders,
             }
-        };
-        Found {
-            wanted: wanted.clone(),
-            role: Arc::clone(&demand.role),
-            has_rules: !tenant.is_plain(),
-            fit,
-            by_totals: start.by_totals(&tenant),
-            causes: start.causes(&tenant),
-            why,
-            orders,
-        }
-    });
+        },
+    );
     Ok(found.collect())
 }
 

@@ -134,14 +134,19 @@ impl<'a> Mixed<'a> {
     /// Also counts the machines with room for each kind.
     fn new(occupied: &'a Occupied, kinds: &mut [(&Demand, Kind)]) -> Mixed<'a> {
         let shapes = tally(kinds.iter().map(|one| &*one.0.application));
-        let (mut items, mut numbers, mut stocks) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
-        let (mut allowed, mut last) = (vec![0_u64; occupied.free.len()], (None, Vec::new()));
+        let mut items = Vec::new();
+        let mut numbers = BTreeMap::new();
+        let mut stocks = BTreeMap::new();
+        let mut allowed = vec![0_u64; occupied.free.len()];
+        let mut last = (None, Vec::new());
         for (number, (demand, kind)) in kinds.iter_mut().enumerate() {
-            let (tenant, alike) = (occupied.tenant(demand), Some((demand.shape, &demand.role)));
+            let tenant = occupied.tenant(demand);
+            let alike = Some((demand.shape, &demand.role));
             if last.0 != alike {
                 last = (alike, occupied.fits(&tenant));
             }
-            let (mut fits, mut each) = (last.1.clone(), Vec::new());
+            let mut fits = last.1.clone();
+            let mut each = Vec::new();
             if tenant.is_bound_elsewhere() {
                 occupied.more(&tenant, &mut fits);
                 each.extend(fits.iter().map(|fits| fits.0.min(u32::MAX.into()) as u32));
@@ -185,7 +190,9 @@ impl<'a> Mixed<'a> {
     fn on(&self, rules: &mut Rules, machine: usize, steps: usize) -> Stranded {
         let free = &self.occupied.free[machine];
         let idle = Amounts::of_free(free).to_array();
-        let (mut stocks, mut fits, mut alone) = (vec![0; self.items.len()], Vec::new(), Vec::new());
+        let mut stocks = vec![0; self.items.len()];
+        let mut fits = Vec::new();
+        let mut alone = Vec::new();
         for item in &self.items {
             let (fit, lacks) = self.occupied.fits_on(machine, &item.tenant);
             let each = item.each(machine, fit).map(|(_, allowed)| allowed);
@@ -196,8 +203,11 @@ impl<'a> Mixed<'a> {
         }
         let mut stranded = Stranded::default();
         for resource in (0..COUNT).filter(|resource| idle[*resource] > 0) {
-            let useful = self.useful[resource].iter().copied();
-            let useful: Vec<_> = useful.filter(|(item, _)| alone[*item] > 0).collect();
+            let useful: Vec<_> = self.useful[resource]
+                .iter()
+                .copied()
+                .filter(|(item, _)| alone[*item] > 0)
+                .collect();
             let most = useful.iter().map(|one| alone[one.0] * one.1).max();
             // With many kinds, one of them often uses it up alone.
             if most >= Some(idle[resource]) {
@@ -205,12 +215,14 @@ impl<'a> Mixed<'a> {
             }
             let mut useful: Vec<_> = evenly(useful, MIXED_MAX).collect();
             useful.sort_by_key(|(item, worth)| Reverse((*worth, alone[*item])));
-            let items = useful.into_iter().map(|(item, worth)| Item {
-                tenant: &self.items[item].tenant,
-                worth,
-                stock: self.items[item].stock,
-            });
-            let items: Vec<Item<'_>> = items.collect();
+            let items: Vec<Item<'_>> = useful
+                .into_iter()
+                .map(|(item, worth)| Item {
+                    tenant: &self.items[item].tenant,
+                    worth,
+                    stock: self.items[item].stock,
+                })
+                .collect();
             let filled = fill(rules, (machine, free), &items, &stocks, steps);
             let left = idle[resource] - filled.worth.max(most.unwrap_or(0)).min(idle[resource]);
             stranded.amounts[resource] = left;
@@ -284,13 +296,15 @@ pub fn of_cluster(snapshot: &Snapshot, workload: &Workload) -> OfCluster {
     }
     let steps = (STEPS / first.len().max(1)).clamp(STEPS_EACH.0, STEPS_EACH.1);
     let parts: Vec<&[usize]> = first.chunks(FILLED_TOGETHER).collect();
-    let found = in_parallel(&parts, |machines| {
+    let found: Vec<Stranded> = in_parallel(&parts, |machines| {
         let mut rules = occupied.rules.clone();
         let machines = machines.iter();
         let each = machines.map(|one| mixed.on(&mut rules, *one, steps));
         each.collect::<Vec<Stranded>>()
-    });
-    let found: Vec<Stranded> = found.into_iter().flatten().collect();
+    })
+    .into_iter()
+    .flatten()
+    .collect();
     OfCluster {
         machines: group_of.iter().map(|group| found[*group].clone()).collect(),
         kinds: kinds.into_iter().map(|(_, kind)| kind).collect(),

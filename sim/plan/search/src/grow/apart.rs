@@ -35,7 +35,8 @@ pub(super) fn limits<'a>(snapshot: &Snapshot, wanted: &Counts<'a>) -> BTreeMap<&
     };
     let limited = wanted.keys().filter_map(|application| {
         let constraints = snapshot.constraints.get(*application)?.iter();
-        let (most, runs) = (constraints.filter_map(&mut limit).min()?, BTreeMap::new());
+        let most = constraints.filter_map(&mut limit).min()?;
+        let runs = BTreeMap::new();
         Some((*application, Limit { most, runs }))
     });
     let mut limits: BTreeMap<&str, Limit> = limited.collect();
@@ -49,17 +50,20 @@ pub(super) fn limits<'a>(snapshot: &Snapshot, wanted: &Counts<'a>) -> BTreeMap<&
 
 /// One condition for each application that needs more hosts than there are.
 pub(super) fn conditions(question: &Question<'_>, wanted: &Counts<'_>) -> Vec<Condition> {
-    let (snapshot, free) = (question.snapshot, question.snapshot.free());
+    let snapshot = question.snapshot;
+    let free = question.snapshot.free();
     let condition = |(application, limit): (&str, Limit)| {
         let own = &wanted[application];
         let fits = |free: &Free| own.keys().any(|shape| free.fits(shape));
-        let there =
-            (0..free.len()).filter(|one| !snapshot.machines[*one].closed && fits(&free[*one]));
-        let mut there = there.map(|machine| limit.left(Some(machine)));
+        let mut there = (0..free.len())
+            .filter(|one| !snapshot.machines[*one].closed && fits(&free[*one]))
+            .map(|machine| limit.left(Some(machine)));
         let tasks = own.values().sum::<usize>() as i64;
         let least = there.try_fold(tasks, |left, room| (left > room).then_some(left - room))?;
-        let each = question.types.iter();
-        let each = each.map(|kind| limit.most * i64::from(fits(&Free::all_of(&kind.capacity))));
+        let each = question
+            .types
+            .iter()
+            .map(|kind| limit.most * i64::from(fits(&Free::all_of(&kind.capacity))));
         Some(Condition {
             each: each.collect(),
             least,

@@ -56,8 +56,11 @@ impl Condition {
 
     /// What is missing beside the machines that every mix of a branch has.
     fn rest(&self, branch: &Branch) -> i128 {
-        let bought = self.each.iter().zip(&branch.from);
-        let bought = bought.map(|(each, from)| i128::from(*each) * i128::from(*from));
+        let bought = self
+            .each
+            .iter()
+            .zip(&branch.from)
+            .map(|(each, from)| i128::from(*each) * i128::from(*from));
         i128::from(self.least) - bought.sum::<i128>()
     }
 }
@@ -202,7 +205,8 @@ fn least_price(conditions: &[Condition], offers: &[Offer], budget: &Budget) -> O
         };
         let leaf = leaves.swap_remove(index);
         let floor = leaf.fractions[split].floor() as i64;
-        let (mut fewer, mut more) = (leaf.branch.clone(), leaf.branch);
+        let mut fewer = leaf.branch.clone();
+        let mut more = leaf.branch;
         fewer.to[split] = Some(floor);
         more.from[split] = floor + 1;
         // What holds for a branch also holds for its parts, so no part gets a lower bound than its
@@ -216,7 +220,8 @@ fn least_price(conditions: &[Condition], offers: &[Offer], budget: &Budget) -> O
     }
     let least = leaves.into_iter().min_by_key(|leaf| leaf.least)?;
     let proves = |condition: &Condition| {
-        let (from, to) = (vec![0; offers.len()], vec![None; offers.len()]);
+        let from = vec![0; offers.len()];
+        let to = vec![None; offers.len()];
         let alone = std::slice::from_ref(condition);
         proven(alone, offers, &[1.0], &Branch { from, to }).unwrap_or(0)
     };
@@ -271,8 +276,9 @@ fn solve(conditions: &[Condition], offers: &[Offer], branch: &Branch) -> Option<
         .filter(|kind| branch.to[*kind].is_some())
         .collect();
     let scaled = || conditions.iter().zip(&scales);
-    let gain = scaled().map(|(one, scale)| one.rest(branch) as f64 / scale);
-    let mut gain: Vec<f64> = gain.collect();
+    let mut gain: Vec<f64> = scaled()
+        .map(|(one, scale)| one.rest(branch) as f64 / scale)
+        .collect();
     for kind in &limited {
         gain.push(-((branch.to[*kind].unwrap_or(0) - branch.from[*kind]) as f64));
     }
@@ -310,18 +316,22 @@ fn unsolved(
 ) -> Option<(i64, Vec<f64>)> {
     let too_few = |one: &Condition| {
         let each = one.each.iter().zip(&branch.to);
-        let most = each.map(|(each, to)| match (each, to) {
-            (0, _) => Some(0),
-            (each, to) => to.map(|to| i128::from(*each) * i128::from(to)),
-        });
-        let most: Option<i128> = most.sum();
+        let most: Option<i128> = each
+            .map(|(each, to)| match (each, to) {
+                (0, _) => Some(0),
+                (each, to) => to.map(|to| i128::from(*each) * i128::from(to)),
+            })
+            .sum();
         most.is_some_and(|most| most < i128::from(one.least))
     };
     if conditions.iter().any(too_few) {
         return None;
     }
-    let bought = offers.iter().zip(&branch.from);
-    let bought = bought.map(|(offer, from)| offer.price_milli * from).sum();
+    let bought = offers
+        .iter()
+        .zip(&branch.from)
+        .map(|(offer, from)| offer.price_milli * from)
+        .sum();
     let whole = branch.from.iter().map(|from| *from as f64).collect();
     Some((bought, whole))
 }
@@ -345,11 +355,14 @@ fn proven(
     let mut weights: Vec<i128> = weights.iter().map(whole).collect();
     // What one machine of a type adds to the weighted sum of all conditions, rounded up.
     let counts = |weights: &[i128], kind: usize| {
-        let parts = conditions.iter().zip(weights).zip(&largest);
-        let parts = parts.filter(|((_, weight), _)| **weight > 0);
-        let parts = parts.map(|((one, weight), largest)| {
-            (weight * i128::from(one.each[kind]) + largest - 1) / largest
-        });
+        let parts = conditions
+            .iter()
+            .zip(weights)
+            .zip(&largest)
+            .filter(|((_, weight), _)| **weight > 0)
+            .map(|((one, weight), largest)| {
+                (weight * i128::from(one.each[kind]) + largest - 1) / largest
+            });
         parts.sum::<i128>()
     };
     // For a type without a limit, this sum must not be larger than the price: otherwise the weights

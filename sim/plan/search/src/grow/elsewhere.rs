@@ -24,8 +24,10 @@ const NEW: &str = "(new)";
 pub(super) fn explain(full: &Snapshot, types: &[MachineType], left_out: &mut [LeftOut]) {
     for one in left_out.iter_mut().take(KINDS_MAX) {
         let constraints = full.constraints_of(&one.of.1).iter();
-        let fields = constraints.map(|constraint| Arc::clone(&constraint.field));
-        let fields: BTreeSet<Arc<str>> = fields.filter(|field| !is_host(field)).collect();
+        let fields: BTreeSet<Arc<str>> = constraints
+            .map(|constraint| Arc::clone(&constraint.field))
+            .filter(|field| !is_host(field))
+            .collect();
         let demand = Demand {
             shape: one.shape,
             role: Arc::clone(&one.of.0),
@@ -46,10 +48,17 @@ fn with_attribute(
     demand: &Demand,
     field: &str,
 ) -> Option<String> {
-    let there = full.machines.iter().filter_map(|one| one.value(field));
-    let there: BTreeSet<&str> = there.collect();
-    let values = there.into_iter().take(VALUES_MAX).chain([NEW]);
-    let values: Vec<String> = values.map(str::to_owned).collect();
+    let there: BTreeSet<&str> = full
+        .machines
+        .iter()
+        .filter_map(|one| one.value(field))
+        .collect();
+    let values: Vec<String> = there
+        .into_iter()
+        .take(VALUES_MAX)
+        .chain([NEW])
+        .map(str::to_owned)
+        .collect();
     let mut with_all = full.clone();
     let offered = types.iter().filter(|kind| kind.most != Some(0));
     let large = offered.filter(|kind| kind.machine().free().fits(&demand.shape));
@@ -65,8 +74,10 @@ fn with_attribute(
         let tenant = occupied.tenant(demand);
         let first = full.machines.len();
         let all = values.iter().enumerate();
-        let helping = all.filter(|(number, _)| occupied.allows(first + number, &tenant));
-        let helping: Vec<&str> = helping.map(|(_, value)| value.as_str()).collect();
+        let helping: Vec<&str> = all
+            .filter(|(number, _)| occupied.allows(first + number, &tenant))
+            .map(|(_, value)| value.as_str())
+            .collect();
         let Some(first) = helping.first() else {
             continue;
         };

@@ -37,12 +37,15 @@ pub struct Exchange {
 /// names, or the lowest of the types with its cpus, memory and GPUs.
 #[must_use]
 pub fn price_of(machine: &Machine, types: &[MachineType]) -> Option<i64> {
-    let names = machine.attributes.iter();
-    let mut names = names.filter(|(name, _)| name.to_lowercase().ends_with("type"));
+    let mut names = machine
+        .attributes
+        .iter()
+        .filter(|(name, _)| name.to_lowercase().ends_with("type"));
     let named = names.find_map(|(_, name)| types.iter().find(|kind| kind.name == *name));
     let size = |one: &Capacity| (one.cpu_milli, one.memory_mib, one.gpus, one.model);
-    let alike = types.iter();
-    let alike = alike.filter(|kind| size(&kind.capacity) == size(&machine.capacity));
+    let alike = types
+        .iter()
+        .filter(|kind| size(&kind.capacity) == size(&machine.capacity));
     let lowest = || alike.map(|kind| kind.price_milli).min();
     let named = named.map(|kind| kind.price_milli);
     machine.price_milli.or(named).or_else(lowest)
@@ -64,7 +67,8 @@ pub fn exchange(
     (present > 0).then_some(())?;
     question.budget.tell("looking for machines to exchange");
     let prepared = Prepared::new(question);
-    let (planner, snapshot) = (prepared.planner(), &*prepared.snapshot);
+    let planner = prepared.planner();
+    let snapshot = &*prepared.snapshot;
     let (on, mut types, classes) = classes(&prepared, snapshot);
     types.extend_from_slice(planner.question.types);
     let with_present = Question {
@@ -74,11 +78,14 @@ pub fn exchange(
     let loose = classes.concat();
     let least = least_with_moves(&with_present, &planner.tasks_at(moments), &loose)?.bound;
     let bound_milli = present - loose.iter().map(price).sum::<i64>() + least.price_milli;
-    let surplus = classes.iter().zip(&least.mix);
-    let surplus = surplus.flat_map(|(all, kept)| all.iter().skip((kept - 1e-6).ceil() as usize));
+    let surplus = classes
+        .iter()
+        .zip(&least.mix)
+        .flat_map(|(all, kept)| all.iter().skip((kept - 1e-6).ceil() as usize));
     let mut gone: Vec<usize> = surplus.copied().collect();
     gone.sort_by_key(|machine| on[*machine].len());
-    let (before_milli, mut best) = (present + price_milli, None::<Exchange>);
+    let before_milli = present + price_milli;
+    let mut best = None::<Exchange>;
     for _ in 0..TRIES {
         let cheapest = best.as_ref().map_or(before_milli, |best| best.fleet_milli);
         if gone.is_empty() || cheapest <= bound_milli {
@@ -135,7 +142,8 @@ fn classes(
     let mut capacities: Vec<Capacity> = machines.iter().map(|one| one.capacity).collect();
     let mut on = vec![Vec::new(); machines.len()];
     for (task, running) in snapshot.running.iter().enumerate() {
-        let (there, shape) = (&mut capacities[running.machine], &running.task.shape);
+        let there = &mut capacities[running.machine];
+        let shape = &running.task.shape;
         held[running.machine] |= running.pinned;
         if prepared.daemons.contains(&running.task.application) {
             there.cpu_milli -= shape.cpu_milli;
@@ -144,7 +152,8 @@ fn classes(
             on[running.machine].push(task);
         }
     }
-    let (mut types, mut classes) = (Vec::new(), Vec::new());
+    let mut types = Vec::new();
+    let mut classes = Vec::new();
     for (capacity, mut group) in groups(&capacities, &held) {
         let price = |machine: &usize| machines[*machine].price_milli.unwrap_or(0);
         group.sort_by_key(|one| (price(one), Reverse(on[*one].len())));

@@ -25,8 +25,11 @@ impl Trial<'_> {
         let mut best: Option<Result<Fitting, Hopeless>> = None;
         self.retry(first, |order| {
             let found = self.fill(bought, most, order);
-            let failed = found.as_ref().err().map(Hopeless::keys);
-            let failed = failed.map(|all| all.map(|number| self.coming[*number]).collect());
+            let failed = found
+                .as_ref()
+                .err()
+                .map(Hopeless::keys)
+                .map(|all| all.map(|number| self.coming[*number]).collect());
             let left = |one: &Result<_, Hopeless>| one.as_ref().map_or_else(Hopeless::len, |_| 0);
             if best.as_ref().is_none_or(|best| left(&found) < left(best)) {
                 best = Some(found);
@@ -39,7 +42,8 @@ impl Trial<'_> {
     /// The tasks that have no place on any machines up to `most`. Several orders are tried, and the
     /// one that leaves out the fewest tasks counts.
     pub(super) fn hopeless(&self, most: &[usize]) -> Hopeless {
-        let (nothing, mut fewest) = (vec![0; most.len()], None::<Hopeless>);
+        let nothing = vec![0; most.len()];
+        let mut fewest = None::<Hopeless>;
         for order in &self.orders {
             let found = self.complete((&nothing, most), order).err();
             let all = fewest.into_iter().chain([found.unwrap_or_default()]);
@@ -54,21 +58,25 @@ impl Trial<'_> {
     /// Places all tasks in this order. For each one without a place, the cheapest machine on which
     /// it may run is added.
     fn fill(&self, start: &[usize], most: &[usize], order: &[usize]) -> Result<Fitting, Hopeless> {
-        let (types, there) = (self.question.types, self.question.snapshot.machines.len());
+        let types = self.question.types;
+        let there = self.question.snapshot.machines.len();
         let mut by_price: Vec<usize> = (0..types.len()).collect();
         by_price.sort_by_key(|kind| types[*kind].price_milli);
         // A placer cannot get more machines. So the pool has closed ones, which are opened when
         // they are bought, and the placer is built anew when all of a type are open.
-        let (mut pool, mut bought) = (self.buy(start), start.to_vec());
+        let mut pool = self.buy(start);
+        let mut bought = start.to_vec();
         let mut spare: Vec<Vec<usize>> = vec![Vec::new(); types.len()];
         let mut at: Vec<Option<Placement>> = vec![None; self.coming.len()];
-        let (mut hopeless, mut reasons) = (Hopeless::new(), BTreeMap::new());
+        let mut hopeless = Hopeless::new();
+        let mut reasons = BTreeMap::new();
         let mut wanted = self.wanted(order).peekable();
         while wanted.peek().is_some() {
             for (kind, spare) in spare.iter_mut().enumerate() {
                 let more = SPARE.div_ceil(types.len()) + 3 * (bought[kind] - start[kind]);
                 let more = more.min(most[kind] - bought[kind]);
-                let (more, first) = (more.saturating_sub(spare.len()), there + pool.bought.len());
+                let more = more.saturating_sub(spare.len());
+                let first = there + pool.bought.len();
                 spare.splice(..0, (first..first + more).rev());
                 pool.buy(kind, more);
             }
@@ -105,10 +113,15 @@ impl Trial<'_> {
             return Err(hopeless);
         }
         // Machines that were not bought are removed, so the later ones get lower numbers.
-        let (mut site, mut unused) = (self.site.clone(), spare.concat());
+        let mut site = self.site.clone();
+        let mut unused = spare.concat();
         unused.sort_unstable();
-        let new = pool.bought.iter().zip(there..).skip(site.bought.len());
-        let new = new.filter(|(_, place)| unused.binary_search(place).is_err());
+        let new = pool
+            .bought
+            .iter()
+            .zip(there..)
+            .skip(site.bought.len())
+            .filter(|(_, place)| unused.binary_search(place).is_err());
         new.for_each(|(kind, _)| site.buy(*kind, 1));
         for mut at in at.into_iter().take(self.new).flatten() {
             at.place -= unused.partition_point(|place| *place < at.place);

@@ -66,8 +66,9 @@ pub(super) struct Load {
 /// Finds the heaviest tasks that fit on a machine. `kinds` has what a task of each kind uses, and
 /// `weights` has its weight.
 pub(super) fn heaviest(room: &Room, kinds: &[Sizes], weights: &[i64]) -> Load {
-    let useful = (0..kinds.len()).filter(|kind| weights[*kind] > 0 && room.most[*kind] > 0);
-    let useful: Vec<usize> = useful.collect();
+    let useful: Vec<usize> = (0..kinds.len())
+        .filter(|kind| weights[*kind] > 0 && room.most[*kind] > 0)
+        .collect();
     let prices = prices(room, kinds, weights, &useful);
     let mut items: Vec<Item> = useful
         .iter()
@@ -90,8 +91,12 @@ pub(super) fn heaviest(room: &Room, kinds: &[Sizes], weights: &[i64]) -> Load {
         rest += item.most as f64 * (item.weight as f64 - item.worth).max(0.0);
         item.rest = rest;
     }
-    let worth = room.sizes.iter().zip(&prices);
-    let worth = worth.map(|(size, price)| *size as f64 * price).sum();
+    let worth = room
+        .sizes
+        .iter()
+        .zip(&prices)
+        .map(|(size, price)| *size as f64 * price)
+        .sum();
     let mut search = Search {
         taken: vec![0; items.len()],
         best: vec![0; items.len()],
@@ -114,8 +119,7 @@ pub(super) fn heaviest(room: &Room, kinds: &[Sizes], weights: &[i64]) -> Load {
 /// The price of one unit of each resource, for the upper bound of the search. Any prices give a
 /// valid bound, so rounding errors do no harm.
 fn prices(room: &Room, kinds: &[Sizes], weights: &[i64], useful: &[usize]) -> [f64; 6] {
-    let heaviest = useful.iter().map(|kind| weights[*kind]).max();
-    let heaviest = heaviest.unwrap_or(1) as f64;
+    let heaviest = useful.iter().map(|kind| weights[*kind]).max().unwrap_or(1) as f64;
     let gain: Vec<f64> = useful
         .iter()
         .map(|kind| weights[*kind] as f64 / heaviest)
@@ -123,8 +127,9 @@ fn prices(room: &Room, kinds: &[Sizes], weights: &[i64], useful: &[usize]) -> [f
     let mut limits: Vec<(Vec<f64>, f64)> = Vec::new();
     for (resource, there) in room.sizes.iter().enumerate() {
         let there = (*there).max(1) as f64;
-        let parts = useful.iter();
-        let parts = parts.map(|kind| kinds[*kind][resource] as f64 / there);
+        let parts = useful
+            .iter()
+            .map(|kind| kinds[*kind][resource] as f64 / there);
         limits.push((parts.collect(), 1.0));
     }
     for (number, kind) in useful.iter().enumerate() {
@@ -185,9 +190,15 @@ impl Search {
             return;
         }
         self.steps -= 1;
-        let (sizes, each, price) = (item.sizes, item.weight, item.worth);
-        let fit = left.iter().zip(&sizes).filter(|(_, size)| **size > 0);
-        let fit = fit.map(|(left, size)| left / size).min();
+        let sizes = item.sizes;
+        let each = item.weight;
+        let price = item.worth;
+        let fit = left
+            .iter()
+            .zip(&sizes)
+            .filter(|(_, size)| **size > 0)
+            .map(|(left, size)| left / size)
+            .min();
         for count in (0..=fit.unwrap_or(i64::MAX).min(item.most)).rev() {
             self.taken[next] = count;
             let left = from_fn(|resource| left[resource] - count * sizes[resource]);

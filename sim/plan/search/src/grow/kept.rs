@@ -41,8 +41,12 @@ pub(crate) fn kept(
     let rooms: Vec<Free> = machines.iter().map(Free::all_of).collect();
     let alike = groups(machines, held);
     let types: Vec<Free> = alike.iter().map(|(one, _)| Free::all_of(one)).collect();
-    let all_held = rooms.iter().zip(held).filter(|(_, held)| **held);
-    let all_held: Vec<Free> = all_held.map(|(free, _)| *free).collect();
+    let all_held: Vec<Free> = rooms
+        .iter()
+        .zip(held)
+        .filter(|(_, held)| **held)
+        .map(|(free, _)| *free)
+        .collect();
     let weighed: Vec<Free> = rooms.iter().chain(&types).copied().collect();
     let condition = |scale| Condition::of_scale(scale, tasks, (&types, &all_held));
     let mut conditions = Vec::from_iter(scales(tasks, &weighed).into_iter().map(condition));
@@ -58,11 +62,13 @@ pub(crate) fn kept(
         least: hosts as i64 - all_held.len() as i64,
         because: Because::Apart,
     });
-    let offers = alike.iter().map(|(_, machines)| Offer {
-        price_milli: 1000,
-        most: Some(machines.len()),
-    });
-    let offers: Vec<Offer> = offers.collect();
+    let offers: Vec<Offer> = alike
+        .iter()
+        .map(|(_, machines)| Offer {
+            price_milli: 1000,
+            most: Some(machines.len()),
+        })
+        .collect();
     let least = lower_bound(&conditions, &offers, &Budget::default());
     let by_sizes = least_machines(tasks, &rooms, 0).map_or(0, |bound| bound.machines);
     // All machines together are enough, so there is always a lower bound.

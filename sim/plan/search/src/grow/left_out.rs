@@ -55,7 +55,8 @@ pub(super) fn add_because(all: &mut Vec<LeftOut>, task: &Task, why: String) {
 /// Explains why one more task has no place: which rules forbid the machines with enough room, or
 /// what is too little on all machines.
 pub(super) fn why_not(placer: &Placer<'_>, number: usize, models: &[String]) -> String {
-    let (free, shape) = (placer.free(), placer.shape(number));
+    let free = placer.free();
+    let shape = placer.shape(number);
     let roomy = (0..free.len()).filter(|place| free[*place].fits(shape));
     let obstacles = roomy.flat_map(|place| placer.obstacles(number, place));
     let reasons: BTreeSet<String> = obstacles.map(|obstacle| reason(&obstacle)).collect();
@@ -89,8 +90,10 @@ pub fn why(shape: &Shape, rooms: &[Free], models: &[String]) -> String {
         ..*shape
     };
     if rooms.iter().any(|free| free.fits(&any_model)) {
-        let wanted = models.iter().enumerate();
-        let wanted = wanted.filter(|(place, _)| shape.models.0 >> place & 1 == 1);
+        let wanted = models
+            .iter()
+            .enumerate()
+            .filter(|(place, _)| shape.models.0 >> place & 1 == 1);
         let names: Vec<&str> = wanted.map(|(_, name)| name.as_str()).collect();
         return format!(
             "no machine with room has a GPU of model {}",

@@ -24,13 +24,16 @@ pub(super) struct Solved {
 /// the sum of factors times variables is at most its limit. Limits must not be negative. Returns
 /// `None` if there is no maximum.
 pub(super) fn maximise(gain: &[f64], constraints: &[(Vec<f64>, f64)]) -> Option<Solved> {
-    let (columns, rows) = (gain.len(), constraints.len());
+    let columns = gain.len();
+    let rows = constraints.len();
     // Variables are numbered: first those of `gain`, then the slack of each constraint. Those of
     // the basis have a row and no column. The last column has the limits, the last row the goal.
     let goal = gain.iter().map(|gain| -gain).chain([0.0]).collect();
-    let table = constraints.iter();
-    let table = table.map(|(factors, limit)| [&factors[..], &[*limit]].concat());
-    let mut table: Vec<Vec<f64>> = table.chain([goal]).collect();
+    let mut table: Vec<Vec<f64>> = constraints
+        .iter()
+        .map(|(factors, limit)| [&factors[..], &[*limit]].concat())
+        .chain([goal])
+        .collect();
     let mut others: Vec<usize> = (0..columns).collect();
     let mut basis: Vec<usize> = (columns..columns + rows).collect();
     for step in 0..STEPS_MAX {
@@ -47,7 +50,8 @@ pub(super) fn maximise(gain: &[f64], constraints: &[(Vec<f64>, f64)]) -> Option<
         pivot(&mut table, (leaving, entering));
         std::mem::swap(&mut basis[leaving], &mut others[entering]);
     }
-    let (mut variables, mut prices) = (vec![0.0; columns + rows], vec![0.0; columns + rows]);
+    let mut variables = vec![0.0; columns + rows];
+    let mut prices = vec![0.0; columns + rows];
     (0..rows).for_each(|row| variables[basis[row]] = table[row][columns].max(0.0));
     (0..columns).for_each(|column| prices[others[column]] = table[rows][column].max(0.0));
     variables.truncate(columns);

@@ -41,15 +41,18 @@ impl Located {
     /// machines have.
     #[must_use]
     pub fn new(snapshot: &Snapshot, pending: &[Task], types: &[MachineType]) -> Located {
-        let applications = snapshot
+        let applications: BTreeSet<_> = snapshot
             .tasks()
             .chain(pending)
-            .map(|task| &task.application);
-        let applications: BTreeSet<_> = applications.collect();
-        let constraints = applications.into_iter();
-        let constraints = constraints.flat_map(|one| snapshot.constraints_of(one));
-        let fields = constraints.map(|one| &*one.field);
-        let fields: BTreeSet<&str> = fields.filter(|field| !is_host(field)).collect();
+            .map(|task| &task.application)
+            .collect();
+        let constraints = applications
+            .into_iter()
+            .flat_map(|one| snapshot.constraints_of(one));
+        let fields: BTreeSet<&str> = constraints
+            .map(|one| &*one.field)
+            .filter(|field| !is_host(field))
+            .collect();
         let mut located = Located::default();
         let mut known: BTreeMap<Vec<&str>, Vec<Place>> = BTreeMap::new();
         for (number, kind) in types.iter().enumerate() {
@@ -57,8 +60,10 @@ impl Located {
                 continue;
             }
             let machine = kind.machine();
-            let missing = fields.iter().copied();
-            let missing = missing.filter(|field| machine.value(field).is_none());
+            let missing = fields
+                .iter()
+                .copied()
+                .filter(|field| machine.value(field).is_none());
             let known = known.entry(missing.collect());
             let places = known.or_insert_with_key(|missing| places(&snapshot.machines, missing));
             let places = places.clone();
@@ -83,8 +88,11 @@ impl Located {
         (index, count): (usize, usize),
     ) {
         let is_plain = place.is_empty();
-        let words = place.iter().map(|(name, value)| format!("{name} {value}"));
-        let words = words.collect::<Vec<String>>().join(", ");
+        let words = place
+            .iter()
+            .map(|(name, value)| format!("{name} {value}"))
+            .collect::<Vec<String>>()
+            .join(", ");
         let mut kind = kind.clone();
         // Each variant needs a name of its own: it becomes the host name of its machines, and for
         // constraints, machines with the same name are one host.
@@ -133,11 +141,12 @@ impl Located {
     /// A sentence about how many machines go where.
     fn places(&self, types: &[MachineType], mix: &[usize]) -> Option<String> {
         let bought = self.of.iter().zip(mix).filter(|(_, count)| **count > 0);
-        let parts = bought.filter_map(|((number, place), count)| {
-            let place = place.as_ref()?;
-            Some(format!("{count} {} to {place}", types[*number].name))
-        });
-        let parts: Vec<String> = parts.collect();
+        let parts: Vec<String> = bought
+            .filter_map(|((number, place), count)| {
+                let place = place.as_ref()?;
+                Some(format!("{count} {} to {place}", types[*number].name))
+            })
+            .collect();
         (!parts.is_empty()).then(|| format!("Where to put them: {}.", parts.join("; ")))
     }
 }
@@ -146,14 +155,16 @@ impl Located {
 /// the same values of these attributes. Of equal types, the first beats the others.
 fn is_beaten(types: &[MachineType], number: usize, fields: &BTreeSet<&str>) -> bool {
     let covers = |one: &MachineType, other: &MachineType| {
-        let (has, needs) = (&one.capacity, &other.capacity);
+        let has = &one.capacity;
+        let needs = &other.capacity;
         let is_same = |field: &&str| one.machine().value(field) == other.machine().value(field);
         (one.most.is_none() && one.price_milli <= other.price_milli)
             && (needs.gpus == 0 || has.model == needs.model)
             && Amounts::of_capacity(has).contains(&Amounts::of_capacity(needs))
             && fields.iter().all(is_same)
     };
-    let (own, mut all) = (&types[number], types.iter().enumerate());
+    let own = &types[number];
+    let mut all = types.iter().enumerate();
     all.any(|(index, other)| covers(other, own) && (index < number || !covers(own, other)))
 }
 

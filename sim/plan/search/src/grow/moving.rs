@@ -59,9 +59,11 @@ pub fn after_moves(
     moments: &[Moment],
     price_milli: i64,
 ) -> Vec<AfterMoves> {
-    let (prepared, mut found) = (Prepared::new(question), Vec::<AfterMoves>::new());
+    let prepared = Prepared::new(question);
+    let mut found = Vec::<AfterMoves>::new();
     let planner = prepared.planner();
-    let (question, tasks) = (planner.question, planner.tasks_at(moments));
+    let question = planner.question;
+    let tasks = planner.tasks_at(moments);
     let Some(least) = least_with_moves(&question, &tasks, &[]) else {
         return found;
     };
@@ -71,7 +73,8 @@ pub fn after_moves(
             break;
         }
         (question.budget).tell(format!("looking for a saving by up to {moves} moves"));
-        let (site, mut how) = (Site::new(&question), How::new(policy, &Arrange::ALL, QUICK));
+        let site = Site::new(&question);
+        let mut how = How::new(policy, &Arrange::ALL, QUICK);
         how.moves = moves;
         let mut trial = Trial::new(question, &site, &tasks, how);
         trial.conditions = &least.conditions;
@@ -93,21 +96,26 @@ pub fn room_for_daemons(
     moments: &[Moment],
 ) -> Option<(AfterMoves, usize)> {
     let prepared = Prepared::new(question);
-    let (planner, homeless) = (prepared.planner(), &prepared.homeless);
+    let planner = prepared.planner();
+    let homeless = &prepared.homeless;
     let snapshot = planner.question.snapshot;
     homeless.first()?;
     question.budget.tell("making room for per-host daemons");
-    let (mut crowd, first) = (Crowd::new(snapshot, homeless), snapshot.running.len());
-    let (daemons, rules) = (&prepared.daemons, snapshot.rules());
+    let mut crowd = Crowd::new(snapshot, homeless);
+    let first = snapshot.running.len();
+    let daemons = &prepared.daemons;
+    let rules = snapshot.rules();
     let may_leave = |task: &usize| {
         let running = snapshot.running.get(*task);
         running.is_some_and(|one| !one.pinned && !daemons.contains(&one.task.application))
     };
-    let (mut after, mut tried) = (snapshot.clone(), BTreeSet::new());
+    let mut after = snapshot.clone();
+    let mut tried = BTreeSet::new();
     for (number, task) in homeless.iter().enumerate() {
         let tenant = rules.tenant(&Demand::of(task));
-        let hosts = (0..snapshot.machines.len()).filter(|machine| !rules.waits(*machine, &tenant));
-        let mut hosts = hosts.filter(|machine| tried.insert((*machine, &task.application)));
+        let mut hosts = (0..snapshot.machines.len())
+            .filter(|machine| !rules.waits(*machine, &tenant))
+            .filter(|machine| tried.insert((*machine, &task.application)));
         let found = hosts.find(|machine| clear(&mut crowd, (first + number, *machine), may_leave));
         let start = |machine| Running::new(task.clone(), machine, Devices::default());
         after.running.extend(found.map(start));
@@ -166,7 +174,8 @@ pub(super) fn resettled(
     policies: &[Policy],
     moments: &[Moment],
 ) -> Result<Site, Vec<usize>> {
-    let (before, mut numbers) = (planner.question, 0..);
+    let before = planner.question;
+    let mut numbers = 0..;
     (cluster.running).retain(|_| {
         numbers
             .next()
@@ -185,12 +194,16 @@ pub(super) fn resettled(
         when: "moving tasks".to_owned(),
         factor_milli: 1000,
     }];
-    let found = Planner::new(question, &[]).best(policies, &Arrange::ALL, &now);
-    let found = found.map_err(|_| Vec::new())?;
+    let found = Planner::new(question, &[])
+        .best(policies, &Arrange::ALL, &now)
+        .map_err(|_| Vec::new())?;
     let placed: BTreeSet<*const Task> = found.tasks.into_iter().map(std::ptr::from_ref).collect();
-    let lost = leave.iter().zip(&pending);
-    let lost = lost.filter(|(_, task)| !placed.contains(&std::ptr::from_ref(*task)));
-    let lost: Vec<usize> = lost.map(|(task, _)| *task).collect();
+    let lost: Vec<usize> = leave
+        .iter()
+        .zip(&pending)
+        .filter(|(_, task)| !placed.contains(&std::ptr::from_ref(*task)))
+        .map(|(task, _)| *task)
+        .collect();
     if !lost.is_empty() {
         return Err(lost);
     }
@@ -206,7 +219,8 @@ pub(super) fn least_with_moves(
     tasks: &[&Task],
     gone: &[usize],
 ) -> Option<Least> {
-    let (mut snapshot, daemons) = (question.snapshot.clone(), question.snapshot.daemons());
+    let mut snapshot = question.snapshot.clone();
+    let daemons = question.snapshot.daemons();
     // Tasks on a closed machine need no other room as long as they stay.
     let stays = |one: &Running| {
         let is_closed = question.snapshot.machines[one.machine].closed;
@@ -252,7 +266,9 @@ pub(super) fn in_order(
     let moves = moves.map(|(task, at)| Move::new(task, snapshot.running[task].machine, at));
     // A task that was taken from a machine may get its place back.
     let mut waiting: Vec<Move> = moves.filter(|step| step.from != step.to).collect();
-    let (mut done, mut state, mut before) = (Vec::new(), None, usize::MAX);
+    let mut done = Vec::new();
+    let mut state = None;
+    let mut before = usize::MAX;
     while (1..before).contains(&waiting.len()) {
         before = waiting.len();
         let state = state.get_or_insert_with(|| Occupied::of(snapshot));
@@ -264,13 +280,17 @@ pub(super) fn in_order(
 /// The purchase and the moves of a site.
 pub(super) fn described(question: &Question<'_>, site: Site, bound_milli: i64) -> AfterMoves {
     let all = site.snapshot(question, &[]);
-    let moves = site.moved.iter().chain(&site.stopped).enumerate();
-    let moves = moves.map(|(number, step)| NamedMove {
-        task: all.running[step.task].task.name.clone(),
-        from: all.machines[step.from].name.clone(),
-        to: all.machines[step.to].name.clone(),
-        stops_first: number >= site.moved.len(),
-    });
+    let moves = site
+        .moved
+        .iter()
+        .chain(&site.stopped)
+        .enumerate()
+        .map(|(number, step)| NamedMove {
+            task: all.running[step.task].task.name.clone(),
+            from: all.machines[step.from].name.clone(),
+            to: all.machines[step.to].name.clone(),
+            stops_first: number >= site.moved.len(),
+        });
     AfterMoves {
         price_milli: question.price(&site.mix),
         moves: moves.collect(),

@@ -121,8 +121,13 @@ impl Patterns {
             }
         }
         there.retain(|room, _| !room.is_full());
-        let dearest = question.types.iter().map(|kind| kind.price_milli).max();
-        let dearest = dearest.unwrap_or(0).max(1) as f64;
+        let dearest = question
+            .types
+            .iter()
+            .map(|kind| kind.price_milli)
+            .max()
+            .unwrap_or(0)
+            .max(1) as f64;
         let empty = |kind: &MachineType| room(&Free::all_of(&kind.capacity), None);
         let (rooms, of_type) = numbered(question.types.iter().map(empty));
         let mut offered: Vec<_> = rooms.into_iter().map(|room| (room, f64::MAX)).collect();
@@ -185,10 +190,18 @@ impl Patterns {
     }
 
     fn condition(&self, weights: &[i64], (offered, there): &(Vec<Load>, Vec<Load>)) -> Condition {
-        let wanted = self.wanted.iter().zip(weights);
-        let wanted: i64 = wanted.map(|(count, weight)| count * weight).sum();
-        let there = self.there.iter().zip(there);
-        let there: i64 = there.map(|((_, count), load)| count * load.weight).sum();
+        let wanted: i64 = self
+            .wanted
+            .iter()
+            .zip(weights)
+            .map(|(count, weight)| count * weight)
+            .sum();
+        let there: i64 = self
+            .there
+            .iter()
+            .zip(there)
+            .map(|((_, count), load)| count * load.weight)
+            .sum();
         let of_type = self.of_type.iter();
         Condition {
             each: of_type.map(|kind| offered[*kind].weight).collect(),
@@ -242,8 +255,10 @@ impl Program {
             patterns: Vec::new(),
         };
         for kind in 0..kinds {
-            let alone = patterns.offered.iter();
-            let alone = alone.filter(|(room, _)| room.most_of(kind) > 0);
+            let alone = patterns
+                .offered
+                .iter()
+                .filter(|(room, _)| room.most_of(kind) > 0);
             let each = alone.map(|(room, price)| price / room.most_of(kind) as f64);
             // A kind that fits only on existing machines may weigh as much as the dearest type that
             // can be bought, because some limit is needed.
@@ -268,8 +283,10 @@ impl Program {
     /// Solves the program. Returns an upper bound for the price of the machines that a condition
     /// can prove to be missing, and the weights for it.
     fn solve(&mut self) -> Option<(f64, Vec<i64>)> {
-        let limits = self.patterns.iter();
-        let limits = limits.map(|one| (one.factors.clone(), one.limit));
+        let limits = self
+            .patterns
+            .iter()
+            .map(|one| (one.factors.clone(), one.limit));
         let solved = maximise(&self.gain, &limits.collect::<Vec<_>>())?;
         for (pattern, price) in self.patterns.iter_mut().zip(&solved.prices) {
             pattern.idle = pattern
@@ -305,10 +322,14 @@ impl Program {
             }
         }
         for group in 0..GROUPS {
-            let machines = there.iter().zip(&patterns.there);
-            let machines = machines.skip(group).step_by(GROUPS);
-            let all = machines.flat_map(|(load, (_, count))| factors(load, *count));
-            let mut all: Vec<(usize, f64)> = all.collect();
+            let machines = there
+                .iter()
+                .zip(&patterns.there)
+                .skip(group)
+                .step_by(GROUPS);
+            let mut all: Vec<(usize, f64)> = machines
+                .flat_map(|(load, (_, count))| factors(load, *count))
+                .collect();
             if !all.is_empty() {
                 all.push((kinds + group, -1.0));
                 self.limit(&all, 0.0, Some(0));

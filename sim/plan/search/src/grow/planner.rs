@@ -43,9 +43,11 @@ impl<'a> Prepared<'a> {
         let is_daemon = |task: &Task| daemons.contains(&task.application);
         let waiting = daemons.without_surplus(question.pending).into_iter();
         let (instances, pending): (Vec<Task>, Vec<Task>) = waiting.partition(is_daemon);
-        let (mut snapshot, mut homeless) = (Cow::Borrowed(question.snapshot), Vec::new());
+        let mut snapshot = Cow::Borrowed(question.snapshot);
+        let mut homeless = Vec::new();
         if !instances.is_empty() {
-            let (mut crowd, first) = (Crowd::new(&snapshot, &instances), snapshot.running.len());
+            let mut crowd = Crowd::new(&snapshot, &instances);
+            let first = snapshot.running.len();
             let all: Vec<usize> = (first..first + instances.len()).collect();
             crowd.settle_each(&all, 0, &Budget::default());
             for (task, number) in instances.into_iter().zip(all) {
@@ -88,7 +90,8 @@ impl<'a> Prepared<'a> {
     /// The plan, in which the instances of daemons without room are left out.
     pub(super) fn finish(&self, planned: Planned<'_>) -> Best {
         let Planned { mut best, .. } = planned;
-        let (question, left_out) = (self.planner().question, &mut best.plan.left_out);
+        let question = self.planner().question;
+        let left_out = &mut best.plan.left_out;
         if !left_out.is_empty() {
             let full = planned.site.snapshot(&question, &planned.tasks);
             elsewhere::explain(&full, question.types, left_out);
@@ -159,7 +162,8 @@ impl<'a> Planner<'a> {
 
     /// Whether all tasks of the largest of these moments fit without a purchase.
     pub(super) fn fits_now(&self, how: How<'_>, moments: &[Moment]) -> bool {
-        let (tasks, site) = (self.tasks_at(moments), Site::new(&self.question));
+        let tasks = self.tasks_at(moments);
+        let site = Site::new(&self.question);
         let least = self.least(&tasks);
         let Some(least) = least.filter(|least| least.bound.price_milli == 0) else {
             return false;
@@ -172,8 +176,9 @@ impl<'a> Planner<'a> {
     /// Finds a mix for the largest moment alone. For the other moments, only machines of this mix
     /// are bought, as long as they are enough. So nothing is bought early that is useless later.
     pub(super) fn plan(&self, how: How<'_>, moments: &[Moment]) -> Result<Planned<'a>, NotEnough> {
-        let largest = moments.iter().max_by_key(|moment| moment.factor_milli);
-        let largest = largest
+        let largest = moments
+            .iter()
+            .max_by_key(|moment| moment.factor_milli)
             .filter(|_| moments.len() > 1)
             .map(std::slice::from_ref);
         // If this fails, the plan for all moments fails too, and names the first that does.
@@ -192,9 +197,12 @@ impl<'a> Planner<'a> {
         moments: &[Moment],
         within: Option<&[usize]>,
     ) -> Result<Planned<'a>, NotEnough> {
-        let (question, mut growth) = (&self.question, Growth::new(self.growing.iter().copied()));
+        let question = &self.question;
+        let mut growth = Growth::new(self.growing.iter().copied());
         let mut coming: Vec<&Task> = question.pending.iter().collect();
-        let (mut tasks, mut plan, mut site) = (Vec::new(), Plan::default(), Site::new(question));
+        let mut tasks = Vec::new();
+        let mut plan = Plan::default();
+        let mut site = Site::new(question);
         let mut cluster = Cow::Borrowed(question.snapshot);
         for moment in moments {
             coming.extend(growth.up_to(moment.factor_milli));
@@ -257,8 +265,11 @@ impl<'a> Planner<'a> {
                 return Err(NotEnough::NotFound(moment.when.clone()));
             }
         }
-        let first = trial.hopeless(&trial.most).into_keys().next();
-        let first = first.and_then(|number| tasks.get(site.placed.len() + number));
+        let first = trial
+            .hopeless(&trial.most)
+            .into_keys()
+            .next()
+            .and_then(|number| tasks.get(site.placed.len() + number));
         let name = first.map(|task| task.name.clone());
         Err(NotEnough::TooFew(moment.when.clone(), name))
     }
@@ -298,16 +309,22 @@ impl<'a> Planner<'a> {
 /// The lower bound for a purchase with which these tasks fit. `None` if no purchase is enough.
 pub(super) fn least(question: &Question<'_>, tasks: &[&Task]) -> Option<Least> {
     let (mut wanted, mut counts) = (Counts::new(), BTreeMap::<Shape, usize>::new());
-    let extra = question.headroom.shapes.iter();
-    let extra = extra.map(|(one, count)| (&one.application, one.shape, *count));
+    let extra = question
+        .headroom
+        .shapes
+        .iter()
+        .map(|(one, count)| (&one.application, one.shape, *count));
     let all = tasks.iter().map(|one| (&one.application, one.shape, 1));
     for (application, shape, count) in all.chain(extra) {
         let own = wanted.entry(application).or_default();
         *own.entry(shape).or_insert(0) += count;
         *counts.entry(shape).or_insert(0) += count;
     }
-    let types = question.types.iter();
-    let types: Vec<Free> = types.map(|kind| Free::all_of(&kind.capacity)).collect();
+    let types: Vec<Free> = question
+        .types
+        .iter()
+        .map(|kind| Free::all_of(&kind.capacity))
+        .collect();
     let there = open(question.snapshot);
     let mut conditions = share_left(question, tasks);
     conditions.extend(apart::conditions(question, &wanted));
@@ -327,7 +344,8 @@ fn share_left(question: &Question<'_>, tasks: &[&Task]) -> Vec<Condition> {
     }
     let need = total(tasks.iter().map(|task| Amounts::of_shape(&task.shape)));
     let (capacity, free) = sums(question.snapshot);
-    let (capacity, free) = (capacity.amounts, free.amounts);
+    let capacity = capacity.amounts;
+    let free = free.amounts;
     let condition = |dimension: Dimension| {
         let each = |kind: &MachineType| Amounts::of_capacity(&kind.capacity)[dimension];
         let each = question.types.iter().map(each);

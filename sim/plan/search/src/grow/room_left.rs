@@ -65,14 +65,18 @@ fn place(
     let kinds = copies
         .zip(kinds)
         .flat_map(|(all, kind)| repeat_n(kind, all.len()));
-    let (kinds, cluster) = (Vec::from_iter(kinds), (snapshot.free(), rules.clone()));
+    let kinds = Vec::from_iter(kinds);
+    let cluster = (snapshot.free(), rules.clone());
     let start = Placer::ruled(cluster, &demands, (measure, policy, seed));
-    let (order, mut found) = (order.order(tasks, &snapshot.constraints), None);
+    let order = order.order(tasks, &snapshot.constraints);
+    let mut found = None;
     let tries = if together { 1 } else { ORDERS_MAX };
     let kind = |task: usize| kinds[task];
     failed_first(&order, tries, kind, |order| {
-        let (mut placer, mut failed) = (start.clone(), BTreeSet::new());
-        let (at, home) = (None, None);
+        let mut placer = start.clone();
+        let mut failed = BTreeSet::new();
+        let at = None;
+        let home = None;
         let piece = |shape| Piece { shape, at, home };
         let mut pieces: Vec<Piece> = kinds.iter().copied().map(piece).collect();
         for task in order.iter().copied() {
@@ -133,13 +137,15 @@ pub fn mix_left(
     seeded: (&Measure, u64),
     budget: &Budget,
 ) -> Option<MixLeft> {
-    let (daemons, rules) = (snapshot.daemons(), snapshot.rules());
+    let daemons = snapshot.daemons();
+    let rules = snapshot.rules();
     let is_usual = |task: &&Task| !daemons.contains(&task.application);
     let usual: Vec<&Task> = snapshot.tasks().filter(is_usual).collect();
     usual.first()?;
     let more = |percent: i64| Growth::new(usual.iter().copied()).up_to(1000 + 10 * percent);
     let may_fit = |percent| may_fit(snapshot, &more(percent));
-    let (mut percent, bound) = (0, last_passing((0, PERCENT_MAX), may_fit));
+    let mut percent = 0;
+    let bound = last_passing((0, PERCENT_MAX), may_fit);
     for method in methods(policies, false).chain(methods(policies, true)) {
         percent = last_passing((percent, bound), |percent| {
             let place = || place((snapshot, &rules), &more(percent), (method, seeded), budget);

@@ -57,12 +57,17 @@ pub(super) fn cheapest(trial: &Trial<'_>, fractions: &[f64]) -> Option<Fitting> 
 
 /// Mixes on which all tasks fit.
 fn starts(trial: &Trial<'_>, fractions: &[f64]) -> Vec<Fitting> {
-    let (how, mut found) = (trial.how, Vec::new());
-    let whole = fractions.iter().zip(&trial.site.mix).zip(&trial.most);
-    let whole = whole.map(|((all, before), most)| {
-        let all = (all + 1e-6).floor().max(0.0) as usize;
-        all.saturating_sub(*before).min(*most)
-    });
+    let how = trial.how;
+    let mut found = Vec::new();
+    let whole =
+        fractions
+            .iter()
+            .zip(&trial.site.mix)
+            .zip(&trial.most)
+            .map(|((all, before), most)| {
+                let all = (all + 1e-6).floor().max(0.0) as usize;
+                all.saturating_sub(*before).min(*most)
+            });
     let mut mixes: Vec<Vec<usize>> = vec![whole.collect()];
     mixes.extend((how.improves && how.patience == 0).then(|| vec![0; fractions.len()]));
     // Small tasks can use up the machines of a limited type that larger ones need. So the last
@@ -90,7 +95,8 @@ fn starts(trial: &Trial<'_>, fractions: &[f64]) -> Vec<Fitting> {
 
 /// Adds machines to a mix until all tasks have a place.
 fn completed(trial: &Trial<'_>, mut bought: Vec<usize>, order: &[usize]) -> Option<Fitting> {
-    let (how, question) = (trial.how, &trial.question);
+    let how = trial.how;
+    let question = &trial.question;
     loop {
         let is_alone = how.improves && how.patience == 0;
         if let Some(found) = is_alone.then(|| trial.fit(&bought, order)).flatten() {
@@ -181,14 +187,16 @@ fn improve(trial: &Trial<'_>, mut found: Fitting, mut tries: usize) -> Fitting {
 /// Changes that make a mix cheaper and keep all conditions: a type and how many of it to remove,
 /// and the same to add. Those that save the most come first, or last if tasks make room.
 fn changes(trial: &Trial<'_>, bought: &[usize]) -> Vec<[(usize, usize); 2]> {
-    let (types, mut found) = (trial.question.types, Vec::new());
+    let types = trial.question.types;
+    let mut found = Vec::new();
     for (kind, count) in bought.iter().enumerate().filter(|(_, count)| **count > 0) {
         let halves = std::iter::successors(Some(*count), |less| (*less > 1).then_some(less / 2));
         found.extend(halves.map(|less| [(kind, less), (kind, 0)]));
         for (other, offer) in types.iter().enumerate().filter(|(other, _)| *other != kind) {
             let room = trial.most[other] - bought[other];
-            let all = exchanges(types[kind].price_milli, offer.price_milli).into_iter();
-            let all = all.filter(|(gone, come)| gone <= count && *come <= room);
+            let all = exchanges(types[kind].price_milli, offer.price_milli)
+                .into_iter()
+                .filter(|(gone, come)| gone <= count && *come <= room);
             found.extend(all.map(|(gone, come)| [(kind, gone), (other, come)]));
         }
     }

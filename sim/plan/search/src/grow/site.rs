@@ -51,8 +51,11 @@ impl Site {
     pub(super) fn snapshot(&self, question: &Question<'_>, tasks: &[&Task]) -> Snapshot {
         let mut all = question.snapshot.clone();
         all.machines.extend(self.machines(question));
-        let placed = self.placed.iter().zip(tasks);
-        let placed = placed.map(|(at, task)| Running::new((*task).clone(), at.place, at.devices));
+        let placed = self
+            .placed
+            .iter()
+            .zip(tasks)
+            .map(|(at, task)| Running::new((*task).clone(), at.place, at.devices));
         all.running.extend(placed);
         all
     }
@@ -67,7 +70,8 @@ pub(super) fn open(snapshot: &Snapshot) -> Vec<Free> {
 
 /// The resources of all machines that accept tasks, and their free part.
 pub(super) fn sums(snapshot: &Snapshot) -> (Sums, Sums) {
-    let (mut capacity, mut free) = (Sums::default(), Sums::default());
+    let mut capacity = Sums::default();
+    let mut free = Sums::default();
     let machines = snapshot.machines.iter().filter(|machine| !machine.closed);
     for (machine, left) in machines.zip(open(snapshot)) {
         capacity.add(Amounts::of_capacity(&machine.capacity));

@@ -109,11 +109,17 @@ impl<'a> Trial<'a> {
         tasks: &[&Task],
         how: How<'a>,
     ) -> Trial<'a> {
-        let (cluster, new) = (site.snapshot(&question, tasks), &tasks[site.placed.len()..]);
-        let movable = (how.moves > 0).then(|| movable(question.snapshot));
-        let (movable, rules) = (movable.unwrap_or_default(), cluster.rules());
-        let headroom = question.headroom.shapes.iter();
-        let headroom = headroom.flat_map(|(demand, count)| repeat_n(demand.clone(), *count));
+        let cluster = site.snapshot(&question, tasks);
+        let new = &tasks[site.placed.len()..];
+        let movable = (how.moves > 0)
+            .then(|| movable(question.snapshot))
+            .unwrap_or_default();
+        let rules = cluster.rules();
+        let headroom = question
+            .headroom
+            .shapes
+            .iter()
+            .flat_map(|(demand, count)| repeat_n(demand.clone(), *count));
         let all = new.iter().copied().map(Demand::of).chain(headroom);
         let running = movable.iter().map(|one| &cluster.running[*one].task);
         let all = all.chain(running.map(Demand::of));
@@ -126,8 +132,11 @@ impl<'a> Trial<'a> {
                 orders.push(order);
             }
         }
-        let left = question.types.iter().zip(&site.mix);
-        let left = left.map(|(kind, now)| kind.most.map_or(usize::MAX, |most| most - now));
+        let left = question
+            .types
+            .iter()
+            .zip(&site.mix)
+            .map(|(kind, now)| kind.most.map_or(usize::MAX, |most| most - now));
         // The first answer needs a trial also if the budget has ended.
         let _ = (question.budget).spend(80 * (cluster.running.len() + new.len()) as u64);
         Trial {
@@ -154,7 +163,8 @@ impl<'a> Trial<'a> {
 
     /// A placer for the machines of a site, which has the tasks of earlier moments.
     pub(super) fn placer(&self, site: &Site) -> Placer<'_> {
-        let (question, mut cluster) = (&self.question, self.cluster.borrow_mut());
+        let question = &self.question;
+        let mut cluster = self.cluster.borrow_mut();
         cluster.machines.truncate(question.snapshot.machines.len());
         cluster.machines.extend(site.machines(question));
         let by = (question.measure, self.how.policy, question.seed);
@@ -191,7 +201,8 @@ impl<'a> Trial<'a> {
         let mut placer = self.placer(&with_spare);
         let places = placer.free().len() - spare.len()..placer.free().len();
         places.clone().for_each(|place| placer.close(place, true));
-        let (mut pieces, mut without) = (self.pieces(), BTreeSet::new());
+        let mut pieces = self.pieces();
+        let mut without = BTreeSet::new();
         for number in self.wanted(order) {
             let piece = &mut pieces[number];
             if !without.contains(&piece.shape) {
@@ -205,20 +216,27 @@ impl<'a> Trial<'a> {
             place_all(&mut placer, &mut pieces, terms, self.question.budget);
         }
         if let Some(first) = pieces.iter().find(|piece| piece.at.is_none()) {
-            let helps = spare.into_iter().zip(places).filter(|(_, place)| {
-                placer.close(*place, false);
-                !placer.is_forbidden(first.shape, *place)
-            });
-            let helps = helps.map(|(kind, _)| kind).collect();
+            let helps = spare
+                .into_iter()
+                .zip(places)
+                .filter(|(_, place)| {
+                    placer.close(*place, false);
+                    !placer.is_forbidden(first.shape, *place)
+                })
+                .map(|(kind, _)| kind)
+                .collect();
             return Err(TooFew { without, helps });
         }
         let placed = pieces[..self.new].iter().filter_map(|piece| piece.at);
         site.placed.extend(placed);
-        let moved = pieces[self.coming.len()..].iter().zip(&self.movable);
-        let moved = moved.filter(|(piece, _)| piece.is_moved());
-        let moved = moved.filter_map(|(piece, (task, _))| Some((*task, piece.at?)));
+        let moved = pieces[self.coming.len()..]
+            .iter()
+            .zip(&self.movable)
+            .filter(|(piece, _)| piece.is_moved())
+            .filter_map(|(piece, (task, _))| Some((*task, piece.at?)));
         (site.moved, site.stopped) = in_order(&self.cluster.borrow(), moved);
-        let (bought, order) = (bought.to_vec(), order.to_vec());
+        let bought = bought.to_vec();
+        let order = order.to_vec();
         match site.stopped.is_empty() {
             true => Ok(Fitting {
                 bought,
@@ -238,7 +256,8 @@ impl<'a> Trial<'a> {
         };
         let running = self.movable.iter().map(|(index, shape)| {
             let running = &self.question.snapshot.running[*index];
-            let (place, devices) = (running.machine, running.devices);
+            let place = running.machine;
+            let devices = running.devices;
             piece(*shape, Some(Placement { place, devices }))
         });
         let coming = self.coming.iter().map(|shape| piece(*shape, None));
@@ -280,7 +299,8 @@ impl<'a> Trial<'a> {
         how: (&[usize], usize),
     ) -> Result<Fitting, TooFew> {
         self.carry_out(bought, how).or_else(|first| {
-            let (mut tried, mut helps) = (vec![bought.to_vec()], first.helps.clone());
+            let mut tried = vec![bought.to_vec()];
+            let mut helps = first.helps.clone();
             while tried.len() <= ELSEWHERE_MAX
                 && let Some(mix) = self.moved_to(&helps, &tried)
             {
@@ -297,25 +317,27 @@ impl<'a> Trial<'a> {
     /// The mix that was tried last, with one machine in another rack, where it helps. `None` if all
     /// such mixes were tried.
     fn moved_to(&self, helps: &[usize], tried: &[Vec<usize>]) -> Option<Vec<usize>> {
-        let (bought, types) = (tried.last()?, self.question.types);
+        let bought = tried.last()?;
+        let types = self.question.types;
         let kinds = helps.iter().flat_map(|come| {
             let gone = (0..bought.len()).filter(|gone| bought[*gone] > 0);
             gone.map(|gone| (gone, *come))
         });
-        let others =
-            kinds.filter(|(gone, come)| gone != come && types[*gone].is_like(&types[*come]));
-        let mut others = others.map(|(gone, come)| {
-            let mut mix = bought.clone();
-            mix[gone] -= 1;
-            mix[come] += 1;
-            mix
-        });
+        let mut others = kinds
+            .filter(|(gone, come)| gone != come && types[*gone].is_like(&types[*come]))
+            .map(|(gone, come)| {
+                let mut mix = bought.clone();
+                mix[gone] -= 1;
+                mix[come] += 1;
+                mix
+            });
         others.find(|mix| !tried.contains(mix))
     }
 
     /// Places all tasks without buying anything, beginning with each of [`Trial::orders`].
     pub(super) fn without_purchase(&self) -> Option<Fitting> {
-        let (nothing, mut orders) = (vec![0; self.most.len()], self.orders.iter());
+        let nothing = vec![0; self.most.len()];
+        let mut orders = self.orders.iter();
         orders.find_map(|order| self.fit(&nothing, order))
     }
 

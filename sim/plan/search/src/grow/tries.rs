@@ -170,7 +170,8 @@ impl<'a> Planner<'a> {
         };
         let start = self.question.budget.used();
         // If the user gave an order, every task gets the place that its policy chooses.
-        let (may_rearrange, mut ranked) = (orders.len() > 1, policies.to_vec());
+        let may_rearrange = orders.len() > 1;
+        let mut ranked = policies.to_vec();
         let first = |policy: &Policy| {
             let mut how = How::new(*policy, orders, 0);
             how.improves = !may_rearrange;

@@ -155,8 +155,9 @@ fn attribute(attribute: &Value) -> Option<(String, Value)> {
     let range = |range: &Value| format!("{}-{}", range["begin"], range["end"]);
     let item = |item: &Value| item.as_str().unwrap_or_default().to_owned();
     let plain = attribute.pointer("/text/value");
-    let value = plain.or(attribute.pointer("/scalar/value")).cloned();
-    let value = value
+    let value = plain
+        .or(attribute.pointer("/scalar/value"))
+        .cloned()
         .or_else(|| Some(format!("[{}]", joined("/ranges/range", range)?).into()))
         .or_else(|| Some(format!("{{{}}}", joined("/set/item", item)?).into()));
     Some((attribute["name"].as_str()?.to_owned(), value?))

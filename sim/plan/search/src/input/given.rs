@@ -75,12 +75,15 @@ impl Unmodelled {
             Platform::Kubernetes => "pod",
             _ => "task",
         };
-        let rules = self.0.iter().map(|(rule, applications)| {
-            let tasks = counted(&applications.values().sum::<usize>(), task);
-            let names: Vec<&str> = applications.keys().map(String::as_str).collect();
-            format!("{rule} ({tasks} of {})", some_of(&names))
-        });
-        let rules: Vec<String> = rules.collect();
+        let rules: Vec<String> = self
+            .0
+            .iter()
+            .map(|(rule, applications)| {
+                let tasks = counted(&applications.values().sum::<usize>(), task);
+                let names: Vec<&str> = applications.keys().map(String::as_str).collect();
+                format!("{rule} ({tasks} of {})", some_of(&names))
+            })
+            .collect();
         (!rules.is_empty()).then(|| format!("Not modelled: {}.", rules.join("; ")))
     }
 }

@@ -84,7 +84,9 @@ impl<'a> Pages<'a> {
     /// If no page lists agents, or an agent has more GPUs or GPU models than the planner supports.
     pub fn given(mut self) -> Result<Given, PlanError> {
         let agents = |page: Option<Page<'a>>| page.and_then(|page| page.slaves);
-        let (mut frameworks, mut listed, mut has_tasks) = (Vec::new(), None, false);
+        let mut frameworks = Vec::new();
+        let mut listed = None;
+        let mut has_tasks = false;
         let mut roles = self.roles.and_then(|page| page.roles);
         let called = self.calls.agents();
         if let Some(state) = self.state {
@@ -146,9 +148,11 @@ fn tasks_by_agent(
     let mut by_agent = vec![Vec::new(); agents.len()];
     let mut texts = Texts::default();
     for framework in frameworks {
-        let executors = framework.executors.iter();
-        let executors = executors.map(|one| ((&one.slave_id, &one.executor_id), &one.resources));
-        let mut executors: BTreeMap<_, _> = executors.collect();
+        let mut executors: BTreeMap<_, _> = framework
+            .executors
+            .iter()
+            .map(|one| ((&one.slave_id, &one.executor_id), &one.resources))
+            .collect();
         for task in framework.tasks.iter().flatten() {
             let agent = agents.binary_search_by(|agent| agent.id.cmp(&task.slave_id));
             if let (Ok(agent), true) = (agent, LIVE.contains(&&*task.state.0)) {
@@ -381,8 +385,10 @@ impl Left {
     fn by_sums(agent: &Agent<'_>) -> Left {
         let mut free = agent.resources.exact();
         free -= agent.used_resources.exact();
-        let reserved = agent.reserved_resources.iter();
-        let reserved = reserved.map(|(role, amounts)| (Arc::from(&**role), down(&amounts.exact())));
+        let reserved = agent
+            .reserved_resources
+            .iter()
+            .map(|(role, amounts)| (Arc::from(&**role), down(&amounts.exact())));
         Left {
             free: down(&free),
             reserved: reserved.collect(),
@@ -410,8 +416,10 @@ impl Left {
                     used += Amounts::of_shape(&task.shape);
                 }
             }
-            let (free, in_use) = (down(&pool.left), down(&pool.used));
-            let (mut own, mut beyond) = (free, used);
+            let free = down(&pool.left);
+            let in_use = down(&pool.used);
+            let mut own = free;
+            let mut beyond = used;
             for resource in Dimension::ALL {
                 own[resource] += match free[resource] {
                     0 => used[resource].min(in_use[resource]),
@@ -440,8 +448,11 @@ pub(super) struct Pool {
 /// The reservations by role. Unreserved resources have an empty name.
 fn pools<'p>(agent: &'p Agent<'_>) -> BTreeMap<&'p str, Pool> {
     let mut pools: BTreeMap<&str, Pool> = BTreeMap::new();
-    let used = agent.used_resources_full.iter().flatten();
-    let used = used.map(|item| (item, true));
+    let used = agent
+        .used_resources_full
+        .iter()
+        .flatten()
+        .map(|item| (item, true));
     for (item, is_used) in agent.full_items().map(|item| (item, false)).chain(used) {
         let Some(role) = item.reserved_for() else {
             continue;

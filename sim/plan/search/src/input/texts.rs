@@ -50,7 +50,8 @@ pub fn parse_resources(text: &str) -> Result<BTreeMap<Arc<str>, Amounts>, String
 /// # Errors
 /// If there are too many GPUs, or not a whole number of them.
 pub fn capacity(amounts: &Amounts) -> Result<Capacity, String> {
-    let (gpus, whole) = (amounts[Dimension::Gpu], i64::from(WHOLE_GPU_MILLI));
+    let gpus = amounts[Dimension::Gpu];
+    let whole = i64::from(WHOLE_GPU_MILLI);
     if gpus % whole != 0 || gpus / whole > GPUS_MAX as i64 {
         return Err(format!(
             "a machine has up to {GPUS_MAX} whole GPUs, not {}",

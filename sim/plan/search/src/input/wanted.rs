@@ -156,7 +156,8 @@ impl Wanted {
         if !(0.0..=NUMBER_MAX).contains(&value) {
             return Err(format!("'{part}' is too small or too large"));
         }
-        let (whole, milli) = (value.ceil() as i64, (value * 1000.0).round() as i64);
+        let whole = value.ceil() as i64;
+        let milli = (value * 1000.0).round() as i64;
         let shape = &mut self.shape;
         match name {
             "cpus" => shape.cpu_milli = milli,

@@ -320,7 +320,8 @@ fn least_by(
         .map(|(shape, count)| (scale.of_task(shape), *count))
         .collect();
     weights.sort_unstable_by_key(|(weight, _)| std::cmp::Reverse(*weight));
-    let (mut left_out, mut need) = (pending, 0);
+    let mut left_out = pending;
+    let mut need = 0;
     for (weight, count) in weights {
         let without = count.min(left_out);
         left_out -= without;

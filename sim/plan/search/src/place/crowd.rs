@@ -82,11 +82,14 @@ impl Crowd {
     pub fn new(snapshot: &Snapshot, waiting: &[Task]) -> Crowd {
         let machines = snapshot.machines.iter();
         let total = total(machines.map(|one| Amounts::of_capacity(&one.capacity)));
-        let (running, rules) = (snapshot.running.iter(), snapshot.rules());
+        let running = snapshot.running.iter();
+        let rules = snapshot.rules();
         let (demands, kind_of) = numbered(snapshot.tasks().chain(waiting).map(Demand::of));
         let tenants = demands.iter().map(|one| rules.tenant(one)).collect();
-        let at = running.map(|one| Some((one.machine, one.devices)));
-        let at = at.chain(waiting.iter().map(|_| None)).collect();
+        let at = running
+            .map(|one| Some((one.machine, one.devices)))
+            .chain(waiting.iter().map(|_| None))
+            .collect();
         Crowd::of(snapshot.free(), (rules, tenants), (kind_of, at), &total)
     }
 
@@ -195,7 +198,8 @@ impl Crowd {
     /// Starts or moves a task to a machine, if all rules allow that while it still runs where it
     /// is. Returns whether they do.
     pub fn try_go(&mut self, task: usize, machine: usize) -> bool {
-        let (shape, free) = (self.shape(task), &self.free[machine]);
+        let shape = self.shape(task);
+        let free = &self.free[machine];
         // To use other GPUs of the same machine would not be a move.
         let home = self.home[task].filter(|(home, _)| *home == machine);
         let (_, devices) = home.unwrap_or((machine, free.usual_devices(shape)));
@@ -232,8 +236,10 @@ impl Crowd {
 
     /// The first machine with the least free on which a task may start, except for its home.
     fn tightest(&self, task: usize) -> Option<usize> {
-        let (size, home) = (self.kind(task).size, self.home[task].map(|home| home.0));
-        let (mut least, mut found) = (i64::MAX, None);
+        let size = self.kind(task).size;
+        let home = self.home[task].map(|home| home.0);
+        let mut least = i64::MAX;
+        let mut found = None;
         for (machine, room) in self.room.iter().enumerate() {
             if (size..least).contains(room) && self.allows(task, machine) && home != Some(machine) {
                 (least, found) = (*room, Some(machine));
@@ -279,7 +285,8 @@ impl Crowd {
         effort: usize,
         budget: &Budget,
     ) -> Vec<usize> {
-        let (start, mut order) = (self.steps.len(), tasks.to_vec());
+        let start = self.steps.len();
+        let mut order = tasks.to_vec();
         self.largest_first(&mut order);
         let mut best: Option<(Vec<usize>, Vec<Step>)> = None;
         let kind_of = self.kind_of.clone();

@@ -132,12 +132,15 @@ impl Rest {
     /// The most value that these items can add on a machine with these free resources.
     fn most(&self, free: &Free) -> i64 {
         let free = Amounts::of_free(free).to_array();
-        let bounds = self.per_unit.iter().zip(free);
-        let bounds = bounds.map(|(per_unit, free)| match free {
-            // Zero times infinity is not a number, so it is handled here.
-            0 if per_unit.is_infinite() => f64::INFINITY,
-            free => per_unit * free as f64,
-        });
+        let bounds = self
+            .per_unit
+            .iter()
+            .zip(free)
+            .map(|(per_unit, free)| match free {
+                // Zero times infinity is not a number, so it is handled here.
+                0 if per_unit.is_infinite() => f64::INFINITY,
+                free => per_unit * free as f64,
+            });
         let least = bounds.fold(f64::INFINITY, f64::min);
         // The addition keeps rounding errors from making the bound too low.
         let most = self.all.min((least + 1e-3) as i64);

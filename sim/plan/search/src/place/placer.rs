@@ -60,7 +60,8 @@ impl<'a> Placer<'a> {
         measure: &'a Measure,
         seed: u64,
     ) -> Placer<'a> {
-        let (any, roles) = (Machine::default(), Roles::default());
+        let any = Machine::default();
+        let roles = Roles::default();
         let rules = Rules::new(free.iter().map(|_| &any), &roles, &BTreeMap::new());
         let demands: Vec<Demand> = shapes.iter().copied().map(Demand::from).collect();
         Placer::ruled((free, rules), &demands, (measure, policy, seed))
@@ -122,7 +123,8 @@ impl<'a> Placer<'a> {
     /// Whether something other than used resources keeps tasks of a shape off a machine now.
     #[must_use]
     pub fn is_forbidden(&self, shape: usize, place: usize) -> bool {
-        let (asked, model) = (self.shape(shape), self.free[place].model);
+        let asked = self.shape(shape);
+        let model = self.free[place].model;
         let by_rules = self.rules.is_closed(place) || self.rules.waits(place, &self.tenants[shape]);
         self.closed[place] || by_rules || asked.gpus > 0 && !asked.models.allow(model)
     }
@@ -229,14 +231,17 @@ impl<'a> Placer<'a> {
 
     #[inline]
     fn score(&self, place: usize, shape: usize) -> (i64, Devices) {
-        let (free, before) = (&self.free[place], self.fragments[place]);
+        let free = &self.free[place];
+        let before = self.fragments[place];
         (self.policy).score(free, self.shape(shape), self.measure, before)
     }
 
     fn best(&mut self, shape: usize) -> Option<Placement> {
         let tenant = &self.tenants[shape];
         let key = (*tenant.shape(), tenant.chain().to_vec());
-        let (machines, mut scored, mut checked) = (self.free.len(), 0, 0);
+        let machines = self.free.len();
+        let mut scored = 0;
+        let mut checked = 0;
         let mut trees = std::mem::take(&mut self.trees);
         let place = if trees.len() * machines < LEAVES_MAX || trees.contains_key(&key) {
             let tree = trees.entry(key);
@@ -273,14 +278,19 @@ impl<'a> Placer<'a> {
 
     fn draw(&mut self, shape: usize) -> Option<Placement> {
         let place = self.draw_machine(shape)?;
-        let (free, asked) = (&self.free[place], self.shape(shape));
+        let free = &self.free[place];
+        let asked = self.shape(shape);
         if !asked.is_share() {
             let devices = free.usual_devices(asked);
             return Some(Placement { place, devices });
         }
-        let fitting = free.devices().iter().enumerate();
-        let fitting = fitting.filter(|(_, free)| **free >= asked.gpu_milli);
-        let fitting: Vec<usize> = fitting.map(|(index, _)| index).collect();
+        let fitting: Vec<usize> = free
+            .devices()
+            .iter()
+            .enumerate()
+            .filter(|(_, free)| **free >= asked.gpu_milli)
+            .map(|(index, _)| index)
+            .collect();
         let devices = Devices(1 << fitting[self.random.below(fitting.len())]);
         Some(Placement { place, devices })
     }

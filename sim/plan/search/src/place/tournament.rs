@@ -91,7 +91,9 @@ impl Tournament {
 
     /// The first machine with the highest score among those that `allows` accepts.
     pub fn winner_among(&self, mut allows: impl FnMut(usize) -> bool) -> Option<usize> {
-        let (mut found, mut most, mut node) = (None, NOWHERE, 1);
+        let mut found = None;
+        let mut most = NOWHERE;
+        let mut node = 1;
         // Visits the tree from left to right, and skips subtrees without a higher score.
         while most < self.best[1] {
             if self.best[node] > most && node < self.leaves {

@@ -89,7 +89,8 @@ pub struct Replayed {
 /// How many percent `part` is of `whole`, rounded to the nearest integer, and halves to the even
 /// one.
 fn percent(part: i64, whole: i64) -> u32 {
-    let (quotient, rest) = (100 * part / whole, 100 * part % whole);
+    let quotient = 100 * part / whole;
+    let rest = 100 * part % whole;
     let up = 2 * rest > whole || 2 * rest == whole && quotient % 2 == 1;
     (quotient + i64::from(up)) as u32
 }
@@ -129,7 +130,8 @@ impl Tally {
         if self.capacity == 0 {
             return;
         }
-        let (allocated, capacity) = (self.allocated, self.capacity);
+        let allocated = self.allocated;
+        let capacity = self.capacity;
         let bucket = percent(self.arrived, capacity);
         let (tasks, sums) = self.buckets.entry(bucket).or_default();
         *tasks += 1;

@@ -41,7 +41,8 @@ impl Field {
 
     /// `names` are those of the values from `min` on.
     fn draw(rng: &mut Rng, min: i64, max: i64, names: &[&str]) -> Field {
-        let (mut items, mut values) = (Vec::new(), BTreeSet::new());
+        let mut items = Vec::new();
+        let mut values = BTreeSet::new();
         for _ in 0..*pick(rng, &[1, 1, 2, 3]) {
             let mut value = |from: i64| from + rng.below((max - from + 1).unsigned_abs()) as i64;
             let first = value(min);

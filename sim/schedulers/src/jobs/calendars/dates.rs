@@ -23,7 +23,8 @@ fn length_of(months: i64) -> i64 {
 impl Date {
     /// The date of a local time.
     pub fn of(local: i64) -> Date {
-        let (mut months, mut days) = (0, (local - NEW_YEAR) / DAY);
+        let mut months = 0;
+        let mut days = (local - NEW_YEAR) / DAY;
         while days >= length_of(months) {
             days -= length_of(months);
             months += 1;

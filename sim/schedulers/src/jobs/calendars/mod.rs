@@ -60,7 +60,8 @@ pub(super) fn check(rng: &mut Rng) -> Result<(), Broken> {
         false => repeat(rng, zone, posted),
     };
     let found = |found: String| {
-        let (text, posted) = (&listing.text, local_text(posted, 0));
+        let text = &listing.text;
+        let posted = local_text(posted, 0);
         let found = format!("'{text}' in '{}', posted at {posted}: {found}", zone.name);
         (CALENDAR, found)
     };
@@ -189,8 +190,7 @@ fn check_changed_rules(rng: &mut Rng) -> Result<(), Broken> {
     let (zone, offset) = *pick(rng, &zones);
     let is_stored_newer = rng.chance(1, 2);
     let version = if is_stored_newer { "2999a" } else { "1999a" };
-    let bench = Bench::with_other_rules(text, zone, version);
-    let mut bench = bench.map_err(|why| (CALENDAR, why))?;
+    let mut bench = Bench::with_other_rules(text, zone, version).map_err(|why| (CALENDAR, why))?;
     if bench.jobs.deadline() == Some(bench.now.mono) {
         bench.tick();
     }

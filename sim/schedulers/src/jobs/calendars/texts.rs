@@ -88,7 +88,8 @@ fn check_examples(rng: &mut Rng) -> Result<(), String> {
     let right = millis.map(Duration::from_millis);
     same(text, &parse_duration(text).ok(), &right)?;
 
-    let (longest, too_long) = ("x".repeat(160), "x".repeat(161));
+    let longest = "x".repeat(160);
+    let too_long = "x".repeat(161);
     let valid = *pick(rng, &["a_b-c.d#e f", "...", &longest]);
     same(valid, &JobName::new(valid).is_ok(), &true)?;
     let invalid = *pick(rng, &["", " ", ".", "..", "a/b", "a:b", &too_long]);
@@ -98,11 +99,17 @@ fn check_examples(rng: &mut Rng) -> Result<(), String> {
 /// Writes a time of 2026 in one of the forms of ISO 8601 and Joda-Time.
 fn check_time(rng: &mut Rng) -> Result<(), String> {
     let mut below = |bound| rng.below(bound).cast_signed();
-    let (days, hour, minute, second) = (below(365), below(24), below(60), below(60));
+    let days = below(365);
+    let hour = below(24);
+    let minute = below(60);
+    let second = below(60);
     let date = Date::of(NEW_YEAR + days * DAY);
-    let (year, month, day) = (date.year(), date.month(), date.day);
+    let year = date.year();
+    let month = date.month();
+    let day = date.day;
     // The first week of 2026 begins three days before the year.
-    let (week, weekday) = ((days + 3) / 7 + 1, (days + 3) % 7 + 1);
+    let week = (days + 3) / 7 + 1;
+    let weekday = (days + 3) % 7 + 1;
     let dates = [
         format!("{year}-{month:02}-{day:02}"),
         format!("{year}-{month}-{day}"),

@@ -124,7 +124,8 @@ fn compare_runs(model: &JobModel, status: &JobStatus) -> Result<(), Broken> {
 }
 
 fn compare_results(model: &JobModel, status: &JobStatus) -> Result<(), Broken> {
-    let (name, counters) = (&model.job.name, model.counters);
+    let name = &model.job.name;
+    let counters = model.counters;
     let lengths = [status.history().len(), model.history.len()];
     same(name, "the number of results", &lengths[0], &lengths[1])?;
     for (shown, record) in status.history().rev().zip(&model.history) {
@@ -202,7 +203,8 @@ impl Lockstep {
         shown.sort_by_key(job_of);
         right.sort_by_key(job_of);
         for index in 0..shown.len().max(right.len()) {
-            let (shown, right) = (shown.get(index), right.get(index));
+            let shown = shown.get(index);
+            let right = right.get(index);
             require(shown == right, RULES, || {
                 let at = time(at);
                 format!("at {at}, the output is {shown:?}, but should be {right:?}")
@@ -221,7 +223,8 @@ impl Lockstep {
     }
 
     fn compare_metrics(&self) -> Result<(), Broken> {
-        let (reference, shown) = (&self.reference, self.jobs.metrics());
+        let reference = &self.reference;
+        let shown = self.jobs.metrics();
         let mut right = Metrics {
             jobs: reference.jobs.len(),
             ..reference.shared.metrics
@@ -257,8 +260,11 @@ impl Lockstep {
         }
         let mut shown = self.jobs.tasks();
         shown.sort();
-        let right = self.reference.tasks().into_iter();
-        let right = right.map(|(task_id, (agent_id, _))| (task_id.clone(), agent_id.cloned()));
+        let right = self
+            .reference
+            .tasks()
+            .into_iter()
+            .map(|(task_id, (agent_id, _))| (task_id.clone(), agent_id.cloned()));
         same(&"the scheduler", "the tasks", &shown, &right.collect())
     }
 
@@ -283,7 +289,8 @@ impl Lockstep {
     fn why(&self, model: &JobModel, run: &OpenRun) -> Option<Waiting> {
         let shared = &self.reference.shared;
         if let Some(launch) = &run.launch {
-            let (task_id, hostname) = (launch.task_id.clone(), launch.hostname.clone());
+            let task_id = launch.task_id.clone();
+            let hostname = launch.hostname.clone();
             return match run.phase {
                 Phase::Launched => Some(Waiting::Start { task_id, hostname }),
                 Phase::Unreachable => Some(Waiting::Agent { task_id, hostname }),

@@ -164,7 +164,8 @@ impl<'a> Inputs<'a> {
             if !self.rng.chance(1, 20) {
                 return Some(input);
             }
-            let (seconds, input) = (*pick(self.rng, &[1, 2, 5, 15]), Box::new(input));
+            let seconds = *pick(self.rng, &[1, 2, 5, 15]);
+            let input = Box::new(input);
             return Some(Input::BeforeTimers { seconds, input });
         }
     }

@@ -146,7 +146,8 @@ impl Lockstep {
             }
             Input::Offer(rooms) => self.offer(rooms)?,
             Input::Update(status, news) => {
-                let (task_id, agent_id) = (&status.task_id, status.agent_id.as_ref());
+                let task_id = &status.task_id;
+                let agent_id = status.agent_id.as_ref();
                 self.reference.on_news(task_id, agent_id, news.clone());
                 let status = Arc::clone(status);
                 let calls = self.event(&Event::Update { status });
@@ -236,8 +237,8 @@ impl Lockstep {
     fn fail_over(&mut self, outage: u32, jump: i64) -> Result<(), Broken> {
         self.pause(outage, jump);
         let config = &self.reference.shared.config;
-        let next = successor::restore::<Jobs>(config, self.now(), &self.entries);
-        let next = next.map_err(|why| (CONTINUES, why))?;
+        let next = successor::restore::<Jobs>(config, self.now(), &self.entries)
+            .map_err(|why| (CONTINUES, why))?;
         successor::compare_jobs(&self.jobs, &next).map_err(|found| (CONTINUES, found))?;
         let bytes = [&self.jobs, &next].map(Jobs::history_bytes);
         require(bytes[0] == bytes[1], CONTINUES, || {

@@ -247,15 +247,17 @@ impl Lockstep {
 
     fn launch(&mut self, turn: &Turn, task: &TaskInfo, rooms: &mut [Room]) -> Result<(), Broken> {
         self.reference.change(&turn.name, |_, _| ());
-        let (reference, id) = (&self.reference, &task.task_id);
+        let reference = &self.reference;
+        let id = &task.task_id;
         let model = &reference.jobs[&turn.name];
         let is_ready = |run: &OpenRun| run.id == turn.run && model.is_ready(run, &reference.shared);
         let Some(index) = model.runs.iter().position(is_ready) else {
             return Err((RULES, format!("{id} is launched, but its run must wait")));
         };
         let mut offered = rooms.iter_mut();
-        let room = offered.find(|room| room.hostname == task.agent_id.as_str());
-        let room = room.expect("tasks are launched on offers");
+        let room = offered
+            .find(|room| room.hostname == task.agent_id.as_str())
+            .expect("tasks are launched on offers");
         let is_allowed = fits(model, room) && reference.has_secrets(&model.job);
         require(is_allowed, "jobs.definition-is-obeyed", || {
             format!("{id} is launched on {room:?}, against {:?}", model.job)

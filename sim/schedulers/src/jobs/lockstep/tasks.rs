@@ -239,7 +239,8 @@ pub(super) fn check_contents(
     };
     let mut pool = Pool::new(Rng::from_seed(0, "unused"));
     pool.on_event(now, &Event::Offers(vec![offer]));
-    let (mut census, mut waiting) = (Census::default(), Waiting::new(now));
+    let mut census = Census::default();
+    let mut waiting = Waiting::new(now);
     let placed = pool.place(now, &Demand::new(&needs, 1), &mut census, &mut waiting);
     let right = spec.into_task(task.task_id.clone(), &placed[0]);
     same(&job.name, "a task", task, &right)

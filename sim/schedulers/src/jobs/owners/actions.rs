@@ -36,7 +36,8 @@ impl Owners {
 
     /// `name` is new, or that of a deleted job.
     fn create(&mut self, cx: &mut Context<'_>, name: JobName, parents: &[JobName]) {
-        let (rng, now) = (&mut self.rng, cx.wall().0);
+        let rng = &mut self.rng;
+        let now = cx.wall().0;
         let hosts: Vec<&str> = cx.usable_agents().into_values().collect();
         let mut model = match (self.settings.jepsen, self.settings.zoned) {
             (true, _) => draw::jepsen(rng, name.clone(), now),
@@ -72,8 +73,10 @@ impl Owners {
             3 => {
                 cx.note(|| format!("kill {name}"));
                 model.kills = (model.kills.0 + 1, model.kills.1 + 1);
-                let status = cx.leader().filter(|_| cx.is_stored());
-                let status = status.and_then(|jobs| jobs.job(name.as_str()));
+                let status = cx
+                    .leader()
+                    .filter(|_| cx.is_stored())
+                    .and_then(|jobs| jobs.job(name.as_str()));
                 let run = status
                     .and_then(|status| status.runs().last())
                     .map(|run| run.id);
@@ -83,7 +86,8 @@ impl Owners {
             4..=6 => {
                 cx.note(|| format!("run {name} by hand"));
                 model.manual.0 += 1;
-                let (job, arguments) = (name.clone(), BY_HAND.to_owned());
+                let job = name.clone();
+                let arguments = BY_HAND.to_owned();
                 let id = cx.request(Request::Run {
                     name: job,
                     arguments,
@@ -97,8 +101,10 @@ impl Owners {
                     model.label();
                     cx.note(|| format!("change {}", words::job(&model.job)));
                 }
-                let status = cx.leader().filter(|_| cx.is_stored());
-                let status = status.and_then(|jobs| jobs.job(name.as_str()));
+                let status = cx
+                    .leader()
+                    .filter(|_| cx.is_stored())
+                    .and_then(|jobs| jobs.job(name.as_str()));
                 let shown = status.and_then(|status| status.schedule_text());
                 let zone = model.job.trigger.schedule().map_or("", Schedule::zone);
                 let shown = shown.map(|text| Schedule::parse(&text, zone).expect("it was shown"));

@@ -121,7 +121,8 @@ impl JobModel {
     }
 
     pub fn launch(&mut self, index: usize, attempt: Attempt, counts: bool, shared: &mut Shared) {
-        let (run, job) = (&mut self.runs[index], &self.job);
+        let run = &mut self.runs[index];
+        let job = &self.job;
         run.phase = Phase::Launched;
         run.launch = Some(Launch {
             task_id: attempt.task_id.clone(),
@@ -183,12 +184,14 @@ impl JobModel {
 
     fn on_alive(&mut self, index: usize, started: Option<Wall>, shared: &mut Shared) {
         let run = &mut self.runs[index];
-        let (due, is_retry) = (run.due, run.failures > 0);
+        let due = run.due;
+        let is_retry = run.failures > 0;
         let (launch, attempt) = run.current();
         if attempt.started.is_none() && started.is_some() {
             attempt.started = started;
             launch.timers.started = shared.now.mono;
-            let (job, attempt) = (Arc::clone(&self.job), attempt.clone());
+            let job = Arc::clone(&self.job);
+            let attempt = attempt.clone();
             shared.outputs.push(Output::Started { job, due, attempt });
             if !is_retry {
                 let late = Duration::from_millis((shared.wall() - due.0).max(0).unsigned_abs());
@@ -302,7 +305,8 @@ impl JobModel {
     }
 
     fn end_attempt(&mut self, index: usize, end: AttemptEnd, shared: &mut Shared) {
-        let (job, how) = (Arc::clone(&self.job), end.how);
+        let job = Arc::clone(&self.job);
+        let how = end.how;
         let run = &mut self.runs[index];
         let (_, attempt) = run.current();
         attempt.end = Some(end);

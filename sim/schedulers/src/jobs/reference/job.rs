@@ -160,7 +160,8 @@ impl JobModel {
 
     pub(super) fn close(&mut self, index: usize, outcome: Outcome, shared: &mut Shared) {
         let run = self.runs.remove(index);
-        let (succeeded, failed) = (outcome == Outcome::Succeeded, outcome == Outcome::Failed);
+        let succeeded = outcome == Outcome::Succeeded;
+        let failed = outcome == Outcome::Failed;
         if succeeded
             && let Some(last) = run.attempts.last()
             && let Some((started, end)) = last.started.zip(last.end.as_ref())

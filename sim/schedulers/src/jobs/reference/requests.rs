@@ -55,7 +55,8 @@ impl Reference {
                 }
             }
             Request::Run { name, arguments } => {
-                let (model, max) = (&self.jobs[name], self.shared.config.open_runs_max);
+                let model = &self.jobs[name];
+                let max = self.shared.config.open_runs_max;
                 if model.job.disabled {
                     errors.push(Error::Disabled(name.clone()));
                 }
@@ -108,7 +109,8 @@ impl Reference {
         }
         for job in graph.values() {
             for parent in job.trigger.parents().filter(|one| !graph.contains_key(one)) {
-                let (name, parent) = (job.name.clone(), parent.clone());
+                let name = job.name.clone();
+                let parent = parent.clone();
                 errors.push(Error::UnknownParent { name, parent });
             }
         }
@@ -145,7 +147,8 @@ impl Reference {
             Request::Run { name, arguments } => self.change(name, |model, shared| {
                 let opened = model.open_now(Cause::Manual, shared);
                 opened.arguments.clone_from(arguments);
-                let (run, due) = (opened.id, opened.due);
+                let run = opened.id;
+                let due = opened.due;
                 done = Done::Queued { run, due };
             }),
             Request::MarkSuccess { name } => self.change(name, |model, shared| {
@@ -183,7 +186,8 @@ impl Reference {
     }
 
     fn post(&mut self, post: &Post, plan: Option<Plan>) {
-        let (job, name) = (&post.job, &post.job.name);
+        let job = &post.job;
+        let name = &post.job.name;
         if self.jobs.contains_key(name) {
             let job = Job::clone(job);
             return self.change(name, |model, shared| model.replace(job, plan, shared));

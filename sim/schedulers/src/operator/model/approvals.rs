@@ -64,8 +64,9 @@ impl Approvals {
             return;
         };
         // A deployment that only scales has no version to hold back.
-        let upgrade = overview.deployment_of(Workload::Web);
-        let upgrade = upgrade.filter(|one| one.upgrades.contains(&Workload::Web));
+        let upgrade = overview
+            .deployment_of(Workload::Web)
+            .filter(|one| one.upgrades.contains(&Workload::Web));
         let deployment = upgrade.map(|one| &one.id);
         match order {
             Order::Deploy { build, .. } if build.number == web.build && build.canaries > 0 => {

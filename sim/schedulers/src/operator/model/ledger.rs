@@ -225,7 +225,8 @@ impl Ledger {
             true => "older",
             false => "empty",
         };
-        let (app, volume) = (launch.workload.id(), &launch.volume);
+        let app = launch.workload.id();
+        let volume = &launch.volume;
         let found = format!("{app} starts on the {age} volume {volume}, and not on {current:?}");
         Err(("operator.apps-start-on-their-data", found))
     }

@@ -10,8 +10,10 @@ const DRIVER: &str = concat!(
 fn variants(source: &str, name: &str) -> Vec<String> {
     let (_, rest) = source.split_once(&format!("pub enum {name} {{")).unwrap();
     let (body, _) = rest.split_once("\n}").unwrap();
-    let lines = body.lines().filter_map(|line| line.strip_prefix("    "));
-    let lines = lines.filter(|line| line.starts_with(char::is_uppercase));
+    let lines = body
+        .lines()
+        .filter_map(|line| line.strip_prefix("    "))
+        .filter(|line| line.starts_with(char::is_uppercase));
     let name = |line: &str| line.chars().take_while(|c| c.is_alphanumeric()).collect();
     lines.map(name).collect()
 }

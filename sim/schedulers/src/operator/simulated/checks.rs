@@ -12,8 +12,10 @@ use tepui_services::{PathId, Services, Task};
 const NOTICED_WITHIN: Duration = Duration::from_secs(25);
 
 pub(super) fn has_processes(cx: &Context<'_>, task: &Task) -> bool {
-    let ids = task.members().map(|(_, id)| id);
-    let mut ids = ids.chain(task.containers.is_empty().then(|| task.id.clone()));
+    let mut ids = task
+        .members()
+        .map(|(_, id)| id)
+        .chain(task.containers.is_empty().then(|| task.id.clone()));
     ids.all(|id| cx.processes().contains_key(&id))
 }
 

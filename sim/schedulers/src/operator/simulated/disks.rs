@@ -33,7 +33,8 @@ impl SimulatedOperator {
         match order {
             Order::CloneHost { of, to } => {
                 cx.intervene(Intervention::SuspendFaults(true));
-                let (of, to) = (of.clone(), to.clone());
+                let of = of.clone();
+                let to = to.clone();
                 self.new_clone = Some(NewClone {
                     host: to.clone(),
                     booted_at: cx.now(),

@@ -111,8 +111,12 @@ impl SimulatedOperator {
                 true => self.hosts.len(),
                 false => view.instances as usize,
             };
-            let serving = view.tasks.values().filter(|task| task.is_serving());
-            let serving = serving.filter(|task| has_processes(cx, task)).count();
+            let serving = view
+                .tasks
+                .values()
+                .filter(|task| task.is_serving())
+                .filter(|task| has_processes(cx, task))
+                .count();
             // Status must also become right again: no app waits for an agent that has left.
             let is_queued = leader.queue_entry(cx.leader_now()?, &app.id).is_some();
             if serving != wanted || view.deployment.is_some() || is_queued {

@@ -99,7 +99,8 @@ impl Changes {
 }
 
 fn one_app(id: &PathId, change: AppChange) -> Change {
-    let (apps, mode) = (vec![(id.clone(), change)], Mode::Update);
+    let apps = vec![(id.clone(), change)];
+    let mode = Mode::Update;
     Change::Apps { apps, mode }
 }
 
@@ -119,8 +120,11 @@ impl AppUsers {
             return;
         }
         let running = leader.deployments();
-        let locked = running.iter().flat_map(|view| &view.deployment.apps);
-        let locked: BTreeSet<PathId> = locked.map(|app| app.id.clone()).collect();
+        let locked: BTreeSet<PathId> = running
+            .iter()
+            .flat_map(|view| &view.deployment.apps)
+            .map(|app| app.id.clone())
+            .collect();
         let is_done = |open: &mut Open| open.apps.is_disjoint(&locked);
         for open in Vec::from_iter(self.changes.open.extract_if(.., is_done)) {
             let took = cx.now() - open.since;
@@ -173,7 +177,8 @@ impl AppUsers {
     }
 
     fn begin_step(&mut self, cx: &mut Context<'_>, leader: &Services, i: usize, since: Duration) {
-        let (script, mut is_meant_to_fail) = (Arc::clone(&self.script), false);
+        let script = Arc::clone(&self.script);
+        let mut is_meant_to_fail = false;
         let (verb, apps, changes) = match &script.steps[&i] {
             AppOrder::Deploy(changes, behave) => {
                 self.programs.on_deploy(leader, &script, behave);
@@ -264,8 +269,12 @@ impl AppUsers {
         };
         if let Some(why) = why {
             let is_last = is_step && self.requests.is_empty();
-            let name = self.changes.open.last().filter(|_| is_step);
-            let name = name.map_or("deploy".into(), |open| open.name.clone());
+            let name = self
+                .changes
+                .open
+                .last()
+                .filter(|_| is_step)
+                .map_or("deploy".into(), |open| open.name.clone());
             self.changes.open.pop_if(|_| is_last);
             (self.changes).record(cx, name, format!("refused: {why}"), true);
         } else if is_step && self.requests.is_empty() {
@@ -280,7 +289,9 @@ pub fn refusal(error: &Error) -> String {
     let Error::Invalid(problems) = error else {
         return error.to_string();
     };
-    let problems = problems.iter().take(10);
-    let problems = problems.map(|problem| format!("{}: {}", problem.path, problem.message));
+    let problems = problems
+        .iter()
+        .take(10)
+        .map(|problem| format!("{}: {}", problem.path, problem.message));
     problems.collect::<Vec<_>>().join("; ")
 }

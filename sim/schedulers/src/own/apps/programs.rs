@@ -69,8 +69,12 @@ impl Programs {
         if let Some((_, behaviour)) = known.iter().find(|(other, _)| other.same_tasks(app)) {
             return *behaviour;
         }
-        let behaviour = self.newest.get(&app.id).or(script.behave.get(&app.id));
-        let behaviour = behaviour.copied().unwrap_or_default();
+        let behaviour = self
+            .newest
+            .get(&app.id)
+            .or(script.behave.get(&app.id))
+            .copied()
+            .unwrap_or_default();
         known.push((Arc::clone(app), behaviour));
         behaviour
     }
@@ -103,15 +107,22 @@ fn agent_check(app: &App, container: usize, is_placed: bool) -> Option<(HealthPo
 impl AppUsers {
     pub(super) fn start_program(&mut self, cx: &mut Context<'_>, process: &Process) {
         let task_id = &Task::instance_of(&process.task.task_id);
-        let launched = self.programs.launched.remove(&process.task.task_id);
-        let launched = launched.expect("a launch is released together with its event");
-        let (app, container) = (launched.app, launched.container);
+        let launched = self
+            .programs
+            .launched
+            .remove(&process.task.task_id)
+            .expect("a launch is released together with its event");
+        let app = launched.app;
+        let container = launched.container;
         let behaviour = self.programs.behaviour(&self.script, &app);
         let command = (app.pod.as_ref()).map_or(&app.cmd, |pod| &pod.containers[container].cmd);
         let script = command.as_deref().and_then(|line| Script::parse(line).ok());
         let mut program = crate::own::program(&behaviour, script, process, &mut self.rng);
-        let existing = self.script.existing.as_ref();
-        let existing = existing.and_then(|all| all.get(task_id));
+        let existing = self
+            .script
+            .existing
+            .as_ref()
+            .and_then(|all| all.get(task_id));
         let processes = match (existing, &app.pod) {
             (Some(existing), _) => existing.processes,
             (None, Some(pod)) => pod.containers.len(),
@@ -156,7 +167,8 @@ impl AppUsers {
 
     /// Makes a check for the leader of `term`.
     pub(super) fn probe(&mut self, cx: &mut Context<'_>, term: u64, probe: Probe) {
-        let (id, now) = (probe.id, cx.now());
+        let id = probe.id;
+        let now = cx.now();
         let healthy = self.serving.healthy(&id.task_id);
         let Some(healthy) = healthy.filter(|one| now < one.end && cx.reaches(&id.task_id)) else {
             let outcome = ProbeOutcome::Failed("No answer came in time.".into());

@@ -83,7 +83,8 @@ fn lacks_agents(cx: &Context<'_>, view: &AppView, script: &AppScript) -> bool {
         return false;
     }
     // The queue also counts the agents that an operator has closed.
-    let (usable, census) = (cx.usable_agents(), Census::new(&app.constraints));
+    let usable = cx.usable_agents();
+    let census = Census::new(&app.constraints);
     let covered = BTreeSet::from_iter(view.tasks.values().map(|task| &task.agent.id));
     script.open_agents.iter().any(|agent| {
         !covered.contains(&agent.id) && usable.contains_key(&agent.id) && census.matches(agent)
@@ -205,7 +206,8 @@ impl Serving {
     pub fn shortfall(&self, cx: &Context<'_>, id: &PathId) -> Option<String> {
         let view = cx.leader().and_then(|leader| leader.app(id));
         let wanted = view.as_ref().map(wanted);
-        let (count, wanted) = (self.count(id), wanted.or(self.defined.get(id).copied())?);
+        let count = self.count(id);
+        let wanted = wanted.or(self.defined.get(id).copied())?;
         (count < wanted).then(|| format!("{count} of {wanted} of {id} serve{}", why(cx, id)))
     }
 
@@ -215,7 +217,9 @@ impl Serving {
         let views = leader.apps(&PathId::root());
         let describe = |count: &dyn Fn(&AppView) -> usize| {
             let one = |view: &AppView| {
-                let (id, count, wanted) = (&view.definition.app.id, count(view), wanted(view));
+                let id = &view.definition.app.id;
+                let count = count(view);
+                let wanted = wanted(view);
                 let deployment = match view.deployment {
                     _ if self.excused.get(id).is_some_and(|least| count >= *least) => return None,
                     Some(_) => ", and its deployment is not done",
@@ -287,7 +291,8 @@ impl AppUsers {
 
     /// Finds out whether a task serves now. `what` is the cause if it has stopped serving.
     pub(super) fn recount(&mut self, cx: &mut Context<'_>, task_id: &TaskId, what: &str) {
-        let (serving, now) = (&mut self.serving, cx.now());
+        let serving = &mut self.serving;
+        let now = cx.now();
         let Some(instance) = serving.instances.get_mut(task_id) else {
             return;
         };
@@ -297,7 +302,8 @@ impl AppUsers {
         if std::mem::replace(&mut instance.serves, serves) == serves {
             return;
         }
-        let (app, host) = (&instance.app, cx.name_of(instance.host));
+        let app = &instance.app;
+        let host = cx.name_of(instance.host);
         let count = serving.counts.entry(app.clone()).or_default();
         *count = if serves { *count + 1 } else { *count - 1 };
         let count = *count;

@@ -76,7 +76,8 @@ impl Start {
             Phase::Waiting => "not all agents of placed instances have registered",
             _ => "that agent must offer their cpus, mem, disk and ports to the scheduler's role",
         };
-        let (count, host) = (counted(count, "placed instance"), cx.name_of(*host));
+        let count = counted(count, "placed instance");
+        let host = cx.name_of(*host);
         Some(format!("{app}: {count} did not start on {host}: {why}"))
     }
 
@@ -112,8 +113,9 @@ impl AppUsers {
             return self.plan(cx, LOOK_EVERY, Due::Start);
         }
         let by_id = |(app, hosts): (&PathId, &BTreeMap<NodeIndex, usize>)| {
-            let agents = hosts.iter();
-            let agents = agents.filter_map(|(host, n)| Some((cx.agent_id(*host)?.clone(), *n)));
+            let agents = hosts
+                .iter()
+                .filter_map(|(host, n)| Some((cx.agent_id(*host)?.clone(), *n)));
             (app.clone(), agents.collect())
         };
         let request = Request::Prescribe(self.start.left.iter().map(by_id).collect());

@@ -126,7 +126,8 @@ fn keeps_pause(
     let Some(setback) = &view.setback else {
         return Ok(());
     };
-    let (old, new) = (&before.definition, &view.definition);
+    let old = &before.definition;
+    let new = &view.definition;
     let is_superseded = setback.outcome == Outcome::Superseded && view.deployment.is_some();
     let is_upgrading = before
         .tasks

@@ -250,7 +250,8 @@ impl Data {
             ));
         }
         let is_idle = |v: &&VolumeView| v.task_id.is_none() && self.precious.contains(&v.key);
-        let (count, instances) = (attached.clone().count(), scene.wanted.instances as usize);
+        let count = attached.clone().count();
+        let instances = scene.wanted.instances as usize;
         if let Some(idle) = attached.into_iter().find(is_idle)
             && **key == *task.id.as_str()
             && count > instances
@@ -288,7 +289,8 @@ pub fn kill(scene: &Scene<'_>, task: &Task, before: &Task) -> Verdict {
         .iter()
         .all(|one| one.reported == TaskState::Running);
     if is_replaced && is_running && Behaviour::of(scene.wanted) == Behaviour::Huge {
-        let (id, build) = (&task.id, build_of(scene.wanted));
+        let id = &task.id;
+        let build = build_of(scene.wanted);
         return Err((
             RESIZES,
             format!("{id} is killed for build {build}, which has no room"),

@@ -100,13 +100,17 @@ impl Load {
             return;
         }
         let tasks = views.iter().flat_map(|view| view.tasks.values());
-        let removed = tasks.filter(|task| task.kill.is_some());
-        let removed: Vec<TaskId> = removed.map(|task| task.id.clone()).collect();
+        let removed: Vec<TaskId> = tasks
+            .filter(|task| task.kill.is_some())
+            .map(|task| task.id.clone())
+            .collect();
         for id in &removed {
             self.confirmed_at.entry(id.clone()).or_insert(now);
         }
-        let settled = views.iter().filter(|view| view.deployment.is_none());
-        let settled = settled.map(|view| (view.definition.app.id.clone(), view.definition.version));
+        let settled = views
+            .iter()
+            .filter(|view| view.deployment.is_none())
+            .map(|view| (view.definition.app.id.clone(), view.definition.version));
         let name = String::from("edge");
         let balancer = name.clone();
         cx.request_in(term, Request::Balancer { name, removed });
@@ -123,9 +127,11 @@ impl Load {
             self.reports.insert(cx.request_in(term, request), report);
         };
         if now >= self.gaps[0] {
-            let (rate_milli, open) = (u64::from(self.level * REQUESTS_EACH) * 1000, 0);
+            let rate_milli = u64::from(self.level * REQUESTS_EACH) * 1000;
+            let open = 0;
             let apps = scaled.map(|v| (v.definition.app.id.clone(), Traffic { rate_milli, open }));
-            let (name, apps) = (balancer, apps.collect());
+            let name = balancer;
+            let apps = apps.collect();
             send(
                 Request::Traffic { name, apps },
                 Some(self.level),
@@ -177,7 +183,9 @@ impl Load {
 
     /// Call this after each step. A new version may set other instances.
     pub fn judge(&self, cx: &mut Context<'_>, view: &AppView, before: Option<&AppView>) -> Verdict {
-        let (app, count, now) = (&view.definition.app, view.instances, cx.now());
+        let app = &view.definition.app;
+        let count = view.instances;
+        let now = cx.now();
         let Some(rules) = app.autoscale else {
             return Ok(());
         };
@@ -215,8 +223,9 @@ impl Load {
         let placed = before
             .tasks
             .values()
-            .filter(|task| task.kill.is_none() && !task.is_inactive);
-        let placed = placed.count().clamp(1, before.instances as usize);
+            .filter(|task| task.kill.is_none() && !task.is_inactive)
+            .count()
+            .clamp(1, before.instances as usize);
         if rules.cpu.is_some() && measured < placed {
             return broken(&format!("although only {measured} tasks were measured"));
         }

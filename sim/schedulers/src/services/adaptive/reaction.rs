@@ -36,7 +36,9 @@ impl Reactions {
     /// `view` is an app without a deployment, after the report. The leader must have reconciled its
     /// tasks.
     pub fn on_report(&mut self, view: &AppView, report: Accepted) -> Verdict {
-        let (app, count, level) = (&view.definition.app, view.instances, report.level);
+        let app = &view.definition.app;
+        let count = view.instances;
+        let level = report.level;
         let earlier = self.0.remove(&app.id);
         let Some(rules) = app.autoscale.filter(|_| app.instances > 0) else {
             return Ok(());

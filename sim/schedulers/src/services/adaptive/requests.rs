@@ -94,8 +94,10 @@ pub fn equip(app: &mut App, leader: &Services, rng: &mut Rng) {
 pub fn describe(app: &App) -> String {
     let rollout = (app.rollout != Rollout::default()).then(|| format!(", {:?}", app.rollout));
     let autoscale = app.autoscale.map(|rules| format!(", {rules:?}"));
-    let volumes = app.persistent_volumes().into_iter();
-    let volumes = volumes.filter(|_| app.id.as_str() == STORE);
+    let volumes = app
+        .persistent_volumes()
+        .into_iter()
+        .filter(|_| app.id.as_str() == STORE);
     let sizes = volumes.map(|(_, one)| format!(", a volume of {} MiB", one.size_mib));
     let pod = app.pod.as_ref().map(|_| String::from(", a pod"));
     (pod.into_iter().chain(rollout).chain(autoscale).chain(sizes)).collect()

@@ -88,7 +88,8 @@ impl Rollouts {
 
     pub fn on_success(&mut self, deployment: &Deployment) {
         for after in deployment.apps.iter().filter_map(|app| app.after.as_ref()) {
-            let (app, config) = (&after.app, after.last_config_change_at);
+            let app = &after.app;
+            let config = after.last_config_change_at;
             let is_checked = !app.health_checks.is_empty() && !app.every_agent;
             let has_served = app.instances > 0 && is_checked && Behaviour::of(app).works();
             if has_served && config == after.version {
@@ -118,10 +119,8 @@ impl Rollouts {
         before: Option<&AppView>,
         truth: &Truth,
     ) -> Verdict {
-        let (app, setback) = (
-            &view.definition.app,
-            view.setback.as_ref().expect("it is new"),
-        );
+        let app = &view.definition.app;
+        let setback = view.setback.as_ref().expect("it is new");
         if !matches!(setback.outcome, Outcome::Reverted(_) | Outcome::Failed) {
             // A change that deploys no other build keeps a promotion.
             let is_same = before.is_some_and(|old| build_of(&old.definition.app) == build_of(app));
@@ -136,7 +135,8 @@ impl Rollouts {
         let Some((failed, before)) = failed.zip(before) else {
             return Ok(());
         };
-        let (id, build) = (&app.id, build_of(app));
+        let id = &app.id;
+        let build = build_of(app);
         let is_reverted = setback.outcome != Outcome::Failed;
         if is_reverted && truth.have_served(app) == 0 {
             let found = format!("{id} returns to build {build}, which has never served");
@@ -164,8 +164,13 @@ impl Rollouts {
             return Ok(());
         };
         let mut asked_at = self.moves.get(&moving.id).into_iter();
-        let staying = scene.view.tasks.values().filter(|one| is_alive(one));
-        let staying = staying.filter(|one| earlier.contains_key(&one.id)).count();
+        let staying = scene
+            .view
+            .tasks
+            .values()
+            .filter(|one| is_alive(one))
+            .filter(|one| earlier.contains_key(&one.id))
+            .count();
         // The successor of a task that has ended may have been ordered to this agent.
         let has_other_moves = self
             .moves
@@ -184,8 +189,10 @@ impl Rollouts {
     }
 
     pub fn launch(&self, cx: &mut Context<'_>, scene: &Scene<'_>, task: &Task) -> Verdict {
-        let (app, build) = (scene.wanted, build_of(scene.wanted));
-        let (canaries, deployment) = (app.rollout.canaries as usize, scene.deployment);
+        let app = scene.wanted;
+        let build = build_of(scene.wanted);
+        let canaries = app.rollout.canaries as usize;
+        let deployment = scene.deployment;
         let held = deployment.filter(|one| canaries > 0 && !self.free.contains(&one.deployment.id));
         let before = held.and_then(|one| self.replaced(&one.deployment, &app.id));
         if before.is_none_or(|before| before.app.instances == 0) || scene.is_held {

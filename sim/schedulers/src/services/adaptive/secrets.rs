@@ -106,7 +106,8 @@ impl Secrets {
             if !cx.is_healed() && self.rng.chance(2, 3) {
                 self.bad.insert(self.version);
             }
-            let (version, is_bad) = (self.version, self.bad.contains(&self.version));
+            let version = self.version;
+            let is_bad = self.bad.contains(&self.version);
             cx.note(|| format!("set the secret to version {version} (bad: {is_bad})"));
             self.announced = None;
             self.restarts.clear();
@@ -152,7 +153,8 @@ impl Secrets {
         before: &AppView,
         truth: &mut Truth,
     ) -> bool {
-        let (old, new) = (&before.definition, &view.definition);
+        let old = &before.definition;
+        let new = &view.definition;
         let id = &new.app.id;
         if old.app.secrets.is_empty() || old.version == new.version {
             return false;
@@ -186,7 +188,8 @@ impl Secrets {
             let Some(task) = cx.leader().and_then(|leader| leader.task(&instance)) else {
                 continue;
             };
-            let (id, task_id) = (task.app_id(), &task.id);
+            let id = task.app_id();
+            let task_id = &task.id;
             let config = (id.clone(), task.definition.last_config_change_at);
             match pin(info) {
                 None if self.recovered.contains(&config) => {

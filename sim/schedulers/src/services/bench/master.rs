@@ -108,7 +108,8 @@ impl Bench {
         let Some(process) = cluster.processes.values().find(is_due) else {
             return false;
         };
-        let (task_id, state) = (process.info.task_id.clone(), process.next().1);
+        let task_id = process.info.task_id.clone();
+        let state = process.next().1;
         self.set_state(&task_id, state);
         true
     }
@@ -127,7 +128,8 @@ impl Bench {
         self.probes.push((self.now, probe.clone()));
         let mut outcome = Some(ProbeOutcome::Failed("The connection was refused.".into()));
         if let Some(process) = self.cluster.processes.get(&probe.id.task_id) {
-            let (age, program) = (self.now - process.launched_at, process.program);
+            let age = self.now - process.launched_at;
+            let program = process.program;
             outcome = match (process.answers.get(&probe.id.check), probe.id.check) {
                 (Some(answer), _) => answer.clone(),
                 (None, CheckId::Readiness) if age < program.ready_after => Some(response(200)),

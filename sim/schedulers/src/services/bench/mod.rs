@@ -232,7 +232,8 @@ impl Bench {
         &mut self,
         act: impl FnOnce(&mut Services, Now, &mut Step<Output>) -> T,
     ) -> Checked<T> {
-        let (mut step, now) = (Step::default(), self.clock());
+        let mut step = Step::default();
+        let now = self.clock();
         let result = act(&mut self.services, now, &mut step);
         successor::store(&mut self.entries, &step);
         if !step.writes.is_empty() {
@@ -271,8 +272,10 @@ impl Bench {
         self.has_news = true;
         match &event {
             Event::Status { task, message } => {
-                let (build, host) = (&task.definition.app.env["BUILD"], &task.agent.hostname);
-                let (id, state) = (&task.id, task.state());
+                let build = &task.definition.app.env["BUILD"];
+                let host = &task.agent.hostname;
+                let id = &task.id;
+                let state = task.state();
                 self.note(&format!(
                     "{id} of build {build} on {host}: {state} {message}"
                 ));

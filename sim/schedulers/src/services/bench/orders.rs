@@ -149,7 +149,8 @@ impl Bench {
         self.within(3 * MINUTE, "the deployment ends", |bench| {
             !bench.is_deploying(app)
         })?;
-        let (serving, wanted) = (self.serving(app), self.view(app).instances as usize);
+        let serving = self.serving(app);
+        let wanted = self.view(app).instances as usize;
         let is_whole = serving == self.tasks(app).len() && (app.every_agent || serving == wanted);
         require(is_whole, "a deployment ends with exactly the wanted tasks")
     }

@@ -123,10 +123,8 @@ fn lapse(bench: &mut Bench, app: &App) -> Checked {
 
 fn canaries_are_promoted_after_their_time(bench: &mut Bench) -> Checked {
     let (old, _) = guarded(bench, "/web", 3)?;
-    let (mut new, wait) = (
-        bench.rebuilt(&old, Program::starts_after(SECOND)),
-        bench.seconds(8, 30),
-    );
+    let mut new = bench.rebuilt(&old, Program::starts_after(SECOND));
+    let wait = bench.seconds(8, 30);
     (new.rollout.canaries, new.rollout.auto_promote) = (1, Some(wait));
     // No probe may make the leader look at the app at the right time by chance.
     new.health_checks[0].interval = bench.pick(&[2 * SECOND, 3 * SECOND]);
@@ -218,7 +216,8 @@ fn forced_changes_approve_nothing(bench: &mut Bench) -> Checked {
             bench.alive(&new) <= 1,
             "the new version gets no further task",
         )?;
-        let (old_tasks, wanted) = (bench.serving(&old), new.instances as usize);
+        let old_tasks = bench.serving(&old);
+        let wanted = new.instances as usize;
         let is_whole = old_tasks <= wanted && old_tasks + bench.serving(&new) >= wanted;
         require(is_whole, "the old version follows the number of instances")?;
     }

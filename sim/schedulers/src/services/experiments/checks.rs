@@ -51,7 +51,8 @@ fn probes_follow_the_definition(bench: &mut Bench) -> Checked {
     let mut app = bench.app("/web", 1);
     app.ports.push(app.ports[0].clone());
     let (port_index, port) = bench.pick(&[(None, None), (Some(1), None), (None, Some(8080))]);
-    let (interval, timeout) = (bench.seconds(3, 9), bench.seconds(1, 2));
+    let interval = bench.seconds(3, 9);
+    let timeout = bench.seconds(1, 2);
     app.health_checks = vec![HealthCheck {
         protocol,
         path: Some(bench.pick(&["health", "/health"]).into()),
@@ -90,11 +91,13 @@ fn only_failures_in_a_row_kill(bench: &mut Bench) -> Checked {
         app.health_checks.push(app.health_checks[0].clone());
     }
     let index = bench.number(0, app.health_checks.len() as u32 - 1) as usize;
-    let (most, ignores_1xx) = (bench.number(0, 4), bench.toss());
+    let most = bench.number(0, 4);
+    let ignores_1xx = bench.toss();
     app.health_checks[index].max_consecutive_failures = most;
     app.health_checks[index].ignore_http_1xx = ignores_1xx;
     bench.deploy(&app)?;
-    let (id, check) = (bench.any_task(&app)?.id.clone(), CheckId::Health(index));
+    let id = bench.any_task(&app)?.id.clone();
+    let check = CheckId::Health(index);
     let mut streak = 0;
     for _ in 0..12 {
         let status = bench.pick(&[0, 100, 199, 200, 302, 399, 400, 503]);
@@ -151,25 +154,25 @@ fn is_replaced_as_unhealthy(bench: &mut Bench, app: &App, id: &TaskId) -> Checke
 
 fn failures_count_after_the_grace_period(bench: &mut Bench) -> Checked {
     let mut app = bench.checked_app("/web", 1);
-    let (grace, most, interval) = (
-        bench.seconds(12, 25),
-        bench.number(1, 3),
-        bench.seconds(2, 9),
-    );
+    let grace = bench.seconds(12, 25);
+    let most = bench.number(1, 3);
+    let interval = bench.seconds(2, 9);
     let check = &mut app.health_checks[0];
     (
         check.grace_period,
         check.max_consecutive_failures,
         check.interval,
     ) = (grace, most, interval);
-    let (warm_up, start_up) = (bench.seconds(1, 8), bench.seconds(0, 9));
+    let warm_up = bench.seconds(1, 8);
+    let start_up = bench.seconds(0, 9);
     let program = Program {
         starts_after: start_up,
         ..bench.pick(&[Program::SICK, Program::healthy_after(start_up + warm_up)])
     };
     let app = bench.rebuilt(&app, program);
     bench.put(&app)?;
-    let (id, started_at) = (bench.any_task(&app)?.id.clone(), bench.now + start_up);
+    let id = bench.any_task(&app)?.id.clone();
+    let started_at = bench.now + start_up;
     if program.healthy_after == start_up + warm_up {
         let times = [started_at + warm_up, started_at + warm_up + warm_up / 2];
         return bench.between(times, "a new task is probed often", |b| {
@@ -189,7 +192,8 @@ fn lost_and_late_results_do_not_count(bench: &mut Bench) -> Checked {
     let mut app = bench.checked_app("/web", 1);
     app.health_checks[0].max_consecutive_failures = 1;
     bench.deploy(&app)?;
-    let (id, check) = (bench.any_task(&app)?.id.clone(), CheckId::Health(0));
+    let id = bench.any_task(&app)?.id.clone();
+    let check = CheckId::Health(0);
     let old = bench.probes[0].1.id.clone();
     bench.process(&id).answers.insert(check, None);
     bench.maybe_fail_over()?;
@@ -301,7 +305,8 @@ fn upgrades_wait_for_readiness(bench: &mut Bench) -> Checked {
         },
     );
     bench.put(&new)?;
-    let (task, ready_at) = (bench.any_task(&new)?, bench.now + ready_after);
+    let task = bench.any_task(&new)?;
+    let ready_at = bench.now + ready_after;
     let mut probes = bench.probes.iter().map(|(_, probe)| probe);
     let probe = probes.rfind(|probe| probe.id.check == CheckId::Readiness);
     let is_aimed = probe.is_some_and(|one| one.port == task.host_ports[1] && one.path == "/ready");
@@ -355,7 +360,8 @@ fn tasks_that_are_killed_are_not_probed(bench: &mut Bench) -> Checked {
     let app = bench.checked_app("/web", 1);
     bench.program(&app).stops_after = 9 * SECOND;
     bench.deploy(&app)?;
-    let (id, check) = (bench.any_task(&app)?.id.clone(), CheckId::Health(0));
+    let id = bench.any_task(&app)?.id.clone();
+    let check = CheckId::Health(0);
     bench.kill(&id)?;
     let count = probed(bench, &id, check);
     bench.stays(8 * SECOND, "the checks end with the kill", |b| {

@@ -26,10 +26,8 @@ pub(super) const ALL: &[Experiment] = &[
 /// Ends all tasks at once, and requires that they are launched again after `delay`.
 fn crash_all(bench: &mut Bench, app: &App, delay: Duration) -> Checked {
     bench.wait(SECOND / 4)?;
-    let (state, due) = (
-        bench.pick(&[TaskState::Failed, TaskState::Finished]),
-        bench.now + delay,
-    );
+    let state = bench.pick(&[TaskState::Failed, TaskState::Finished]);
+    let due = bench.now + delay;
     let tasks = bench.instances(app);
     for task in &tasks {
         bench.exit(&task.id, state)?;
@@ -52,11 +50,9 @@ fn crash_all(bench: &mut Bench, app: &App, delay: Duration) -> Checked {
 fn delays_grow_and_end(bench: &mut Bench) -> Checked {
     let instances = bench.number(1, 3);
     let mut app = bench.app("/web", instances);
-    let (first, max, percent) = (
-        bench.seconds(1, 3),
-        bench.seconds(6, 20),
-        bench.number(150, 250),
-    );
+    let first = bench.seconds(1, 3);
+    let max = bench.seconds(6, 20);
+    let percent = bench.number(150, 250);
     let factor = Ratio::percent(percent);
     app.backoff = Backoff { first, factor, max };
     bench.deploy(&app)?;
@@ -125,10 +121,8 @@ fn tasks_must_start_in_time(bench: &mut Bench) -> Checked {
     let app = bench.rebuilt(&app, Program::STUCK);
     bench.put(&app)?;
     *bench.program(&app) = Program::GOOD;
-    let (id, timeout) = (
-        bench.any_task(&app)?.id.clone(),
-        bench.config.launch_timeout,
-    );
+    let id = bench.any_task(&app)?.id.clone();
+    let timeout = bench.config.launch_timeout;
     let mut due = bench.now + timeout;
     bench.wait_up_to(timeout / 2)?;
     if bench.maybe_fail_over()? {
@@ -182,7 +176,8 @@ fn unreachable_tasks_follow_their_strategy(bench: &mut Bench) -> Checked {
     app.unreachable = bench.pick(&[strategy, UnreachableStrategy::Disabled]);
     bench.deploy(&app)?;
     let task = bench.any_task(&app)?;
-    let (id, host) = (&task.id, bench.host_of(&task));
+    let id = &task.id;
+    let host = bench.host_of(&task);
     if bench.toss() {
         // An earlier outage does not count.
         bench.lose_host(host, TaskState::Unreachable)?;
@@ -225,7 +220,8 @@ fn tasks_without_a_strategy_are_awaited(bench: &mut Bench) -> Checked {
     app.unreachable = UnreachableStrategy::Disabled;
     bench.deploy(&app)?;
     let task = bench.any_task(&app)?;
-    let (id, host) = (&task.id, bench.host_of(&task));
+    let id = &task.id;
+    let host = bench.host_of(&task);
     bench.lose_host(host, TaskState::Unreachable)?;
     bench.maybe_fail_over()?;
     bench.stays(30 * MINUTE, "such a task is never replaced", |b| {
@@ -278,7 +274,8 @@ fn only_current_tasks_delay_launches(bench: &mut Bench) -> Checked {
         expunge_after: NEVER,
     };
     bench.deploy(&old)?;
-    let (task, mut app) = (bench.any_task(&old)?, old.clone());
+    let task = bench.any_task(&old)?;
+    let mut app = old.clone();
     if bench.toss() {
         app = bench.rebuilt(&old, Program::STUCK);
         bench.put(&app)?;

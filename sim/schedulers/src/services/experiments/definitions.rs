@@ -189,7 +189,8 @@ fn a_group_is_its_whole_wanted_state(bench: &mut Bench) -> Checked {
         ..pod(bench, 1)
     };
     bench.change(put(&[&a, &b, &inner, &beside, &pod]))?;
-    let (mut shop, mut expected) = (group("/shop"), ids(bench));
+    let mut shop = group("/shop");
+    let mut expected = ids(bench);
     shop.dependencies = Some(vec![path("/shopping")]);
     bench.change(put_group(shop.clone()))?;
     shop.dependencies = None;
@@ -227,7 +228,8 @@ fn a_group_is_its_whole_wanted_state(bench: &mut Bench) -> Checked {
 
 fn groups_are_scaled_and_reverted(bench: &mut Bench) -> Checked {
     let count = bench.number(1, 5);
-    let (web, other) = (bench.app("/shop/inner/web", count), bench.app("/other", 1));
+    let web = bench.app("/shop/inner/web", count);
+    let other = bench.app("/other", 1);
     let daemon = App {
         every_agent: true,
         ..bench.app("/shop/logs", 1)
@@ -244,10 +246,8 @@ fn groups_are_scaled_and_reverted(bench: &mut Bench) -> Checked {
         instances == expected,
         "a group's instances are multiplied, and rounded up",
     )?;
-    let (added, other) = (
-        bench.app("/shop/new/app", 1),
-        bench.rebuilt(&other, Program::GOOD),
-    );
+    let added = bench.app("/shop/new/app", 1);
+    let other = bench.rebuilt(&other, Program::GOOD);
     bench.change(put(&[&added, &other]))?;
     bench.change(Change::DeleteApp(daemon.id.clone()))?;
     bench.maybe_fail_over()?;
@@ -280,7 +280,8 @@ fn rollbacks_restore_groups(bench: &mut Bench) -> Checked {
         enforce_role: Some(true),
         ..group("/shop")
     }))?;
-    let (later, is_added) = (bench.app("/shop/new/later", 1), bench.toss());
+    let later = bench.app("/shop/new/later", 1);
+    let is_added = bench.toss();
     if is_added {
         bench.deploy(&later)?;
     }
@@ -313,7 +314,8 @@ fn service_ports_stay_and_are_exclusive(bench: &mut Bench) -> Checked {
         "a port that an app names is not assigned",
     )?;
     bench.maybe_fail_over()?;
-    let (mut first, mut fixed) = (bench.rebuilt(&first, Program::GOOD), fixed);
+    let mut first = bench.rebuilt(&first, Program::GOOD);
+    let mut fixed = fixed;
     first.ports.push(first.ports[0].clone());
     fixed.ports[0].service_port = 0;
     bench.change(put(&[&first, &fixed]))?;
@@ -349,7 +351,8 @@ fn service_ports_stay_and_are_exclusive(bench: &mut Bench) -> Checked {
 }
 
 fn likely_mistakes_get_hints(bench: &mut Bench) -> Checked {
-    let (first, mut app) = (bench.app("/first", 0), bench.app("/web", 0));
+    let first = bench.app("/first", 0);
+    let mut app = bench.app("/web", 0);
     require(
         bench.put(&first)?.hints.is_empty(),
         "a plain app gets no hint",

@@ -76,7 +76,8 @@ fn upgrades_on_every_agent_stop_at_a_bad_version(bench: &mut Bench) -> Checked {
     let (minimum, least) = bench.pick(&[(50, 2), (100, 3)]);
     old.upgrade = strategy(minimum, 0);
     bench.deploy(&old)?;
-    let (mut new, way) = (bench.rebuilt(&old, Program::GOOD), bench.number(0, 3));
+    let mut new = bench.rebuilt(&old, Program::GOOD);
+    let way = bench.number(0, 3);
     match way {
         0 => new.cpus = Scalar::from_units(1_000),
         1 => *bench.program(&new) = Program::CRASHING,

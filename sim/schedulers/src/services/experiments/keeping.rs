@@ -32,7 +32,8 @@ fn leave_volume(bench: &mut Bench, app: &App) -> Checked<(Key, Version)> {
 }
 
 fn kept_volumes_expire(bench: &mut Bench) -> Checked {
-    let (app, time) = (bench.database("/db", 1, 50), bench.config.keep_volumes);
+    let app = bench.database("/db", 1, 50);
+    let time = bench.config.keep_volumes;
     let (key, _) = leave_volume(bench, &app)?;
     let mut due = bench.now - 5 * SECOND + time;
     let reserved = ["cpus", "mem", "disk"].map(|name| bench.cluster.reserved(name));
@@ -224,11 +225,9 @@ fn reclaiming_needs_the_authors_permission(bench: &mut Bench) -> Checked {
         ..greedy(bench, 700)
     };
     let patterns = ["/shop/%", "%", "%"];
-    let (earlier, author, scaler) = (
-        bench.pick(&patterns),
-        bench.pick(&patterns),
-        bench.pick(&patterns),
-    );
+    let earlier = bench.pick(&patterns);
+    let author = bench.pick(&patterns);
+    let scaler = bench.pick(&patterns);
     put_as(bench, &app, earlier)?;
     app.labels.insert("note".into(), "changed".into());
     put_as(bench, &app, author)?;

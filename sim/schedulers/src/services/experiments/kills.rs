@@ -88,7 +88,8 @@ fn broken_load_balancers_stop_no_kill(bench: &mut Bench) -> Checked {
     }
     let id = bench.any_task(&app)?.id.clone();
     bench.kill(&id)?;
-    let (killed_at, drain) = (bench.now, bench.config.drain);
+    let killed_at = bench.now;
+    let drain = bench.config.drain;
     if bench.toss() {
         let rule = "a silent load balancer is removed after 30 s";
         bench.at(registered_at + PATIENCE, rule, |b| {
@@ -135,7 +136,9 @@ fn kills_are_repeated_with_the_current_grace_period(bench: &mut Bench) -> Checke
     app.kill_grace = Some(bench.seconds(10, 20));
     bench.deploy(&app)?;
     let task = bench.any_task(&app)?;
-    let (id, host, drain) = (&task.id, bench.host_of(&task), bench.config.drain);
+    let id = &task.id;
+    let host = bench.host_of(&task);
+    let drain = bench.config.drain;
     bench.kill(id)?;
     bench.after(drain, "a task is signalled after the drain time", |b| {
         b.signalled(id) == 1
@@ -225,7 +228,8 @@ fn users_kill_what_they_select(bench: &mut Bench) -> Checked {
     let mut app = bench.app("/web", 3);
     app.constraints = vec![Constraint::parse(&["hostname", "UNIQUE"]).expect("it is valid")];
     bench.deploy(&app)?;
-    let (task, mut others) = (bench.any_task(&app)?, ids(bench, &app));
+    let task = bench.any_task(&app)?;
+    let mut others = ids(bench, &app);
     others.remove(&task.id);
     let tasks = bench.pick(&[
         Selection::Task(app.id.clone(), task.id.clone()),
@@ -286,7 +290,8 @@ fn ended_tasks_leave_the_load_balancers(bench: &mut Bench) -> Checked {
 }
 
 fn scaling_by_a_kill_waits_for_no_dependency(bench: &mut Bench) -> Checked {
-    let (base, mut app) = (bench.app("/base", 2), bench.app("/web", 2));
+    let base = bench.app("/base", 2);
+    let mut app = bench.app("/web", 2);
     app.dependencies = vec![base.id.clone()];
     bench.deploy(&base)?;
     bench.deploy(&app)?;

@@ -64,7 +64,8 @@ fn tasks_get_their_definition(bench: &mut Bench) -> Checked {
     app.labels
         .insert(format!("{SECRET_VERSION_LABEL}password"), "1".into());
     bench.deploy(&app)?;
-    let (task, info) = (&bench.launches[0].task, &bench.launches[0].infos[0]);
+    let task = &bench.launches[0].task;
+    let info = &bench.launches[0].infos[0];
     let is_fixed = task.host_ports[1] == 10_050;
     require(
         is_fixed || !app.require_ports,
@@ -122,7 +123,8 @@ fn outlines(bench: &Bench, app: &App) -> Checked<Vec<TaskSpec>> {
 fn agents_get_the_checks_and_limits(bench: &mut Bench) -> Checked {
     let mut app = bench.app("/web", 1);
     app.ports.push(app.ports[0].clone());
-    let (port, path) = (CheckPort::Index(1), String::from("/health"));
+    let port = CheckPort::Index(1);
+    let path = String::from("/health");
     let http = |https| Probe::Http {
         https,
         port,
@@ -220,10 +222,8 @@ fn containers_get_their_own_parts(bench: &mut Bench) -> Checked {
     (side.user, side.kill_grace) = (Some("side".into()), Some(7 * SECOND));
     side.amounts.mem = Scalar::from_units(48);
     bench.deploy(&app)?;
-    let (task, infos) = (
-        Arc::clone(&bench.launches[0].task),
-        bench.launches[0].infos.clone(),
-    );
+    let task = Arc::clone(&bench.launches[0].task);
+    let infos = bench.launches[0].infos.clone();
     let port = task.host_ports[0].to_string();
     let parts = [("main", "pod", "guest", 128), ("side", "side", "side", 48)];
     for (info, (name, own, user, mem)) in infos.iter().zip(parts) {
@@ -320,7 +320,8 @@ fn a_failed_container_ends_its_instance(bench: &mut Bench) -> Checked {
 }
 
 fn only_unchecked_containers_may_finish(bench: &mut Bench) -> Checked {
-    let (mut app, is_checked) = (pod(bench, 1), bench.toss());
+    let mut app = pod(bench, 1);
+    let is_checked = bench.toss();
     if is_checked {
         pods::check_side(&mut app);
     }

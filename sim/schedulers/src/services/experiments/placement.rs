@@ -209,10 +209,8 @@ fn role_of_last_task(bench: &Bench, role: &Role) -> bool {
 }
 
 fn groups_enforce_their_roles(bench: &mut Bench) -> Checked {
-    let (shop, own) = (
-        Role::new("shop").expect("it is a role"),
-        bench.config.role.clone(),
-    );
+    let shop = Role::new("shop").expect("it is a role");
+    let own = bench.config.role.clone();
     let mut older = bench.app("/shop/older", 1);
     bench.deploy(&older)?;
     let enforce = |enforces| Change::Group {
@@ -327,7 +325,8 @@ fn moves_keep_to_the_strategy(bench: &mut Bench) -> Checked {
 }
 
 fn tasks_that_wait_to_move_hold_no_deployment_up(bench: &mut Bench) -> Checked {
-    let (mut app, database) = (bench.app("/web", 1), bench.database("/db", 1, 50));
+    let mut app = bench.app("/web", 1);
+    let database = bench.database("/db", 1, 50);
     bench.cluster.activate_only(0);
     bench.change(put(&[&app, &database]))?;
     plan_maintenance(bench, 0, 0);

@@ -284,7 +284,8 @@ fn rescues_shorten_no_keep_time(bench: &mut Bench) -> Checked {
     let (app, key, host) = database(bench)?;
     bench.change(Change::DeleteApp(app.id))?;
     bench.wait(HOUR)?;
-    let (backup, is_away) = (bench.entries.clone(), bench.toss());
+    let backup = bench.entries.clone();
+    let is_away = bench.toss();
     if is_away {
         bench.lose_host(host, TaskState::Unreachable)?;
     }
@@ -331,10 +332,8 @@ fn a_host_with_a_new_address_is_followed_only_if_unreachable(bench: &mut Bench) 
 
 fn unknown_volumes_stop_only_their_own_app(bench: &mut Bench) -> Checked {
     let backup = bench.entries.clone();
-    let (older, pair) = (
-        bench.database("/db.old", 1, 50),
-        bench.database("/pair", 2, 50),
-    );
+    let older = bench.database("/db.old", 1, 50);
+    let pair = bench.database("/pair", 2, 50);
     bench.deploy(&older)?;
     bench.deploy(&pair)?;
     let keys = used(bench, &pair);

@@ -140,7 +140,8 @@ fn refuse_edits(bench: &mut Bench, valid: &App, edits: &[Edit]) -> Checked {
 }
 
 fn invalid_apps_are_refused(bench: &mut Bench) -> Checked {
-    let (first, valid) = (bench.app("/shop/first", 0), bench.checked_app("/web", 2));
+    let first = bench.app("/shop/first", 0);
+    let valid = bench.checked_app("/web", 2);
     bench.put(&first)?;
     refuse_edits(bench, &valid, &INVALID)?;
     bench.refuse(
@@ -177,7 +178,8 @@ fn volumes_limit_changes(bench: &mut Bench) -> Checked {
     bench.deploy(&app)?;
     bench.deploy(&other)?;
     refuse_edits(bench, &app, &INVALID_WITH_VOLUME)?;
-    let (own, foreign) = (used(bench, &app).remove(0), used(bench, &other).remove(0));
+    let own = used(bench, &app).remove(0);
+    let foreign = used(bench, &other).remove(0);
     let spare = make_spare(bench, &app, 0)?;
     bench.refuse(
         forced(attach(&spare, &[&foreign])),
@@ -201,13 +203,13 @@ fn volumes_limit_changes(bench: &mut Bench) -> Checked {
 }
 
 fn targets_must_exist(bench: &mut Bench) -> Checked {
-    let (app, other) = (bench.app("/shop/web", 1), bench.app("/other", 1));
+    let app = bench.app("/shop/web", 1);
+    let other = bench.app("/other", 1);
     bench.change(put(&[&app, &other]))?;
-    let (task_id, missing) = (bench.any_task(&other)?.id.clone(), path("/missing"));
-    let (agent_id, none) = (
-        bench.cluster.hosts[0].agent_id.clone(),
-        DeploymentId::new("none"),
-    );
+    let task_id = bench.any_task(&other)?.id.clone();
+    let missing = path("/missing");
+    let agent_id = bench.cluster.hosts[0].agent_id.clone();
+    let none = DeploymentId::new("none");
     let apps = |id: &PathId, change, mode| {
         forced(Change::Apps {
             apps: vec![(id.clone(), change)],
@@ -310,7 +312,8 @@ fn deployments_are_limited(bench: &mut Bench) -> Checked {
 }
 
 fn guards_see_all_that_a_change_affects(bench: &mut Bench) -> Checked {
-    let (mut own, foreign) = (bench.app("/shop/web", 1), bench.app("/bank/web", 1));
+    let mut own = bench.app("/shop/web", 1);
+    let foreign = bench.app("/bank/web", 1);
     *bench.program(&foreign) = Program::STUCK;
     let shared = bench.change(put(&[&own, &foreign]))?.deployment.id.clone();
     own.instances = 2;

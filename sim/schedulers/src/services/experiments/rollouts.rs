@@ -25,7 +25,8 @@ pub(super) const ALL: &[Experiment] = &[
 
 /// Deploys an app with health checks, and with a deadline of 8 to 15 s.
 pub(super) fn guarded(bench: &mut Bench, id: &str, instances: u32) -> Checked<(App, Duration)> {
-    let (mut app, deadline) = (bench.checked_app(id, instances), bench.seconds(8, 15));
+    let mut app = bench.checked_app(id, instances);
+    let deadline = bench.seconds(8, 15);
     app.rollout = Rollout {
         deadline: Some(deadline),
         auto_revert: true,
@@ -265,10 +266,8 @@ fn all_apps_of_a_deployment_return(bench: &mut Bench) -> Checked {
     let (web, deadline) = guarded(bench, "/web", 1)?;
     let other = bench.checked_app("/other", 1);
     bench.deploy(&other)?;
-    let (bad, changed) = (
-        bench.rebuilt(&web, Program::SICK),
-        bench.rebuilt(&other, Program::GOOD),
-    );
+    let bad = bench.rebuilt(&web, Program::SICK);
+    let changed = bench.rebuilt(&other, Program::GOOD);
     let added = bench.app("/added", 1);
     bench.change(put(&[&bad, &changed, &added]))?;
     bench.after(deadline, "the deployment fails", |b| b.has_failed(&web))?;
@@ -290,7 +289,8 @@ fn versions_that_have_served_are_known(bench: &mut Bench) -> Checked {
     } else {
         Program::CRASHING
     };
-    let (mut never_served, mut served) = (Vec::new(), Vec::new());
+    let mut never_served = Vec::new();
+    let mut served = Vec::new();
     for _ in 0..4 {
         let works = bench.toss();
         app = bench.rebuilt(&app, if works { Program::GOOD } else { broken });
@@ -327,7 +327,8 @@ fn tasks_that_serve_again_are_no_progress(bench: &mut Bench) -> Checked {
     let mut new = bench.rebuilt(&old, Program::starts_after(SECOND));
     new.backoff.max = SECOND;
     bench.put(&new)?;
-    let (tasks, due) = (bench.instances(&new), bench.now + SECOND + deadline);
+    let tasks = bench.instances(&new);
+    let due = bench.now + SECOND + deadline;
     bench.process(&tasks[1].id).program = Program::STUCK;
     bench.wait(2 * SECOND)?;
     bench.crash(&tasks[0].id)?;

@@ -81,7 +81,8 @@ fn time_to_change(
     traffic: Traffic,
     most: Duration,
 ) -> Checked<Duration> {
-    let (start, before) = (bench.now, bench.view(app).instances);
+    let start = bench.now;
+    let before = bench.view(app).instances;
     while bench.now < start + most {
         send(bench, app, "edge", traffic)?;
         if bench.view(app).instances != before {
@@ -125,7 +126,8 @@ impl Demand {
 
     /// Call this before each report is sent, with its measurements in `latest`.
     fn instances(&mut self, bench: &Bench, app: &App, rules: Autoscale) -> u32 {
-        let (now, count) = (bench.now, bench.view(app).instances);
+        let now = bench.now;
+        let count = bench.view(app).instances;
         let tasks = Vec::from_iter(bench.instances(app).iter().map(|task| task.id.to_string()));
         let mut loads = Vec::new();
         loads.extend(rules.cpu.map(|_| (self.sum(&tasks, now), CPU_EACH)));
@@ -162,7 +164,8 @@ impl Demand {
 }
 
 fn instances_follow_the_load(bench: &mut Bench) -> Checked {
-    let (min, max) = (bench.number(1, 2), bench.number(4, 7));
+    let min = bench.number(1, 2);
+    let max = bench.number(4, 7);
     let (mut app, mut rules) = scaled_app(bench, min, max);
     let sources = bench.pick(&[
         &["edge"][..],
@@ -175,7 +178,8 @@ fn instances_follow_the_load(bench: &mut Bench) -> Checked {
     rules.requests = rules.requests.filter(|_| sources.contains(&"edge"));
     app.autoscale = Some(rules);
     bench.deploy(&app)?;
-    let (mut demand, mut percent) = (Demand::default(), 100 * bench.number(3, 8));
+    let mut demand = Demand::default();
+    let mut percent = 100 * bench.number(3, 8);
     for _ in 0..24 {
         match bench.number(0, 19) {
             0 => percent = 100 * bench.view(&app).instances + bench.number(0, 70),
@@ -410,7 +414,8 @@ fn changes_keep_the_current_number(bench: &mut Bench) -> Checked {
     bench.deploy(&app)?;
     report(bench, &app, "edge", 4)?;
     bench.maybe_fail_over()?;
-    let (mut expected, way) = (4, bench.number(0, 6));
+    let mut expected = 4;
+    let way = bench.number(0, 6);
     match way {
         0 => app = bench.rebuilt(&app, Program::GOOD),
         1 => app.instances = 2,

@@ -60,7 +60,8 @@ fn last_pin(bench: &Bench) -> Option<u64> {
 
 /// Kills a task, and returns the previous version that its successor asks for.
 fn replace_one(bench: &mut Bench, app: &App) -> Checked<Option<u64>> {
-    let (id, count) = (bench.any_task(app)?.id.clone(), bench.launches.len());
+    let id = bench.any_task(app)?.id.clone();
+    let count = bench.launches.len();
     bench.kill(&id)?;
     bench.within(MINUTE, "the task is replaced", |b| b.launches.len() > count)?;
     Ok(last_pin(bench))
@@ -144,14 +145,17 @@ fn restarts_wait_for_deployments(bench: &mut Bench) -> Checked {
 
 fn failed_values_are_left(bench: &mut Bench) -> Checked {
     let mut app = secret_app(bench, 2, true);
-    let (keeps, reverts, deadline) = (bench.rng.chance(4, 5), bench.rng.chance(4, 5), 10 * SECOND);
+    let keeps = bench.rng.chance(4, 5);
+    let reverts = bench.rng.chance(4, 5);
+    let deadline = 10 * SECOND;
     (app.rollout.deadline, app.rollout.auto_revert) = (Some(deadline), reverts);
     announce(bench, versions(1, keeps))?;
     bench.deploy(&app)?;
     let good = u64::from(bench.number(1, 2));
     announce(bench, versions(good, keeps))?;
     bench.finish(&app)?;
-    let (tasks, mut bad) = (bench.instances(&app), good);
+    let tasks = bench.instances(&app);
+    let mut bad = good;
     let pin = Some(good).filter(|_| keeps && reverts);
     for _ in 0..bench.number(1, 2) {
         bad += 1;

@@ -40,7 +40,8 @@ pub(super) fn strategy(minimum: u32, over: u32) -> UpgradeStrategy {
 }
 
 fn upgrades_use_their_limits(bench: &mut Bench) -> Checked {
-    let (count, has_volume) = (bench.number(1, 6), bench.rng.chance(1, 4));
+    let count = bench.number(1, 6);
+    let has_volume = bench.rng.chance(1, 4);
     let minimum = bench.pick(&[0, 30, 50, 75, 100]);
     let over = if has_volume {
         0
@@ -342,7 +343,8 @@ fn old_tasks_that_fail_checks_stay_for_a_successor(bench: &mut Bench) -> Checked
 fn uninformed_leaders_kill_no_surplus(bench: &mut Bench) -> Checked {
     let mut app = bench.app("/web", 2);
     bench.deploy(&app)?;
-    let (tasks, is_reconciled) = (bench.instances(&app), bench.toss());
+    let tasks = bench.instances(&app);
+    let is_reconciled = bench.toss();
     bench.elect()?;
     bench.subscribe()?;
     bench.scale(&mut app, 1)?;
@@ -395,7 +397,8 @@ fn new_needs_replace_those_that_wait(bench: &mut Bench) -> Checked {
 }
 
 fn apps_that_are_taken_over_wait_for_their_step(bench: &mut Bench) -> Checked {
-    let (base, mut old) = (bench.app("/base", 1), bench.app("/web", 2));
+    let base = bench.app("/base", 1);
+    let mut old = bench.app("/web", 2);
     old.dependencies = vec![base.id.clone()];
     bench.deploy(&base)?;
     bench.deploy(&old)?;

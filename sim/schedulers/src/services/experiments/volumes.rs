@@ -175,14 +175,16 @@ fn resizes_reserve_first(bench: &mut Bench) -> Checked {
     bench.cluster.activate_only(0);
     let old = bench.database("/db", 1, 100);
     bench.deploy(&old)?;
-    let (keys, mut filler) = (used(bench, &old), bench.app("/filler", 1));
+    let keys = used(bench, &old);
+    let mut filler = bench.app("/filler", 1);
     (filler.cpus, filler.mem, filler.disk) = (
         Scalar::from_units(31),
         Scalar::from_units(8_000),
         Scalar::from_units(890),
     );
     bench.deploy(&filler)?;
-    let (mut new, mut expected) = (old.clone(), [1, 128, 100]);
+    let mut new = old.clone();
+    let mut expected = [1, 128, 100];
     match bench.number(0, 3) {
         0 => (new.cpus, expected[0]) = (Scalar::from_units(3), 3),
         1 => (new.mem, expected[1]) = (Scalar::from_units(512), 512),
@@ -292,7 +294,8 @@ fn spares_take_the_place_of_a_volume(bench: &mut Bench) -> Checked {
     bench.deploy(&app)?;
     bench.scale(&mut app, 1)?;
     bench.finish(&app)?;
-    let (old, host) = (used(bench, &app).remove(0), bench.number(0, 3) as usize);
+    let old = used(bench, &app).remove(0);
+    let host = bench.number(0, 3) as usize;
     let made_at = bench.now;
     let spare = make_spare(bench, &app, host)?;
     bench.maybe_fail_over()?;
@@ -375,7 +378,8 @@ fn reservations_are_awaited_while_offers_are_missing(bench: &mut Bench) -> Check
     let mut app = bench.database("/db", 1, 50);
     *bench.program(&app) = Program::STUCK;
     bench.put(&app)?;
-    let (keys, id) = (used(bench, &app), bench.any_task(&app)?.id.clone());
+    let keys = used(bench, &app);
+    let id = bench.any_task(&app)?.id.clone();
     *bench.program(&app) = Program::GOOD;
     let is_cut_off = bench.toss();
     app.backoff.first = MINUTE;
@@ -402,10 +406,8 @@ fn reservations_are_awaited_while_offers_are_missing(bench: &mut Bench) -> Check
 fn a_wipe_spares_a_replaced_volume(bench: &mut Bench) -> Checked {
     let app = bench.database("/db", 1, 50);
     bench.deploy(&app)?;
-    let (old, id) = (
-        used(bench, &app).remove(0),
-        bench.any_task(&app)?.id.clone(),
-    );
+    let old = used(bench, &app).remove(0);
+    let id = bench.any_task(&app)?.id.clone();
     let spare = make_spare(bench, &app, 1)?;
     bench.change(attach(&spare, &[&old]))?;
     bench.order(Request::Kill {

@@ -53,22 +53,26 @@ impl Deployers {
             .into_iter()
             .find(is_too_large)
         {
-            let (apps, mode) = (vec![(id, AppChange::Scale(left))], Mode::Update);
+            let apps = vec![(id, AppChange::Scale(left))];
+            let mode = Mode::Update;
             return Some(forced(Change::Apps { apps, mode }));
         }
         // `/shop/db` waits forever for such an agent.
         let hosts = (1..=self.settings.agents).map(|number| format!("agent-{number}"));
-        let lost = hosts.filter(|host| !cx.connected_agents().contains(&host.as_str()));
-        let lost: Vec<String> = lost.collect();
+        let lost: Vec<String> = hosts
+            .filter(|host| !cx.connected_agents().contains(&host.as_str()))
+            .collect();
         // Two of them may be the whole rack that the constraints of `/batch/worker` ask for.
         let worker = path("/batch/worker");
         let is_wanted = |view: AppView| view.definition.app.instances > 0;
         if lost.len() >= 2 && leader.app(&worker).is_some_and(is_wanted) {
-            let (apps, mode) = (vec![(worker, AppChange::Scale(0))], Mode::Update);
+            let apps = vec![(worker, AppChange::Scale(0))];
+            let mode = Mode::Update;
             return Some(forced(Change::Apps { apps, mode }));
         }
         if !lost.is_empty() && self.rng.chance(1, 2) {
-            let (id, host) = (path("/shop/db"), Some(pick(&mut self.rng, &lost)));
+            let id = path("/shop/db");
+            let host = Some(pick(&mut self.rng, &lost));
             let tasks = Selection::App { id, host };
             return Some(Request::Kill { tasks, wipe: true });
         }

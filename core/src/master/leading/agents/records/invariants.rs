@@ -11,7 +11,8 @@ impl Agents {
     /// Checks that no agent is in two of the sets missing, registered, unreachable, gone and
     /// removed.
     pub fn are_in_one_set(&self) -> Result<(), String> {
-        let (ids, count) = (self.by_id.len(), self.arena.len());
+        let ids = self.by_id.len();
+        let count = self.arena.len();
         if ids != count {
             return Err(format!("{ids} ids of {count} agents"));
         }
@@ -35,7 +36,8 @@ impl Agents {
     /// Checks that the same agents are admitted, unreachable, gone and removed as in the registry.
     pub fn matches(&self, registry: &Registry) -> Result<(), String> {
         if self.unreachable != *registry.unreachable() {
-            let (ours, stored) = (self.unreachable.len(), registry.unreachable().len());
+            let ours = self.unreachable.len();
+            let stored = registry.unreachable().len();
             return Err(format!(
                 "{ours} agents are unreachable, {stored} in the registry"
             ));
@@ -77,7 +79,8 @@ impl Agents {
             // What the agent lends comes and goes.
             let own = agent.total.filter(|item| !item.kind.revocable);
             if !beyond_counting && own.quantities() != base.quantities() {
-                let (id, total) = (&agent.id, &agent.total);
+                let id = &agent.id;
+                let total = &agent.total;
                 return Err(format!("{id} says {base}, the books say {total}"));
             }
         }

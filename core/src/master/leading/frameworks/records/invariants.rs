@@ -14,7 +14,8 @@ impl Frameworks {
                 return Err(format!("{} has ended", framework.id));
             }
         }
-        let (ids, count) = (self.by_id.len(), self.arena.len());
+        let ids = self.by_id.len();
+        let count = self.arena.len();
         if ids == count {
             return Ok(());
         }

@@ -18,9 +18,10 @@ impl Operations {
         if on_agents != known {
             return Err(format!("{known} operations, {on_agents} on agents"));
         }
-        let names = self.by_name.iter();
-        let names =
-            names.flat_map(|(framework, own)| own.iter().map(move |name| (framework, name)));
+        let names = self
+            .by_name
+            .iter()
+            .flat_map(|(framework, own)| own.iter().map(move |name| (framework, name)));
         let mut count = 0;
         for (framework, ((id, _), uuid)) in names {
             let record = self.by_uuid.get(uuid);
@@ -33,8 +34,9 @@ impl Operations {
             }
             count += 1;
         }
-        let named = self.by_uuid.values();
-        let named = named
+        let named = self
+            .by_uuid
+            .values()
             .filter(|record| record.framework_id.is_some() && record.status.operation_id.is_some());
         if named.count() == count {
             return Ok(());

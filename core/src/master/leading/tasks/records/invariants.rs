@@ -11,7 +11,8 @@ impl Tasks {
         let mut tasks = self.arena.iter();
         match tasks.find(|(_, task)| task.charged && !task.occupies()) {
             Some((_, task)) => {
-                let (id, state) = (&task.info.task_id, task.state);
+                let id = &task.info.task_id;
+                let state = task.state;
                 Err(format!("task {id} is charged in {state}"))
             }
             None => Ok(()),
@@ -66,7 +67,8 @@ impl Tasks {
     /// configured limits.
     pub fn history_is_bounded(&self) -> Result<(), String> {
         for (framework, own) in self.of_framework.iter() {
-            let (ended, lost) = (own.ended.len(), own.out_of_sight.len());
+            let ended = own.ended.len();
+            let lost = own.out_of_sight.len();
             if ended > self.ended_max || lost > self.out_of_sight_max {
                 return Err(format!(
                     "{framework:?}: {ended} ended and {lost} lost tasks are kept"

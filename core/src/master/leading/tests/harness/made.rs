@@ -122,8 +122,11 @@ pub(in super::super) fn reregistration(
     tasks: Vec<TaskReport>,
 ) -> Reregistration {
     let mut seen = std::collections::BTreeSet::new();
-    let frameworks = tasks.iter().map(|task| task.framework_id.clone());
-    let frameworks: Vec<_> = frameworks.filter(|id| seen.insert(id.clone())).collect();
+    let frameworks: Vec<_> = tasks
+        .iter()
+        .map(|task| task.framework_id.clone())
+        .filter(|id| seen.insert(id.clone()))
+        .collect();
     Reregistration {
         info: Arc::new(agent_info(Some(id))),
         run: AgentRun(run),

@@ -202,7 +202,8 @@ fn what_the_next_leader_knows_is_what_the_agent_says() {
 #[test]
 fn an_operation_that_did_not_arrive_is_dropped_and_one_that_did_is_not() {
     let (mut harness, agent, _, offer) = begun();
-    let (one, two) = (reserved("cpus:1", "web"), reserved("mem:64", "web"));
+    let one = reserved("cpus:1", "web");
+    let two = reserved("mem:64", "web");
     let operations = [
         named("arrives", reserve(&one)),
         named("lost", reserve(&two)),
@@ -285,7 +286,8 @@ fn what_an_operator_reserves_for_a_role_counts_towards_its_limits() {
         guarantees: Vec::new(),
         limits: [amount(2.0)].into(),
     };
-    let (configs, force) = ([web].into(), false);
+    let configs = [web].into();
+    let force = false;
     harness.operator(Request::UpdateQuota { configs, force });
     let filters = Filters {
         refuse: Duration::ZERO,

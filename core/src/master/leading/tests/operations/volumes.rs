@@ -58,7 +58,8 @@ fn operate(
 #[test]
 fn an_operator_makes_and_destroys_volumes_of_unique_names() {
     let (mut harness, agent, _, _) = begun();
-    let (space, own) = (reserved("disk:100", "web"), volume(40, "v", false));
+    let space = reserved("disk:100", "web");
+    let own = volume(40, "v", false);
     assert_eq!(
         operate(&mut harness, &agent, &reserve(&space), None),
         Ok(())

@@ -161,7 +161,8 @@ fn links_cannot_stack_directories_without_end() {
     let deep = "d/".repeat(40);
     let mut layer = Layer::new().directory(&deep).symlink("l0", &deep);
     for level in 0..8 {
-        let (link, next) = (format!("l{level}"), format!("l{}", level + 1));
+        let link = format!("l{level}");
+        let next = format!("l{}", level + 1);
         let path = format!("{link}/{deep}");
         layer = layer.directory(&path).symlink(&next, &path);
     }

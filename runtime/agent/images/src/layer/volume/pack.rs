@@ -49,8 +49,10 @@ pub fn pack(volumes: &[(String, PathBuf)], sink: impl Write) -> io::Result<()> {
         // A volume gets its directory from its first task.
         if !directory.try_exists()? {
             packer.name = format!("{name}/").into_bytes();
-            let around = directory.ancestors().find_map(|one| one.metadata().ok());
-            let around = around.ok_or(io::ErrorKind::NotFound)?;
+            let around = directory
+                .ancestors()
+                .find_map(|one| one.metadata().ok())
+                .ok_or(io::ErrorKind::NotFound)?;
             packer.describe((EntryType::Directory, 0), b"", &around, Records::default())?;
             continue;
         }
@@ -173,7 +175,8 @@ impl<W: Write> Packer<W> {
     }
 
     fn file(&mut self, file: &File, found: &Metadata) -> io::Result<()> {
-        let (mut records, mut map) = (self.attributes(file)?, Vec::new());
+        let mut records = self.attributes(file)?;
+        let mut map = Vec::new();
         let mut parts = vec![(0, found.len())];
         if found.blocks() * 512 < found.len() {
             // The form 1.0 of GNU tar: a map precedes the parts.
@@ -281,7 +284,8 @@ fn parts_of(file: &File, size: u64) -> io::Result<Vec<(u64, u64)>> {
         Err(Errno::NXIO) => Ok(size),
         found => found.map(|offset| offset.min(size)),
     };
-    let (mut parts, mut end) = (Vec::new(), 0);
+    let mut parts = Vec::new();
+    let mut end = 0;
     loop {
         let start = find(SeekFrom::Data(end))?;
         end = match parts.len() < PARTS_MAX {

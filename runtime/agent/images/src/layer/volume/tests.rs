@@ -73,7 +73,8 @@ fn tar_and_the_agent_restore_all_kinds_of_files() {
     assert!(tar.output().unwrap().status.success());
     for directory in [&copy, &by_tar] {
         assert_eq!(listing(directory), listing(&volume));
-        let (sparse, mut text) = (File::open(directory.join("sparse")).unwrap(), [0; 6]);
+        let sparse = File::open(directory.join("sparse")).unwrap();
+        let mut text = [0; 6];
         sparse.read_exact_at(&mut text, HOLE).unwrap();
         assert!(&text == b"middle" && sparse.metadata().unwrap().blocks() < 1000);
     }
@@ -92,7 +93,8 @@ fn every_truncation_and_every_changed_byte_is_noticed() {
     let volume = root.path().join("volume");
     fs::create_dir(&volume).unwrap();
     fs::write(volume.join("file"), "rows".repeat(200)).unwrap();
-    let (archive, mut count) = (packed(&volume), 0);
+    let archive = packed(&volume);
+    let mut count = 0;
     let mut is_accepted = |archive: &[u8]| {
         count += 1;
         restore(archive, &root.path().join(count.to_string()), true).is_ok()
@@ -134,7 +136,8 @@ fn no_member_leads_out_of_its_volume() {
     .into_iter()
     .enumerate()
     {
-        let (mut archive, mut hasher) = (Vec::new(), Hasher::new());
+        let mut archive = Vec::new();
+        let mut hasher = Hasher::new();
         let start = [
             (Directory, "data/", ""),
             (Symlink, "data/out", "../outside"),

@@ -57,8 +57,7 @@ pub fn unpack(source: impl Read, targets: &[Target], trusts_programs: bool) -> i
         buffer: vec![0; 128 << 10],
     };
     loop {
-        let member = archive.next();
-        let member = member.map_err(|error| match error.to_string() {
+        let member = archive.next().map_err(|error| match error.to_string() {
             why if why.bytes().all(|byte| matches!(byte, b' '..=b'~')) => {
                 refused(format!("{DAMAGED}: {why}"))
             }
@@ -152,8 +151,8 @@ impl Unpacker<'_> {
     fn close(&mut self, kept: usize) -> io::Result<()> {
         while self.open.len() > kept {
             let (directory, member) = self.open.pop().expect("the list is not empty");
-            let described = set_attributes(&directory, &member);
-            let described = described.and_then(|()| self.describe(&directory, b".", &member));
+            let described = set_attributes(&directory, &member)
+                .and_then(|()| self.describe(&directory, b".", &member));
             described.map_err(|error| about(&member.name, &error))?;
         }
         Ok(())
@@ -168,7 +167,8 @@ impl Unpacker<'_> {
     ) -> io::Result<()> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let mut file = File::from(openat(parent, name, flags, Mode::RUSR | Mode::WUSR)?);
-        let (sparse, before) = (member.sparse.as_ref(), self.used);
+        let sparse = member.sparse.as_ref();
+        let before = self.used;
         match sparse.map(|sparse| sparse.parts(content)).transpose()? {
             None => self.copy(content, &mut file)?,
             Some((size, parts)) => {
@@ -186,8 +186,9 @@ impl Unpacker<'_> {
 
     fn copy(&mut self, content: &mut impl Read, file: &mut File) -> io::Result<()> {
         loop {
-            let count = content.read(&mut self.buffer);
-            let count = count.map_err(|error| refused(format!("{DAMAGED}: {error}")))?;
+            let count = content
+                .read(&mut self.buffer)
+                .map_err(|error| refused(format!("{DAMAGED}: {error}")))?;
             if count == 0 {
                 return Ok(());
             }
@@ -235,7 +236,8 @@ impl Unpacker<'_> {
         let ids = id(member.user).zip(id(member.group));
         let (user, group) = ids.ok_or_else(|| refused("its owner is invalid"))?;
         if geteuid().is_root() {
-            let (user, group) = (Some(Uid::from_raw(user)), Some(Gid::from_raw(group)));
+            let user = Some(Uid::from_raw(user));
+            let group = Some(Gid::from_raw(group));
             chownat(parent, name, user, group, AtFlags::SYMLINK_NOFOLLOW)?;
         }
         let time = Timespec {

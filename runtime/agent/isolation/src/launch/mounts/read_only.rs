@@ -52,8 +52,8 @@ pub(super) fn protect_all(mount: &OwnedFd) -> Result<(), String> {
     let top_path = entries
         .iter()
         .find(|entry| entry.id == top)
-        .map(|entry| &entry.path);
-    let top_path = top_path.ok_or("cannot find the mounts of a volume")?;
+        .map(|entry| &entry.path)
+        .ok_or("cannot find the mounts of a volume")?;
     // A mount is listed after the one that it is in.
     let mut inside = BTreeSet::from([top]);
     for entry in &entries {

@@ -59,14 +59,18 @@ pub(super) fn open(
             work,
             ..
         } => {
-            let (upper, work) = (directory(upper)?, directory(work)?);
+            let upper = directory(upper)?;
+            let work = directory(work)?;
             // The container's root directory has the owner and permissions of this one.
             super::set_owner(&upper, owner, Some(owner))
                 .and_then(|()| fchmod(&upper, Mode::from_raw_mode(0o755)))
                 .cannot("prepare the upper layer")?;
             // The highest layer is named first.
-            let layers = layers.iter().rev().map(|path| layer(path, user_namespace));
-            let layers = layers.collect::<Result<Vec<_>, _>>()?;
+            let layers = layers
+                .iter()
+                .rev()
+                .map(|path| layer(path, user_namespace))
+                .collect::<Result<Vec<_>, _>>()?;
             overlay(
                 ADD_LAYER,
                 &layers,

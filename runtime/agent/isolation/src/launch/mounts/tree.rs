@@ -234,10 +234,8 @@ impl Tree {
         let Some(owner) = self.creator.filter(|owner| *owner != 0) else {
             return Ok(());
         };
-        let (user, group) = (
-            Uid::from_raw_unchecked(owner),
-            Gid::from_raw_unchecked(owner),
-        );
+        let user = Uid::from_raw_unchecked(owner);
+        let group = Gid::from_raw_unchecked(owner);
         chownat(
             directory,
             name,

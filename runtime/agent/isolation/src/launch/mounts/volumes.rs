@@ -79,8 +79,11 @@ pub(super) fn attach(volumes: Vec<Volume<'_>>, tree: &mut Tree) -> Result<Vec<Ow
 }
 
 fn bind(bind: &Bind) -> Result<Volume<'_>, String> {
-    let around = bind.within.as_ref().filter(|_| bind.refuses_links);
-    let around = around.map(|directory| format!(" in {}", directory.display()));
+    let around = bind
+        .within
+        .as_ref()
+        .filter(|_| bind.refuses_links)
+        .map(|directory| format!(" in {}", directory.display()));
     let what = format!(
         "open {}{}",
         bind.source.display(),
@@ -122,7 +125,8 @@ fn bind(bind: &Bind) -> Result<Volume<'_>, String> {
 }
 
 fn tmpfs(directory: &Tmpfs) -> Result<Volume<'_>, String> {
-    let (mode, size) = (format!("{:o}", directory.mode), directory.bytes.to_string());
+    let mode = format!("{:o}", directory.mode);
+    let size = directory.bytes.to_string();
     let attributes = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;
     Ok(Volume {
         mount: filesystem("tmpfs", &[("mode", &mode), ("size", &size)], attributes)?,

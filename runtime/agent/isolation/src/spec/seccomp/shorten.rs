@@ -23,7 +23,8 @@ pub(super) fn share_answers(program: &[sock_filter]) -> BpfProgram {
         }
     }
     // Jumps only lead forward, so the result is built from its end. Places in it count from there.
-    let (mut result, mut moved_to) = (BpfProgram::new(), vec![0; program.len()]);
+    let mut result = BpfProgram::new();
+    let mut moved_to = vec![0; program.len()];
     let mut answers = BTreeMap::new();
     for (place, one) in program.iter().enumerate().rev() {
         let next = result.len();

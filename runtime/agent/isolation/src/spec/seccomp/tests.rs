@@ -26,7 +26,8 @@ fn run(program: &[sock_filter], abi: &Abi, number: u32, arguments: &[u64]) -> u3
     for (index, argument) in arguments.iter().enumerate() {
         data[16 + 8 * index..24 + 8 * index].copy_from_slice(&argument.to_le_bytes());
     }
-    let (mut place, mut accumulator) = (0, 0);
+    let mut place = 0;
+    let mut accumulator = 0;
     loop {
         let one = &program[place];
         let branch = |holds| usize::from(if holds { one.jt } else { one.jf });

@@ -255,15 +255,19 @@ fn the_devices_of_a_running_container_can_change() {
         devices: None,
         ..limits()
     };
-    let nested = bed.groups.create_nested(&group, "inner", Some(&limits));
-    let nested = nested.unwrap();
+    let nested = bed
+        .groups
+        .create_nested(&group, "inner", Some(&limits))
+        .unwrap();
     let opens = |group: &Group| run(group, "{ : < /dev/kmsg; } 2>/dev/null").success();
     let device = [Device::at(Path::new("/dev/kmsg")).unwrap()];
     assert!(!opens(&group) && !opens(&nested));
     bed.groups.change_devices(&group, &[], &device).unwrap();
     assert!(opens(&group));
-    let late = bed.groups.create_nested(&group, "late", Some(&limits));
-    let late = late.unwrap();
+    let late = bed
+        .groups
+        .create_nested(&group, "late", Some(&limits))
+        .unwrap();
     assert!(opens(&late));
     bed.groups.change_devices(&group, &device, &[]).unwrap();
     assert!(!opens(&group) && !opens(&late));
@@ -276,8 +280,10 @@ fn nested_containers_share_limits_or_have_their_own() {
         return;
     };
     let outer = bed.create(&Limits::new(1.0, 200 * MIB));
-    let own = bed.groups.create_nested(&outer, "own", Some(&limits()));
-    let own = own.unwrap();
+    let own = bed
+        .groups
+        .create_nested(&outer, "own", Some(&limits()))
+        .unwrap();
     run(&own, &use_memory(100));
     assert!(own.limitation().is_some());
     assert_eq!(outer.limitation(), None);

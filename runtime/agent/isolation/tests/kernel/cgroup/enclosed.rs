@@ -22,8 +22,10 @@ fn memory_is_limited(prepare: &str, start: &str) {
     let script = format!("{ENTER}\n{prepare}\n{start} /proc/self/fd/9 {case} 2>&1; true");
     let mut command = Command::new("sh");
     command.args(["-ec", &script]);
-    let output = command.arg(std::env::current_exe().unwrap()).output();
-    let output = output.unwrap();
+    let output = command
+        .arg(std::env::current_exe().unwrap())
+        .output()
+        .unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     let has_run = text.contains(" 1 passed") && !text.contains(tepui_check::SKIPPED);
     assert!(output.status.success() && has_run, "{output:?}");

@@ -28,12 +28,15 @@ sleep 10
 
 /// Compiles the shim. Without a compiler, older processors work nevertheless.
 fn shim(directory: &Path) -> Option<String> {
-    let (source, library) = (directory.join("uml.c"), directory.join("uml.so"));
+    let source = directory.join("uml.c");
+    let library = directory.join("uml.so");
     fs::write(&source, SHIM).unwrap();
     let mut compiler = Command::new("cc");
     compiler.args(["-shared", "-fPIC", "-O1", "-o"]);
-    let compiled = compiler.args([&library, &source]).status();
-    let compiled = compiled.is_ok_and(|status| status.success());
+    let compiled = compiler
+        .args([&library, &source])
+        .status()
+        .is_ok_and(|status| status.success());
     compiled.then(|| library.to_string_lossy().into_owned())
 }
 

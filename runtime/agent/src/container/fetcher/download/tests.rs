@@ -39,7 +39,8 @@ async fn fetch(url: &str) -> Result<(Vec<u8>, Vec<String>), String> {
     };
     let http = Http::new(connector(None).unwrap(), timeouts, Proxies::default());
     let mut partial = Partial::new(tempfile::tempfile().unwrap());
-    let (mut events, address) = (Events::default(), Address::parse(url).unwrap());
+    let mut events = Events::default();
+    let address = Address::parse(url).unwrap();
     match download(&http, &address, &mut partial, &mut events).await {
         Ok(()) => {}
         Err(FetchError::Failed(why)) => return Err(why),
@@ -91,8 +92,10 @@ async fn a_broken_download_continues_where_it_broke_off() {
     assert_eq!(failures.len(), 2, "{failures:?}");
     assert!(failures[0].contains("stalled"), "{failures:?}");
     let requests = server.requests();
-    let ranges = requests.iter().map(|request| request.header("range"));
-    let ranges: Vec<&str> = ranges.collect();
+    let ranges: Vec<&str> = requests
+        .iter()
+        .map(|request| request.header("range"))
+        .collect();
     assert_eq!(ranges, ["", "bytes=100000-", "bytes=200000-"]);
 }
 

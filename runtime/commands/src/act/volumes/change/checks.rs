@@ -171,7 +171,8 @@ fn refuse_by_constraints(agent: &AgentRow, demand: &Demand<'_>) -> Result<(), Fa
         if let Ok(constraint) = parts.join(":").parse::<Constraint>()
             && !constraint.admits(&machine)
         {
-            let (app, stop) = (demand.app, command(&["scale", demand.app, "0"]));
+            let app = demand.app;
+            let stop = command(&["scale", demand.app, "0"]);
             return Err(failed(format!(
                 "{} does not meet the constraint {constraint} of {app}: choose another agent, or \
                  run `{stop}` first and change the constraint afterwards",

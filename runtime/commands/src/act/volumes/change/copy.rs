@@ -123,7 +123,8 @@ impl<'c> Changer<'c, '_, '_> {
         let order = self
             .check_move(old, &agent, &leftovers, steps)
             .map_err(|why| leftovers.added_to(why))?;
-        let (from, to) = (old.place(), &agent.hostname);
+        let from = old.place();
+        let to = &agent.hostname;
         let mut effects = Vec::new();
         if order.stopped.is_some() {
             effects.push("Its instance is stopped while the data is copied.".into());
@@ -280,7 +281,8 @@ impl<'c> Changer<'c, '_, '_> {
         order: &Move<'_>,
         spare: &Endpoint,
     ) -> Result<(), Failure> {
-        let (old, app) = (order.old, &order.old.app_id);
+        let old = order.old;
+        let app = &order.old.app_id;
         attempt.waiter.check(&self.service)?;
         attempt.progress.stopped.clone_from(&order.stopped);
         attempt.store();
@@ -296,7 +298,8 @@ impl<'c> Changer<'c, '_, '_> {
         self.until_volume(&old.id, why, &mut attempt.waiter, |one| {
             one.task_id.is_none()
         })?;
-        let (from, to) = (old.place(), &order.target.hostname);
+        let from = old.place();
+        let to = &order.target.hostname;
         self.tell(&format!("Copying from {from} to {to}."));
         let origin = Origin::Volume(&order.source);
         attempt.waiter.run(&self.service, spare.fill(&origin))?;
@@ -309,13 +312,15 @@ impl<'c> Changer<'c, '_, '_> {
 
     /// Scales the app down so that no task is or will be on the volume.
     fn scale_down(&mut self, order: &Move<'_>) -> Result<(), Failure> {
-        let (app, mut instances) = (&order.old.app_id, order.instances);
+        let app = &order.old.app_id;
+        let mut instances = order.instances;
         let remaining = (order.stopped.as_ref()).map_or(instances, |one| one.remaining);
         // If the app has no further instance, a task on the volume is being killed already.
         if remaining < instances
             && let Some(task) = &order.old.task_id
         {
-            let (task, force) = (encoded(task), order.force);
+            let task = encoded(task);
+            let force = order.force;
             let path = format!("{}/tasks/{task}?scale=true&force={force}", app_path(app));
             self.call("DELETE", &path, &Value::Null)?;
             instances -= 1;

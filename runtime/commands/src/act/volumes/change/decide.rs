@@ -51,7 +51,9 @@ impl<'c> Changer<'c, '_, '_> {
         for volume in volumes {
             let agent = self.agent(&volume.agent_id)?;
             if is_absent(agent.as_ref()) {
-                let (id, app, place) = (&volume.id, &volume.app_id, volume.place());
+                let id = &volume.id;
+                let app = &volume.app_id;
+                let place = volume.place();
                 let state = state_in_words(agent.as_ref());
                 return Err(failed(format!(
                     "{id} is on {place}, which is {state}, so {app} would stop. Bring that host \
@@ -104,7 +106,8 @@ impl<'c> Changer<'c, '_, '_> {
     }
 
     pub fn set_aside(&mut self, volume: &Volume, consent: Consent) -> Result<(), Failure> {
-        let (id, app) = (&volume.id, &volume.app_id);
+        let id = &volume.id;
+        let app = &volume.app_id;
         let mut effects = vec![format!(
             "The volume is kept until you wipe it. `tepui volumes take-back {id}` returns to it."
         )];
@@ -136,11 +139,13 @@ impl<'c> Changer<'c, '_, '_> {
     }
 
     pub fn wipe(&mut self, volume: &Volume, consent: Consent) -> Result<(), Failure> {
-        let (id, app) = (&volume.id, &volume.app_id);
+        let id = &volume.id;
+        let app = &volume.app_id;
         if volume.task_id.is_some() {
             return Err(failed(format!("a task uses {id}: scale {app} down first")));
         }
-        let (state, place) = (&volume.state, volume.place());
+        let state = &volume.state;
+        let place = volume.place();
         let preview = Preview {
             title: format!("Wipe the {state} volume of {app} on {place}?"),
             effects: vec!["Its data is deleted. This cannot be taken back.".into()],

@@ -22,7 +22,8 @@ pub(super) fn tell(seen: &Seen, add: &mut impl FnMut(&str, f64)) {
         "allocator/fragmentation/gpu_percent",
         of_idle(fragments, idle),
     );
-    let (all, stranded) = (named(&outlook.idle), named(&outlook.stranded));
+    let all = named(&outlook.idle);
+    let stranded = named(&outlook.stranded);
     for ((name, unit, idle), (_, _, stranded)) in all.into_iter().zip(stranded) {
         let at = format!("allocator/stranded/{name}");
         add(&at, stranded as f64 / unit);

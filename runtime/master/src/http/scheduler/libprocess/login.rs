@@ -117,8 +117,9 @@ fn secrets(translator: &Translator, principal: &str) -> Result<Vec<String>, Deni
     let mut all = Vec::from_iter(in_file.map(str::to_owned));
     let name = format!("{STORED}{principal}");
     if let Some(stored) = keeper.access().secrets.get(&name) {
-        let opened = keeper.unseal(&secret_context(&name), &stored.value);
-        let opened = opened.map_err(|why| Denied::Unavailable(why.to_string()))?;
+        let opened = keeper
+            .unseal(&secret_context(&name), &stored.value)
+            .map_err(|why| Denied::Unavailable(why.to_string()))?;
         // A token that was piped into `tepui secret set` may end with a line break.
         let opened = String::from_utf8_lossy(&opened);
         all.push(opened.trim_end_matches(['\r', '\n']).to_owned());
@@ -140,7 +141,8 @@ mod tests {
     #[test]
     fn the_example_of_the_rfc_is_right_and_no_part_of_it() {
         let challenge = "<1896.697170952@postoffice.reston.mci.net>";
-        let (secret, digest) = ("tanstaaftanstaaf", "b913a602c7eda7a495b4e6e7334d3890");
+        let secret = "tanstaaftanstaaf";
+        let digest = "b913a602c7eda7a495b4e6e7334d3890";
         assert!(is_right(secret, challenge, digest));
         assert!(!is_right("other", challenge, digest));
         for length in 0..digest.len() {

@@ -172,10 +172,8 @@ impl Translator {
     /// Handles one message. The driver does not read the answer, so refusals are noted too.
     async fn receive(self: Arc<Self>, arrival: Arrival, head: Parts, body: Body) -> Response {
         let ip = arrival.from.ip().to_canonical();
-        let (name, pid) = (
-            MessageName::of_path(head.uri.path()),
-            sender(&head.headers, ip),
-        );
+        let name = MessageName::of_path(head.uri.path());
+        let pid = sender(&head.headers, ip);
         let refuse = |cause: Cause| {
             // Without a pid, the client is no driver, and reads the answer.
             let is_new = pid.is_some() && refusals::note(&self.mirror, ip, cause, "");
@@ -195,7 +193,8 @@ impl Translator {
             (_, None) => return refuse(Cause::Unsupported),
             (Some(name), Some(pid)) => (name, pid.clone()),
         };
-        let (bodies, bytes_max) = (&self.api.bodies, self.bytes_max(name, &pid));
+        let bodies = &self.api.bodies;
+        let bytes_max = self.bytes_max(name, &pid);
         let reading = bodies.read_within(body, bytes_max, super::BODY_TIMEOUT);
         let body = match reading.await {
             Ok(body) => body,
@@ -213,7 +212,8 @@ impl Translator {
             );
         }
         // Behind address translation, the socket has another address than the driver was given.
-        let (to, listen) = (arrival.to, &self.listen);
+        let to = arrival.to;
+        let listen = &self.listen;
         let master = SocketAddr::new(
             listen.advertise_ip.unwrap_or(to.ip().to_canonical()),
             listen.advertise_port.unwrap_or(to.port()),
@@ -232,7 +232,8 @@ impl Translator {
 
     /// Writes a refusal to the audit log.
     fn audit(&self, arrival: &Arrival, what: &str, why: &str) {
-        let (gate, request) = (&self.api.guard.gate, format!("libprocess {what}"));
+        let gate = &self.api.guard.gate;
+        let request = format!("libprocess {what}");
         let status = StatusCode::UNAUTHORIZED;
         gate.audit(&gate.anonymous(arrival), &request, status, Some(why));
     }

@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn a_cause_is_news_once_and_the_table_is_bounded() {
-        let (all, now) = (Refusals::default(), Instant::now());
+        let all = Refusals::default();
+        let now = Instant::now();
         let key = |host: u8| (Cause::Off, IpAddr::from([10, 0, 0, host]));
         let news = |at| (0..=255).filter(|host| all.add(key(*host), at)).count();
         assert_eq!(news(now), REMEMBERED_MAX);

@@ -158,7 +158,8 @@ impl Session {
     /// Waits for a subscription that succeeds. `None` if the driver stays silent; an error is for
     /// the driver.
     async fn register(&mut self) -> Result<Option<(Subscription, Outbound)>, String> {
-        let (mut since, mut has_called) = (Instant::now(), false);
+        let mut since = Instant::now();
+        let mut has_called = false;
         loop {
             let patience = match has_called {
                 true => UNSUBSCRIBED_TIMEOUT,
@@ -212,7 +213,9 @@ impl Session {
         called: Result<Called, Reject>,
         force: bool,
     ) -> Result<Option<(Subscription, Outbound)>, Reject> {
-        let (api, caller, called) = (self.api(), self.caller().await?, called?);
+        let api = self.api();
+        let caller = self.caller().await?;
+        let called = called?;
         let returning = called.framework_id.clone().filter(|_| !force);
         let is_return = AtomicBool::new(returning.is_some());
         // A scheduler that was replaced, and has missed that, must not take its framework back.
@@ -226,7 +229,8 @@ impl Session {
         let Some(link) = self.driver.connect().await else {
             return Ok(None);
         };
-        let (peer, hangup) = (api.names.next(), Hangup::default());
+        let peer = api.names.next();
+        let hangup = Hangup::default();
         let (events, _) = api.open(peer, Some(hangup.clone()), Codec::Protobuf);
         let proof = self.driver.proof(self.credential.clone());
         let admitted = api.guard.watch(peer, Kind::Scheduler, caller, proof);
@@ -278,7 +282,8 @@ impl Session {
     }
 
     async fn call(&self, own: &Subscription, called: Result<Called, Reject>) -> Result<(), Reject> {
-        let (api, called) = (self.api(), called?);
+        let api = self.api();
+        let called = called?;
         if matches!(called.call, Call::Acknowledge { .. }) {
             api.acknowledge(own.peer, called).await;
             return Ok(());

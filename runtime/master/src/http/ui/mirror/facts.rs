@@ -99,8 +99,10 @@ impl AgentFact {
             AgentFact::Unreachable(id, at) => (id, AgentState::Unreachable, at),
             AgentFact::Gone(id, at) => (id, AgentState::Gone, at),
         };
-        let known = cluster.agent(id.as_str()).cloned();
-        let known = known.unwrap_or_else(|| copy::gone(id.as_str(), since, texts));
+        let known = cluster
+            .agent(id.as_str())
+            .cloned()
+            .unwrap_or_else(|| copy::gone(id.as_str(), since, texts));
         cluster.put_agent(Agent {
             state,
             since: moment(since),
@@ -164,7 +166,8 @@ fn schedulers(node: &MasterNode) -> BTreeMap<FrameworkId, String> {
 
 /// How far each master has read the log, as far as this one has learned.
 pub fn positions(node: &MasterNode, masters: &Masters) -> Vec<u64> {
-    let (log, masters) = (node.log(), masters.masters.iter());
+    let log = node.log();
+    let masters = masters.masters.iter();
     let position = |id: MasterId| match id == log.me() {
         true => log.learned_through().0,
         false => log.learned_by(id).0,

@@ -182,7 +182,8 @@ impl Keeper {
             gone,
             settings,
         } = everything;
-        let (texts, operator) = (&mut self.texts, &settings.operator);
+        let texts = &mut self.texts;
+        let operator = &settings.operator;
         for part in &snapshot.agents {
             let mark = operator.marks.get(&part.id);
             cluster.put_agent(copy::agent(part, mark, is_down(operator, part), texts));

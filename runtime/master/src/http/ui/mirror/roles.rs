@@ -20,8 +20,11 @@ struct Sums {
 /// All roles that have a framework, a reservation, a weight or a quota, and their parents.
 pub fn roles(cluster: &Cluster, operator: &OperatorState) -> Vec<model::Role> {
     let own = sums(cluster);
-    let configured = operator.weights.keys().chain(operator.quotas.keys());
-    let configured = configured.map(Role::as_str);
+    let configured = operator
+        .weights
+        .keys()
+        .chain(operator.quotas.keys())
+        .map(Role::as_str);
     let mut names: BTreeSet<&str> = BTreeSet::new();
     for name in own.keys().map(|name| &**name).chain(configured) {
         let ends = name.match_indices('/').map(|(at, _)| at);
@@ -41,8 +44,9 @@ pub fn roles(cluster: &Cluster, operator: &OperatorState) -> Vec<model::Role> {
             }
         }
         // Others may be between a role and its child roles: `a`, `a-b`, `a/c`.
-        let alike = own.range::<str, _>((Bound::Included(name), Bound::Unbounded));
-        let alike = alike.take_while(|(other, _)| other.starts_with(name));
+        let alike = own
+            .range::<str, _>((Bound::Included(name), Bound::Unbounded))
+            .take_while(|(other, _)| other.starts_with(name));
         for (other, sums) in alike {
             let below = &other[name.len()..];
             if below.is_empty() {

@@ -19,8 +19,10 @@ pub struct Settled {
 
 impl Settled {
     pub fn of(settings: &Settings, cluster: &Cluster) -> Settled {
-        let ended = cluster.frameworks().values();
-        let ended = ended.filter(|framework| framework.state == FrameworkState::Ended);
+        let ended = cluster
+            .frameworks()
+            .values()
+            .filter(|framework| framework.state == FrameworkState::Ended);
         let is_kept = |id: &str| FrameworkId::new(id).is_ok_and(|id| settings.ended.contains(&id));
         let forgotten = ended.filter(|framework| !is_kept(&framework.id));
         Settled {

@@ -26,7 +26,8 @@ impl<'a> Seen<'a> {
         if !question.role.is_empty() {
             caller.decide(Action::ViewRoles, &Object::role(&question.role))?;
         }
-        let (copied, caller) = (mirror.clone(), caller.clone());
+        let copied = mirror.clone();
+        let caller = caller.clone();
         let filter = move || copied.read(|whole| rights::filtered(&caller, whole));
         let own = tokio::task::spawn_blocking(filter)
             .await

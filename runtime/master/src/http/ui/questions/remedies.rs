@@ -39,8 +39,9 @@ pub fn shown(remedy: &Remedy, waiting: Option<&Framework>, cluster: &Cluster) ->
         }
         Remedy::Rescind { frameworks } => {
             let each = frameworks.iter().map(|id| {
-                let name = cluster.framework(id.as_str());
-                let name = name.map_or(id.as_str(), |framework| &*framework.name);
+                let name = cluster
+                    .framework(id.as_str())
+                    .map_or(id.as_str(), |framework| &*framework.name);
                 let text = format!("Take back the offers of {name}, or set --offer_timeout.");
                 // To name one offer is enough: the leader takes back all of its framework.
                 let offers = cluster.offers().values();

@@ -31,14 +31,14 @@ pub fn like(task: &Task) -> Wanted {
 
 /// Resources as Mesos writes them, such as `cpus:1;mem:2048`.
 pub fn of_resources(text: &str) -> Result<Wanted, String> {
-    let resources = Resources::parse(text, &Role::any());
-    let resources = resources.map_err(|error| format!("{error}."))?;
+    let resources = Resources::parse(text, &Role::any()).map_err(|error| format!("{error}."))?;
     Ok(Wanted::exactly(&resources))
 }
 
 /// A shape such as `cpus=1,mem=2048`.
 pub fn of_text(text: &str) -> Result<Wanted, String> {
-    let (mut list, mut models) = (Vec::new(), Vec::new());
+    let mut list = Vec::new();
+    let mut models = Vec::new();
     for part in text.split(',') {
         let wrong = || format!("'{part}' is not understood: {EXAMPLE}.");
         match part.split_once('=').ok_or_else(wrong)? {

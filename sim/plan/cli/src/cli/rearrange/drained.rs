@@ -94,7 +94,8 @@ impl Asked<'_> {
             )
         });
         let Some(drain) = self.given.platform.drain_command("\"$id\"").or(tepui) else {
-            let (input, filling) = (&self.arguments.input, self.arguments.filling());
+            let input = &self.arguments.input;
+            let filling = self.arguments.filling();
             return vec![steps::lose_any("the cluster as it is", input, &filling)];
         };
         let steps = emptied.groups().into_iter().map(|(group, machines)| {

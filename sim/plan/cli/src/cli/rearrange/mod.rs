@@ -141,7 +141,8 @@ impl Rearrange {
         } else if self.for_shape.is_some() && self.goal.is_some_and(|one| one != GoalName::Room) {
             "--for-shape goes only with --goal room: leave one of them out"
         } else {
-            let (moves, min_benefit) = (self.moves.unwrap_or(0), self.min_benefit);
+            let moves = self.moves.unwrap_or(0);
+            let min_benefit = self.min_benefit;
             return Ok(Limits { moves, min_benefit });
         };
         Err(PlanError::Mismatch(wrong.to_owned()))
@@ -182,7 +183,9 @@ struct Reached {
 
 /// Answers what moves are wanted for. Without any, that is --drain.
 pub(super) fn run(arguments: &Compact, mut given: Given, session: &Session<'_>) -> Done {
-    let (input, wanted, filling) = (&arguments.input, &arguments.rearrange, &arguments.filling());
+    let input = &arguments.input;
+    let wanted = &arguments.rearrange;
+    let filling = &arguments.filling();
     let limits = wanted.limits()?;
     if let Some(soft) = arguments.soft() {
         let (softer, applications) = soften(&given.workload(), soft, &given.daemons());
@@ -224,7 +227,8 @@ pub(super) fn run(arguments: &Compact, mut given: Given, session: &Session<'_>) 
     if wanted.moves.is_some() {
         return asked.show_moved(&asked.search(limits)?);
     }
-    let (policy, terms) = (filled.policy, &asked.terms);
+    let policy = filled.policy;
+    let terms = &asked.terms;
     let by = (&asked.measure, policy, filling.seed);
     let drained = &drain_within(snapshot, terms, by, &session.budget);
     if let Some(field) = &wanted.survive {
@@ -248,7 +252,8 @@ pub(super) fn uneven(arguments: &Compact, all: &[Violation]) -> (Option<String>,
 
 impl Asked<'_> {
     fn search(&self, limits: Limits) -> Result<Reached, PlanError> {
-        let (wanted, budget) = (&self.arguments.rearrange, &self.session.budget);
+        let wanted = &self.arguments.rearrange;
+        let budget = &self.session.budget;
         if wanted.is_for_room() {
             return self.make_room(limits.moves);
         }
@@ -312,7 +317,8 @@ impl Asked<'_> {
     fn spread(&self, most: usize) -> Reached {
         let moves = spread(self.snapshot, &self.terms, most, &self.session.budget);
         let after = carry_out(self.snapshot, &moves).expect("the moves were tried in this order");
-        let (left, least) = (violations(&after), least_moves(&self.violations));
+        let left = violations(&after);
+        let least = least_moves(&self.violations);
         Reached {
             verdict: Some(spread_verdict(&self.violations, moves.len(), &left)),
             fields: json!({ "violations_after": violations_line(&left), "moves_at_least": least }),
@@ -322,7 +328,8 @@ impl Asked<'_> {
     }
 
     fn make_room(&self, most: usize) -> Result<Reached, PlanError> {
-        let (arguments, mut snapshot) = (self.arguments, self.snapshot.clone());
+        let arguments = self.arguments;
+        let mut snapshot = self.snapshot.clone();
         let waiting = match &arguments.rearrange.for_shape {
             Some(wanted) => {
                 tasks_of(&mut snapshot, self.given.adapted(wanted)).map_err(bad_shape)?
@@ -336,10 +343,8 @@ impl Asked<'_> {
         let places = waiting.iter().zip(&made.places).map(|(task, at)| {
             json!({ "task": task.name, "to": at.map(|at| &snapshot.machines[at.place].name) })
         });
-        let (places, placed) = (
-            Value::from_iter(places),
-            made.places.iter().flatten().count(),
-        );
+        let places = Value::from_iter(places);
+        let placed = made.places.iter().flatten().count();
         Ok(Reached {
             verdict: Some(room_verdict(&made)),
             fields: json!({ "places": places, "moves_at_least": made.least }),
@@ -350,7 +355,8 @@ impl Asked<'_> {
 
     /// The headline, which also names violated constraints unless the verdict is about them.
     fn headline(&self, verdict: String, next: Vec<Step>, is_about_them: bool) -> Headline {
-        let (mut headline, all) = (self.about.clone(), &self.violations);
+        let mut headline = self.about.clone();
+        let all = &self.violations;
         let (note, step) = uneven(self.arguments, if is_about_them { &[] } else { all });
         headline.notes.extend(note);
         headline.next.extend(step.into_iter().chain(next));
@@ -400,7 +406,8 @@ fn bad_shape(why: impl std::fmt::Display) -> PlanError {
 
 /// The tasks of `--for-shape`. Adds their constraints to the snapshot.
 fn tasks_of(snapshot: &mut Snapshot, wanted: Wanted) -> Result<Vec<Task>, String> {
-    let (count, mut models) = (wanted.count, ModelNames(snapshot.models.clone()));
+    let count = wanted.count;
+    let mut models = ModelNames(snapshot.models.clone());
     let demand = demands(snapshot, &[wanted], "", &mut models)?.remove(0);
     let count = count.map(|count| count as usize);
     // If no host could run a daemon, one task that waits says so.

@@ -26,8 +26,9 @@ impl Fragmented<'_> {
         // Skip attributes that have a different value on almost every machine, because such groups
         // say nothing.
         let tells = |values: usize| values <= BARS_MAX || 2 * values <= self.machines.len();
-        let all = members.into_iter();
-        let all = all.filter(|(_, groups)| tells(groups.len()));
+        let all = members
+            .into_iter()
+            .filter(|(_, groups)| tells(groups.len()));
         all.map(|(name, groups)| (name.to_owned(), sums(groups)))
             .collect()
     }

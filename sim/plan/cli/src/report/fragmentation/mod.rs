@@ -251,8 +251,10 @@ impl Fragmented<'_> {
     #[must_use]
     pub fn report(&self) -> Report {
         let mut parts = vec![self.by_machine(), self.why()];
-        let groups = self.groups().into_iter();
-        let groups = groups.filter(|(_, values)| values.len() > 1);
+        let groups = self
+            .groups()
+            .into_iter()
+            .filter(|(_, values)| values.len() > 1);
         parts.extend(groups.map(|(name, values)| self.by_group(&name, values)));
         parts.extend([self.by_resource(), self.kinds()]);
         Report {
@@ -266,7 +268,8 @@ impl Fragmented<'_> {
     /// One sentence about how much of the idle resources is stranded.
     #[must_use]
     pub fn verdict(&self) -> String {
-        let (sum, dearest) = (self.sum(), self.dearest());
+        let sum = self.sum();
+        let dearest = self.dearest();
         let name = NAMES[dearest];
         if self.kinds.is_empty() {
             return "No tasks run or are to come, so all that is idle is stranded.".to_owned();

@@ -39,8 +39,9 @@ impl Fragmented<'_> {
         let sums = sums
             .filter(|(_, sum)| sum.has[resource] > 0.0)
             .take(BARS_MAX);
-        let rows = sums.map(|(name, sum)| bar(name, &sum, resource, |of| amount(of, resource)));
-        let rows: Vec<Row> = rows.collect();
+        let rows: Vec<Row> = sums
+            .map(|(name, sum)| bar(name, &sum, resource, |of| amount(of, resource)))
+            .collect();
         let labels = [title, UNITS[resource].0, ""];
         (!rows.is_empty()).then(|| Figure::new(name, reading, labels, stacks(rows, false)))
     }
@@ -50,8 +51,10 @@ impl Fragmented<'_> {
             "The machines with the most stranded {}",
             NAMES[self.dearest()]
         );
-        let sums = self.most_stranded().into_iter();
-        let sums = sums.map(|machine| (machine.name.as_str(), Sum::of([machine])));
+        let sums = self
+            .most_stranded()
+            .into_iter()
+            .map(|machine| (machine.name.as_str(), Sum::of([machine])));
         Part {
             heading: "Where".to_owned(),
             figures: Vec::from_iter(self.bars(("machines", &title), self.concentration(), sums)),
@@ -64,7 +67,8 @@ impl Fragmented<'_> {
         let dearest = self.dearest();
         let mut all: Vec<i64> = self.machines.iter().map(|m| m.stranded[dearest]).collect();
         all.sort_unstable_by(|left, right| right.cmp(left));
-        let (total, mut before) = (all.iter().sum::<i64>(), 0);
+        let total = all.iter().sum::<i64>();
+        let mut before = 0;
         if total == 0 {
             return format!("No {} {} stranded anywhere.", NAMES[dearest], is(dearest));
         }
@@ -87,7 +91,8 @@ impl Fragmented<'_> {
         let dearest = self.dearest();
         let (why, part) = *self.reasons().first()?;
         let share = number(percent(part, self.sum().stranded[dearest]), 0);
-        let (name, on) = (NAMES[dearest], machines_with(why, dearest));
+        let name = NAMES[dearest];
+        let on = machines_with(why, dearest);
         Some(format!(
             "{share} % of the stranded {name} {} on {on}.",
             is(dearest)
@@ -112,7 +117,8 @@ impl Fragmented<'_> {
     }
 
     pub(super) fn by_group(&self, attribute: &str, groups: BTreeMap<String, Sum>) -> Part {
-        let (dearest, total) = (self.dearest(), self.sum().stranded[self.dearest()]);
+        let dearest = self.dearest();
+        let total = self.sum().stranded[self.dearest()];
         let mut groups = Vec::from_iter(groups);
         groups
             .sort_by(|left, right| right.1.stranded[dearest].total_cmp(&left.1.stranded[dearest]));
@@ -128,11 +134,9 @@ impl Fragmented<'_> {
             2 => format!("{first} and {} each", groups[1].0),
             same => format!("{first} and {} others each", same - 1),
         };
-        let (name, is, share) = (
-            NAMES[dearest],
-            is(dearest),
-            percent(most.stranded[dearest], total),
-        );
+        let name = NAMES[dearest];
+        let is = is(dearest);
+        let share = percent(most.stranded[dearest], total);
         let reading = match share > 0.0 {
             true => format!(
                 "The most stranded {name} {is} on {on}: {}, {share:.0} % of all.",
@@ -165,7 +169,8 @@ impl Fragmented<'_> {
         let sum = self.sum();
         let parts = self.resources().into_iter().map(|resource| {
             let stranded = number(amount(sum.stranded[resource], resource), 1);
-            let (idle, name) = (in_words(sum.idle[resource], resource), NAMES[resource]);
+            let idle = in_words(sum.idle[resource], resource);
+            let name = NAMES[resource];
             let of = if UNITS[resource].0 == name {
                 String::new()
             } else {

@@ -65,10 +65,8 @@ impl Grown<'_> {
             true => String::new(),
             false => format!(" at {}", last.moment.when),
         };
-        let (tasks, bought) = (
-            |left| counted(left, "task has", "tasks have"),
-            self.mix(&last.mix),
-        );
+        let tasks = |left| counted(left, "task has", "tasks have");
+        let bought = self.mix(&last.mix);
         if let Some((after, homeless)) = &self.daemons {
             let others = self
                 .best
@@ -101,7 +99,8 @@ impl Grown<'_> {
             text += &format!(". {} no place even then", tasks(left));
         }
         text.extend(self.exchange.as_ref().map(|one| {
-            let (gone, saved) = (one.give_back.len(), one.before_milli - one.fleet_milli);
+            let gone = one.give_back.len();
+            let saved = one.before_milli - one.fleet_milli;
             format!(
                 ". To save {}, give back {} and buy {}",
                 self.shown(saved),
@@ -114,8 +113,12 @@ impl Grown<'_> {
 
     /// Machines in words: `2 small and 1 big`.
     fn mix(&self, mix: &[usize]) -> String {
-        let bought = self.types.iter().zip(mix).filter(|(_, count)| **count > 0);
-        let bought = bought.map(|(kind, many)| format!("{} {}", count(*many), kind.name));
+        let bought = self
+            .types
+            .iter()
+            .zip(mix)
+            .filter(|(_, count)| **count > 0)
+            .map(|(kind, many)| format!("{} {}", count(*many), kind.name));
         joined(bought, " and ")
     }
 
@@ -228,7 +231,8 @@ impl Grown<'_> {
             format!("{} of {name}", count(*tasks))
         });
         let rest = |more| format!(", and {}", counted(more, "other kind", "other kinds"));
-        let (when, grown) = (&last.moment.when, first_of(grown, KINDS_NAMED_MAX, rest));
+        let when = &last.moment.when;
+        let grown = first_of(grown, KINDS_NAMED_MAX, rest);
         Some(format!(
             "Each kind of task grows alike. At {when} there are {grown}."
         ))
@@ -249,8 +253,11 @@ impl Grown<'_> {
     #[must_use]
     pub fn summary(&self) -> Vec<String> {
         let places = self.places.clone();
-        let first = self.gap().into_iter().chain(places);
-        let first = first.chain(self.after_moves());
+        let first = self
+            .gap()
+            .into_iter()
+            .chain(places)
+            .chain(self.after_moves());
         let mut summary: Vec<String> = first.chain(self.growth()).collect();
         summary.extend(self.curve());
         if self.pending > 0 {
@@ -393,8 +400,10 @@ impl Grown<'_> {
     #[must_use]
     pub fn tables(&self) -> Vec<Table> {
         let moved = (!self.moved.is_empty()).then(|| self.moves(&self.moved, MOVES_LISTED_MAX));
-        let other = self.other_moves().filter(|after| !after.moves.is_empty());
-        let other = other.map(|after| self.moves([after], MOVES_LISTED_MAX));
+        let other = self
+            .other_moves()
+            .filter(|after| !after.moves.is_empty())
+            .map(|after| self.moves([after], MOVES_LISTED_MAX));
         let gone = (self.exchange.as_ref()).map(|_| self.give_back(MOVES_LISTED_MAX));
         let all = [moved, Some(self.table()), other, gone];
         all.into_iter().flatten().collect()

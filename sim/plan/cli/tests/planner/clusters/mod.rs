@@ -50,11 +50,14 @@ pub fn a_cluster() -> impl Strategy<Value = Workload> {
     let machines = prop::collection::vec((1_i64..17, 1_i64..17, 0_usize..5), 1..12);
     let tasks = prop::collection::vec(a_shape(), 1..60);
     (machines, tasks).prop_map(|(machines, tasks)| {
-        let machines = machines.into_iter().enumerate();
-        let machines =
-            machines.map(|(n, (cpu, mem, gpus))| machine(n, cpu * 1000, mem * 512, gpus));
-        let tasks = tasks.into_iter().enumerate();
-        let tasks = tasks.map(|(number, shape)| task(number, shape));
+        let machines = machines
+            .into_iter()
+            .enumerate()
+            .map(|(n, (cpu, mem, gpus))| machine(n, cpu * 1000, mem * 512, gpus));
+        let tasks = tasks
+            .into_iter()
+            .enumerate()
+            .map(|(number, shape)| task(number, shape));
         Workload::new(machines.collect(), tasks.collect(), Vec::new())
     })
 }

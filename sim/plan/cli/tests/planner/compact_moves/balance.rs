@@ -26,7 +26,8 @@ fn the_moves_obey_all_rules_and_a_second_search_finds_none() {
         machines[4].closed = true;
         let mut running = Vec::new();
         for _ in 0..20 {
-            let (machine, cpus) = (random.below(2), 1 + random.below(3) as i64);
+            let machine = random.below(2);
+            let cpus = 1 + random.below(3) as i64;
             if free[machine] >= cpus {
                 free[machine] -= cpus;
                 running.push((machine, cpus));

@@ -17,12 +17,14 @@ use tepui_plan::compact::{Compaction, Soft, soften};
 
 /// A snapshot with these machines. `running` lists the tasks: the machine and the cpus of each.
 fn cpus(machines: Vec<Machine>, running: &[(usize, i64)]) -> Snapshot {
-    let running = running.iter().enumerate();
-    let running = running.map(|(number, (machine, cpus))| Running {
-        task: task(number, shape(1000 * cpus, 0, 0, 0)),
-        machine: *machine,
-        ..Running::default()
-    });
+    let running = running
+        .iter()
+        .enumerate()
+        .map(|(number, (machine, cpus))| Running {
+            task: task(number, shape(1000 * cpus, 0, 0, 0)),
+            machine: *machine,
+            ..Running::default()
+        });
     Snapshot {
         running: running.collect(),
         machines,
@@ -247,7 +249,8 @@ fn soft_constraints_hold_no_machines() {
         constraints.into(),
     );
     let needed = |workload: &Workload, least: usize| {
-        let (order, measure) = (Order::by_name(workload), workload.measure());
+        let order = Order::by_name(workload);
+        let measure = workload.measure();
         let compaction = Compaction::new(workload, &order, &measure, Policy::FirstFit, u32::MAX);
         assert_eq!(compaction.bound().map(|bound| bound.machines), Some(least));
         compaction.machines(1)

@@ -185,16 +185,15 @@ fn worth(snapshot: &Snapshot, terms: &Terms, measure: &Measure, goal: Goal) -> i
             .sum::<i64>(),
         Goal::Machines => Figures::of(snapshot, terms, measure, &goal).empty_machines as i64,
         Goal::Headroom(shape) => {
-            let (rules, tenant) = (
-                snapshot.rules(),
-                Demand {
-                    shape,
-                    ..Demand::default()
-                },
-            );
+            let rules = snapshot.rules();
+            let tenant = Demand {
+                shape,
+                ..Demand::default()
+            };
             let tenant = rules.tenant(&tenant);
-            let views = free.iter().enumerate();
-            let views: Vec<Free> = views
+            let views: Vec<Free> = free
+                .iter()
+                .enumerate()
                 .map(|(n, free)| rules.view(n, free, &tenant))
                 .collect();
             fit_more(&views, &shape)

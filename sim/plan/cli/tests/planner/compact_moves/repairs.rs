@@ -9,14 +9,16 @@ use tepui_plan::compact::spread::{least_moves, spread, violations};
 
 /// Three machines of 8 cpus, each in its own zone, with up to seven tasks. `a0` has `constraint`.
 fn small(seed: u64, constraint: &str) -> Snapshot {
-    let (mut random, mut free) = (SplitMix64::new(seed), [8; 3]);
+    let mut random = SplitMix64::new(seed);
+    let mut free = [8; 3];
     let mut machines: Vec<Machine> = (0..3).map(|one| machine(one, 8000, 0, 0)).collect();
     for one in &mut machines {
         one.attributes.insert("zone".to_owned(), one.name.clone());
     }
     let mut running = Vec::new();
     for _ in 0..7 {
-        let (machine, cpus) = (random.below(3), 1 + random.below(4) as i64);
+        let machine = random.below(3);
+        let cpus = 1 + random.below(4) as i64;
         if free[machine] >= cpus {
             free[machine] -= cpus;
             running.push((machine, cpus));
@@ -34,7 +36,9 @@ fn fewest(snapshot: &Snapshot, wanted: impl Fn(&[usize], [i64; 3]) -> bool) -> O
     let all = &snapshot.running;
     let each = (0..3_usize.pow(all.len() as u32)).filter_map(|code| {
         let digits = (0..all.len() as u32).map(|digit| code / 3_usize.pow(digit) % 3);
-        let (to, mut free, mut moves) = (digits.collect::<Vec<usize>>(), [8000; 3], 0);
+        let to = digits.collect::<Vec<usize>>();
+        let mut free = [8000; 3];
+        let mut moves = 0;
         for (one, to) in all.iter().zip(&to) {
             free[*to] -= one.task.shape.cpu_milli;
             moves += usize::from(one.machine != *to);
@@ -46,13 +50,15 @@ fn fewest(snapshot: &Snapshot, wanted: impl Fn(&[usize], [i64; 3]) -> bool) -> O
 
 #[test]
 fn room_for_a_daemon_takes_mostly_the_fewest_moves() {
-    let (mut needed, mut exact) = (0, 0);
+    let mut needed = 0;
+    let mut exact = 0;
     for seed in 0..200 {
         let mut snapshot = small(seed, "zone:LIKE:.*");
         (snapshot.constraints).insert("logs".into(), vec![Constraint::daemon()]);
         let mut daemon = task(9, shape(2000, 0, 0, 0));
         daemon.application = "logs".into();
-        let (terms, waiting) = (free_terms(&snapshot), vec![daemon; 3]);
+        let terms = free_terms(&snapshot);
+        let waiting = vec![daemon; 3];
         let made = make_room(&snapshot, &terms, &waiting, 9, &Budget::default());
         let mut free = carry_out(&snapshot, &made.moves).unwrap().free();
         for at in made.places.iter().flatten() {
@@ -72,7 +78,8 @@ fn room_for_a_daemon_takes_mostly_the_fewest_moves() {
 
 #[test]
 fn spreading_takes_mostly_the_fewest_moves() {
-    let (mut needed, mut exact) = (0, 0);
+    let mut needed = 0;
+    let mut exact = 0;
     for seed in 0..200 {
         let constraint = ["zone:GROUP_BY:3", "hostname:UNIQUE"][seed as usize % 2];
         let snapshot = small(seed, constraint);
@@ -98,8 +105,10 @@ fn spreading_takes_mostly_the_fewest_moves() {
 fn any_budget_gives_valid_moves_and_its_steps_repeat_them() {
     for (seed, steps) in (0..20).flat_map(|seed| [1, 100, 3000].map(|steps| (seed, steps))) {
         let snapshot = small(seed, "zone:GROUP_BY:2");
-        let (terms, measure) = (free_terms(&snapshot), snapshot.workload().measure());
-        let (by, budget) = ((&measure, Policy::FirstFit, 1), Budget::of(steps));
+        let terms = free_terms(&snapshot);
+        let measure = snapshot.workload().measure();
+        let by = (&measure, Policy::FirstFit, 1);
+        let budget = Budget::of(steps);
         let drained = drain_within(&snapshot, &terms, by, &budget);
         assert!(carry_out(&snapshot, &drained.moves).is_ok());
         let again = Budget::of(budget.used());

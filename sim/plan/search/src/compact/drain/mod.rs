@@ -124,7 +124,8 @@ pub fn drain_within(
     budget: &Budget,
 ) -> Drained {
     budget.tell("proving how many machines must stay on");
-    let (mut machines, capacities) = (candidates(snapshot, terms), capacities(snapshot, terms));
+    let mut machines = candidates(snapshot, terms);
+    let capacities = capacities(snapshot, terms);
     let kept = must_stay(snapshot, terms, &machines, &capacities);
     let most = machines.len().saturating_sub(kept.machines);
     let search = Search {
@@ -138,7 +139,9 @@ pub fn drain_within(
     budget.tell(format!("checking {} machines", search.count(&board)));
     let after = carry_out(snapshot, &board.moves).expect("the moves were tried in this order");
     let mut start = search.start(&search.cheapest_first());
-    let (mut freed, mut sure, mut doubtful) = (Sums::default(), 0, Vec::new());
+    let mut freed = Sums::default();
+    let mut sure = 0;
+    let mut doubtful = Vec::new();
     board.prefer((0..machines.len()).collect());
     for (machine, one) in machines.iter_mut().enumerate() {
         one.together = search.is_off(&board, machine);
@@ -168,11 +171,14 @@ pub fn drain_within(
 }
 
 fn candidates(snapshot: &Snapshot, terms: &Terms) -> Vec<Drainable> {
-    let all = terms.exempt.iter().map(|exempt| Drainable {
-        held: *exempt,
-        ..Drainable::default()
-    });
-    let mut all: Vec<Drainable> = all.collect();
+    let mut all: Vec<Drainable> = terms
+        .exempt
+        .iter()
+        .map(|exempt| Drainable {
+            held: *exempt,
+            ..Drainable::default()
+        })
+        .collect();
     for (task, running) in snapshot.running.iter().enumerate() {
         let machine = &mut all[running.machine];
         machine.held |= !terms.movable[task];
@@ -190,7 +196,8 @@ fn capacities(snapshot: &Snapshot, terms: &Terms) -> Vec<Capacity> {
     let mut all: Vec<Capacity> = machines.map(|machine| machine.capacity).collect();
     let running = snapshot.running.iter().zip(&terms.ends);
     for (running, _) in running.filter(|(_, ends)| **ends) {
-        let (there, shape) = (&mut all[running.machine], &running.task.shape);
+        let there = &mut all[running.machine];
+        let shape = &running.task.shape;
         there.cpu_milli -= shape.cpu_milli;
         there.memory_mib -= shape.memory_mib;
         there.disk_mib -= shape.disk_mib;
@@ -201,16 +208,22 @@ fn capacities(snapshot: &Snapshot, terms: &Terms) -> Vec<Capacity> {
 
 /// The machines that must stay on, whatever is moved.
 fn must_stay(snapshot: &Snapshot, terms: &Terms, all: &[Drainable], has: &[Capacity]) -> Kept {
-    let tasks = snapshot.running.iter().zip(&terms.ends);
-    let tasks = tasks.filter_map(|(running, ends)| (!ends).then_some(running));
+    let tasks = snapshot
+        .running
+        .iter()
+        .zip(&terms.ends)
+        .filter_map(|(running, ends)| (!ends).then_some(running));
     let mut instances: BTreeMap<&str, BTreeMap<usize, usize>> = BTreeMap::new();
     for running in tasks.clone() {
         let own = instances.entry(&running.task.application).or_default();
         *own.entry(running.machine).or_default() += 1;
     }
     let hosts = instances.into_iter().filter_map(|(application, counts)| {
-        let each = snapshot.constraints.get(application)?.iter();
-        let each = each.filter_map(|one| per_host(one, &snapshot.machines));
+        let each = snapshot
+            .constraints
+            .get(application)?
+            .iter()
+            .filter_map(|one| per_host(one, &snapshot.machines));
         let each = each.min()?.max(1) as usize;
         // Instances that started before the constraint was set may stay together.
         let apart: usize = counts.values().map(|count| each.min(*count)).sum();
@@ -270,7 +283,8 @@ impl<'a> Search<'a> {
     }
 
     fn tell(&self, count: usize) {
-        let (text, most) = ("machines can be switched off, of at most", self.most);
+        let text = "machines can be switched off, of at most";
+        let most = self.most;
         self.budget.tell(format!("{count} {text} {most}"));
     }
 
@@ -280,7 +294,8 @@ impl<'a> Search<'a> {
         let ((measure, policy, seed), before) = (self.by, board.moves.len());
         let blocked = board.largest_first(machine).into_iter().find(|task| {
             let score = |board: &mut Board<'a>, one: usize| {
-                let (free, shape) = (&board.free[one], board.shape(*task));
+                let free = &board.free[one];
+                let shape = board.shape(*task);
                 let (score, devices) = policy.score(free, shape, measure, measure.of(free));
                 let drawn = (mix(seed ^ mix(one as u64 ^ free.cpu_milli as u64)) >> 1) as i64;
                 board.steps += 2 + 3 * free.devices().len() as u64;
@@ -322,7 +337,8 @@ impl<'a> Search<'a> {
 
     /// The plan that drains the most machines, and of these the cheapest.
     fn best(&self, kept: &Kept, capacities: &[Capacity]) -> Board<'a> {
-        let (cheapest, stays) = (self.cheapest_first(), self.expected(kept));
+        let cheapest = self.cheapest_first();
+        let stays = self.expected(kept);
         let mut by_type = cheapest.clone();
         by_type.sort_by_key(|machine| stays[*machine]);
         let rating = |plan: &Board<'a>| {
@@ -360,7 +376,8 @@ impl<'a> Search<'a> {
 
     /// A placement on as few machines as the budget allows. A policy has emptied `known` machines.
     fn pack(&self, rooms: &[Free], by: (&[usize], &[bool]), known: usize) -> Board<'a> {
-        let (mut order, stays) = (by.0.to_vec(), by.1);
+        let mut order = by.0.to_vec();
+        let stays = by.1;
         let staying = rooms.iter().zip(stays).filter(|(_, stays)| **stays);
         let there = total(staying.map(|(room, _)| Amounts::of_free(room)));
         let mut packing = Packing::new(self.start.clone(), rooms, &there, self.by.2);
@@ -368,7 +385,8 @@ impl<'a> Search<'a> {
         let size = |one: usize| packing.size(&Amounts::of_free(&rooms[one])).to_bits();
 
         order.sort_by_key(|machine| (stays[*machine], size(*machine)));
-        let (mut count, mut patience) = (0, PATIENCE.0);
+        let mut count = 0;
+        let mut patience = PATIENCE.0;
         while patience <= PATIENCE.0.max(PATIENCE.1 * self.start.at.len()) {
             let mut failures = 0;
             order.retain(|machine| {

@@ -66,7 +66,8 @@ struct Exchange {
 impl<'a> Packing<'a> {
     /// `there` is the sum of what the machines have that are expected to stay on.
     pub(super) fn new(board: Board<'a>, rooms: &[Free], there: &Amounts, seed: u64) -> Self {
-        let (mut used, mut loose) = (Amounts::default(), vec![false; board.at.len()]);
+        let mut used = Amounts::default();
+        let mut loose = vec![false; board.at.len()];
         for task in board.on.concat() {
             used += Amounts::of_shape(board.shape(task));
             // A task that no other machine would accept even if it were empty has to stay.
@@ -110,7 +111,8 @@ impl<'a> Packing<'a> {
         let others = self.stay.iter().filter(|other| **other != machine);
         let free = total(others.map(|other| Amounts::of_free(&self.board.free[*other])));
         self.board.steps += self.stay.len() as u64 / 2;
-        let (board, tasks) = (&self.board, &self.board.on[machine]);
+        let board = &self.board;
+        let tasks = &self.board.on[machine];
         let asked = total(tasks.iter().map(|one| Amounts::of_shape(board.shape(*one))));
         tasks.iter().all(|task| self.loose[*task]) && free.contains(&asked)
     }
@@ -124,7 +126,8 @@ impl<'a> Packing<'a> {
         let sizes = tenants.map(|tenant| self.size(&Amounts::of_shape(tenant.shape())));
         self.weights = sizes.collect();
         (self.board.on[machine].clone().into_iter()).for_each(|task| self.lift(task));
-        let (mut least, mut in_vain) = (f64::MAX, 0);
+        let mut least = f64::MAX;
+        let mut in_vain = 0;
         while !self.left.is_empty() && in_vain < patience && self.board.spend(budget) {
             self.turn();
             let size = self.left.iter().map(|task| self.size_of(*task)).sum();
@@ -135,7 +138,8 @@ impl<'a> Packing<'a> {
             self.board.set_open(machine, false);
             return true;
         }
-        let (before, left) = (self.before.clone(), std::mem::take(&mut self.left));
+        let before = self.before.clone();
+        let left = std::mem::take(&mut self.left);
         let placed = before.keys().filter(|task| !left.contains(task));
         placed.for_each(|task| self.board.lift(*task));
         (before.into_iter()).for_each(|(task, at)| self.put(task, at));
@@ -160,7 +164,8 @@ impl<'a> Packing<'a> {
     /// Places one task, perhaps instead of others, or makes its kind heavier.
     fn turn(&mut self) {
         let index = self.random.below(self.left.len());
-        let (task, start) = (self.left[index], self.random.below(self.stay.len().max(1)));
+        let task = self.left[index];
+        let start = self.random.below(self.stay.len().max(1));
         let kind = self.board.kind_of[task];
         let mut exchange = Exchange {
             task,
@@ -175,7 +180,8 @@ impl<'a> Packing<'a> {
         };
         exchange.best.iter().for_each(|other| self.lift(*other));
         // A limit or a reservation may still refuse the task. Then the others return later.
-        let (free, tenant) = (&self.board.free[machine], self.board.tenant(task));
+        let free = &self.board.free[machine];
+        let tenant = self.board.tenant(task);
         if self.board.rules.has_room(machine, free, tenant) {
             self.left.swap_remove(index);
             self.put(task, self.board.usual(task, machine));
@@ -184,9 +190,12 @@ impl<'a> Packing<'a> {
 
     /// A machine for a task, among those from `start` on. Others may have to leave it.
     fn choose(&self, exchange: &mut Exchange, start: usize) -> Option<usize> {
-        let (board, task) = (&self.board, exchange.task);
-        let (tenant, shape) = (board.tenant(task), board.shape(task));
-        let (from, counted) = (board.at[task].place, &self.counted);
+        let board = &self.board;
+        let task = exchange.task;
+        let tenant = board.tenant(task);
+        let shape = board.shape(task);
+        let from = board.at[task].place;
+        let counted = &self.counted;
         let is_allowed =
             |one: &usize| *one == from || !counted.waits_to_move(*one, tenant, Some(from));
         let (last, first) = self.stay.split_at(start);
@@ -198,7 +207,8 @@ impl<'a> Packing<'a> {
         if found.is_some() {
             return found;
         }
-        let (mut best, mut tried) = (None, 0);
+        let mut best = None;
+        let mut tried = 0;
         for machine in ring() {
             exchange.steps += 1;
             if !self.rooms[machine].fits(shape) || !is_allowed(&machine) {
@@ -256,7 +266,8 @@ impl<'a> Packing<'a> {
             if more == 0 || parts.any(|(missing, most)| missing > more * most) {
                 return;
             }
-            let (mut rest, sum) = (*missing, now.1 + weight);
+            let mut rest = *missing;
+            let sum = now.1 + weight;
             rest -= asked;
             let last = search.tasks[now.0..index].last();
             let is_repeated = last.is_some_and(|last| (last.0, last.2) == (weight, asked));

@@ -24,10 +24,14 @@ pub(super) fn reach(board: &mut Board<'_>, goal: &Board<'_>) {
             if !has_room(board, *kind, *to) {
                 return true;
             }
-            let found = tasks.iter().enumerate().filter(|(_, task)| {
-                (takes_all || stays(board.at[**task].place)) && board.allows(**task, to.place)
-            });
-            let found = found.map(|(index, _)| index).next();
+            let found = tasks
+                .iter()
+                .enumerate()
+                .filter(|(_, task)| {
+                    (takes_all || stays(board.at[**task].place)) && board.allows(**task, to.place)
+                })
+                .map(|(index, _)| index)
+                .next();
             found.inspect(|index| board.go(tasks.remove(*index), *to));
             found.is_none()
         });
@@ -53,7 +57,8 @@ pub(super) fn reach(board: &mut Board<'_>, goal: &Board<'_>) {
 }
 
 fn has_room(board: &Board<'_>, kind: usize, at: Placement) -> bool {
-    let (free, shape) = (&board.free[at.place], board.tenants[kind].shape());
+    let free = &board.free[at.place];
+    let shape = board.tenants[kind].shape();
     let mut gpus = free.devices().iter().enumerate();
     free.fits(shape)
         && gpus.all(|(gpu, free)| at.devices.0 >> gpu & 1 == 0 || *free >= shape.gpu_milli)
@@ -66,7 +71,8 @@ fn differences(board: &Board<'_>, goal: &Board<'_>) -> (Vec<Vec<usize>>, Vec<(us
     let mut places: BTreeMap<_, Vec<(usize, Placement)>> = BTreeMap::new();
     let mut tasks = board.on.concat();
     for task in &tasks {
-        let (kind, to) = (board.kind_of[*task], goal.at[*task]);
+        let kind = board.kind_of[*task];
+        let to = goal.at[*task];
         places.entry(key(*task, to)).or_default().push((kind, to));
     }
     tasks.sort_by_key(|task| (board.terms.movable[*task], Reverse(board.terms.cost[*task])));

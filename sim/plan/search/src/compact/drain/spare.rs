@@ -24,8 +24,10 @@ pub(super) fn spare(after: &Snapshot, board: &Board, doubtful: &[usize]) -> Rang
     let mut crowd = Crowd::new(after, &[]);
     crowd.open.clone_from(&board.open);
     let shares = doubtful.len().max(1) * board.open.len().max(1);
-    let (effort, budget) = ((EFFORT.0 / shares).min(EFFORT.1), Budget::default());
-    let (mut least, mut most) = (0, 0);
+    let effort = (EFFORT.0 / shares).min(EFFORT.1);
+    let budget = Budget::default();
+    let mut least = 0;
+    let mut most = 0;
     for machine in doubtful.iter().copied() {
         let tasks = &board.on[machine];
         crowd.open[machine] = false;

@@ -100,9 +100,11 @@ pub(super) fn read(
     let damaged = |why| PlanError::Mismatch(format!("{}: {why}", framework.info.name));
     let services = apps.restore(export.taken_at).map_err(damaged)?;
     let views = services.apps(&PathId::root());
-    let placements = views.iter().map(|view| &view.definition.app.id);
-    let placements: Vec<AppPlacement> =
-        placements.filter_map(|id| services.placement(id)).collect();
+    let placements: Vec<AppPlacement> = views
+        .iter()
+        .map(|view| &view.definition.app.id)
+        .filter_map(|id| services.placement(id))
+        .collect();
     let obstacles = Obstacles::of(export, &placements);
     let mut pinned: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     let mut all = BTreeMap::new();

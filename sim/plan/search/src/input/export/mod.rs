@@ -48,8 +48,10 @@ struct Occupant {
 /// # Errors
 /// If the export is damaged, or an agent has more GPUs than the planner supports.
 pub fn read_export(export: Export, labelled: &Snapshot) -> Result<Given, PlanError> {
-    let labels = labelled.tasks().map(|task| (task.name.as_str(), task));
-    let labels: BTreeMap<&str, &Task> = labels.collect();
+    let labels: BTreeMap<&str, &Task> = labelled
+        .tasks()
+        .map(|task| (task.name.as_str(), task))
+        .collect();
     let mut given = Given::default();
     let mut occupants: BTreeMap<&AgentId, Vec<Occupant>> = BTreeMap::new();
     let mut all_apps = BTreeMap::new();
@@ -95,9 +97,11 @@ fn occupants_of<'e>(
     apps: &BTreeMap<PathId, AppRules>,
     labels: &BTreeMap<&str, &Task>,
 ) -> BTreeMap<(&'e AgentId, TaskId), Occupant> {
-    let executors = framework.executors.iter();
-    let executors = executors.map(|one| ((&one.agent_id, &one.id), &one.resources));
-    let mut executors: BTreeMap<_, _> = executors.collect();
+    let mut executors: BTreeMap<_, _> = framework
+        .executors
+        .iter()
+        .map(|one| ((&one.agent_id, &one.id), &one.resources))
+        .collect();
     let mut all: BTreeMap<_, Occupant> = BTreeMap::new();
     for task in &framework.tasks {
         let app = PathId::of_task(&task.id).and_then(|id| apps.get(&id));
@@ -168,9 +172,11 @@ fn exact(item: &Resource) -> Amounts {
 
 fn machine(export: &Export, id: &AgentId, agent: &Agent) -> Machine {
     let info = &agent.info;
-    let attributes = info.attributes.iter();
-    let attributes = attributes.map(|one| (one.name.to_string(), one.value.to_string()));
-    let mut attributes: BTreeMap<String, String> = attributes.collect();
+    let mut attributes: BTreeMap<String, String> = info
+        .attributes
+        .iter()
+        .map(|one| (one.name.to_string(), one.value.to_string()))
+        .collect();
     if let Some(domain) = &info.domain {
         for (part, name) in [("region", &domain.region), ("zone", &domain.zone)] {
             // A constraint on `@zone` finds `zone`, unless there is one with its exact name.
@@ -262,8 +268,11 @@ fn add_agent(
             ..occupant.task.clone()
         });
     }
-    let pinned = occupants.iter().filter(|one| one.is_pinned);
-    let pinned: BTreeSet<&str> = pinned.map(|one| one.task.name.as_str()).collect();
+    let pinned: BTreeSet<&str> = occupants
+        .iter()
+        .filter(|one| one.is_pinned)
+        .map(|one| one.task.name.as_str())
+        .collect();
     let left = Left::by_reservations(pools, &tasks);
     for mut running in left.fill(&mut machine, tasks, snapshot.machines.len(), models)? {
         running.pinned = pinned.contains(running.task.name.as_str());

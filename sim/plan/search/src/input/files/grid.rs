@@ -66,10 +66,12 @@ impl Grid {
         checked.map_err(|why| PlanError::Mismatch(format!("{}: {why}", list.name)))?;
         let found = header(list.text, score);
         let (_, separator, head) = found.ok_or_else(|| list.wrong(1, "it is empty"))?;
-        let (header, mut rows) = (head.cells, Vec::new());
+        let header = head.cells;
+        let mut rows = Vec::new();
         let names = list.text.lines().nth(head.line - 1).unwrap_or_default();
         for row in split(list.text, separator, Some(names)) {
-            let (cells, line) = (&row.cells, row.line);
+            let cells = &row.cells;
+            let line = row.line;
             if line < head.line {
                 // Sorting a sheet can move its header down.
                 let is_full = cells.len() == header.len() && !cells.iter().any(str::is_empty);
@@ -172,8 +174,10 @@ fn split<'a>(
             }))
         }
         Separator::Spaces(gap) => {
-            let columns = pieces(names.unwrap_or_default(), gap);
-            let columns: Vec<_> = columns.into_iter().map(|(span, _)| span).collect();
+            let columns: Vec<_> = pieces(names.unwrap_or_default(), gap)
+                .into_iter()
+                .map(|(span, _)| span)
+                .collect();
             Box::new((1..).zip(text.lines().map(move |line| aligned(line, gap, &columns))))
         }
     };

@@ -67,11 +67,16 @@ const TASK_COLUMNS: [(&str, Kept); 14] = [
 
 /// Checks that the mapping uses only names of columns that lists can have.
 fn check(mapping: &Mapping) -> Result<(), PlanError> {
-    let known = MACHINE_COLUMNS.iter().chain(&TASK_COLUMNS);
-    let known: Vec<&str> = known.map(|(name, _)| *name).chain(["status"]).collect();
+    let known: Vec<&str> = MACHINE_COLUMNS
+        .iter()
+        .chain(&TASK_COLUMNS)
+        .map(|(name, _)| *name)
+        .chain(["status"])
+        .collect();
     for column in &mapping.columns {
         if !known.contains(&column.usual.as_str()) {
-            let (usual, names) = (&column.usual, known.join(", "));
+            let usual = &column.usual;
+            let names = known.join(", ");
             let text = format!("--column: there is no usual column '{usual}': use {names}");
             return Err(PlanError::Mismatch(text));
         }
@@ -99,7 +104,8 @@ pub fn read_lists(
 ) -> Result<Given, PlanError> {
     check(mapping)?;
     let read = |path: &Path| Ok::<_, PlanError>((path.display().to_string(), read_text(path)?));
-    let (nodes, tasks) = (read(nodes)?, tasks.map(read).transpose()?);
+    let nodes = read(nodes)?;
+    let tasks = tasks.map(read).transpose()?;
     let [nodes, tasks] =
         [Some(&nodes), tasks.as_ref()].map(|file| file.map(|(name, text)| ListText { name, text }));
     read_texts(Given::default(), nodes, tasks, mapping)
@@ -118,7 +124,8 @@ pub fn read_texts(
     check(mapping)?;
     assert!(nodes.is_none() || given.snapshot.running.is_empty());
     let mut models = ModelNames(std::mem::take(&mut given.snapshot.models));
-    let (mut tables, known) = (Vec::new(), given.doubts.len());
+    let mut tables = Vec::new();
+    let known = given.doubts.len();
     if let Some(nodes) = nodes {
         let table = Table::read(nodes, &NODE_COLUMNS, mapping, List::Nodes)?;
         let machines = table.machines(&mut models)?;

@@ -71,7 +71,8 @@ impl Table {
 
     /// The amounts in a requested column.
     fn values(&self, column: usize) -> impl Iterator<Item = f64> {
-        let (usual, factor) = (self.usual[column], self.factors[column]);
+        let usual = self.usual[column];
+        let factor = self.factors[column];
         let value = move |row| self.value(row, (self.places[column]?, factor), usual);
         self.rows.iter().filter_map(value)
     }
@@ -155,10 +156,14 @@ impl Table {
         header: &mut StringRecord,
     ) -> Result<Option<Choice>, PlanError> {
         let find = |names: &[&str]| header.iter().position(|own| names.contains(&&*plain(own)));
-        let (each, named) = (find(&CORES_PER_SOCKET), find(&SOCKETS));
+        let each = find(&CORES_PER_SOCKET);
+        let named = find(&SOCKETS);
         let sockets = named.or_else(|| find(&CPUS_OR_SOCKETS));
-        let totals = found.iter().filter(|(place, _)| Some(*place) != sockets);
-        let mut totals: Vec<Choice> = totals.copied().collect();
+        let mut totals: Vec<Choice> = found
+            .iter()
+            .filter(|(place, _)| Some(*place) != sockets)
+            .copied()
+            .collect();
         if each.is_some() && totals.len() > 1 {
             // Beside the hardware, this is what the host's virtual machines have.
             totals.retain(|(place, _)| plain(&header[*place]) != "vcpus");
@@ -283,7 +288,8 @@ impl Table {
                 .iter()
                 .all(|at| mapping.columns[*at].usual != usual)
         };
-        let (cpus, memory) = (&self.names[1], &self.names[2]);
+        let cpus = &self.names[1];
+        let memory = &self.names[2];
         let (cpu_milli, memory_mib) = self.sums();
         let mib_per_cpu = memory_mib.saturating_mul(1000) / cpu_milli.max(1);
         let hints = "core kern socket sockel thread xeon epyc processor";

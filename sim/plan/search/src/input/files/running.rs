@@ -62,8 +62,7 @@ pub(super) fn placed(
         };
         tasks.push((task, *machine));
     }
-    let running = on_machines(&snapshot.machines, &tasks);
-    let mut running = running.map_err(|number| {
+    let mut running = on_machines(&snapshot.machines, &tasks).map_err(|number| {
         let Listed { task, agent, line } = &listed[number];
         let problem = format!(
             "'{}' does not fit on '{agent}' beside the tasks of the lines before{}",
@@ -129,17 +128,20 @@ pub(super) fn repeated(table: &Table, placed: &[Listed], arrivals: &[Listed]) ->
 /// # Errors
 /// The index of the first task that does not fit beside those before it.
 pub fn on_machines(machines: &[Machine], tasks: &[(&Task, usize)]) -> Result<Vec<Running>, usize> {
-    let open = machines.iter().map(|machine| Machine {
-        closed: false,
-        ..machine.clone()
-    });
-    let open: Vec<Machine> = open.collect();
+    let open: Vec<Machine> = machines
+        .iter()
+        .map(|machine| Machine {
+            closed: false,
+            ..machine.clone()
+        })
+        .collect();
     let mut rules = Rules::new(&open, &Roles::default(), &BTreeMap::new());
     let mut free: Vec<Free> = open.iter().map(Machine::free).collect();
     let devices = devices(machines, tasks);
     let mut running = Vec::with_capacity(tasks.len());
     for (number, (task, machine)) in tasks.iter().enumerate() {
-        let (tenant, free) = (rules.tenant(&Demand::of(task)), &mut free[*machine]);
+        let tenant = rules.tenant(&Demand::of(task));
+        let free = &mut free[*machine];
         if !rules.allows(*machine, free, &tenant) {
             return Err(number);
         }

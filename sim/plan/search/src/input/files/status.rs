@@ -164,8 +164,10 @@ impl Table {
             let is_mute = is_uniform && cells.iter().all(|cell| read(cell) == Standing::Unclear);
             (!is_mute).then_some(read)
         };
-        let unread = header.iter().enumerate();
-        let unread = unread.filter(|(place, name)| named == Some(name) || !self.is_read(*place));
+        let unread = header
+            .iter()
+            .enumerate()
+            .filter(|(place, name)| named == Some(name) || !self.is_read(*place));
         unread
             .filter_map(|one| Some((one.0, column(one)?)))
             .collect()
@@ -217,8 +219,9 @@ impl Table {
             List::Tasks => "a task is over",
             _ => "a machine is out of use",
         };
-        let flags = words.iter().take(SHOWN_MAX);
-        let flags: Vec<String> = flags
+        let flags: Vec<String> = words
+            .iter()
+            .take(SHOWN_MAX)
             .map(|word| format!("\n  --out-of-use '{word}'"))
             .collect();
         let question = format!(
@@ -240,7 +243,8 @@ impl Table {
             List::Tasks => "left out as ended",
             _ => "without room for more tasks",
         };
-        let (name, list) = (self.text(first, 0), self.list.name());
+        let name = self.text(first, 0);
+        let list = self.list.name();
         Some(format!(
             "{what}: '{name}'{others}. To count all lines: --column {list}.status="
         ))

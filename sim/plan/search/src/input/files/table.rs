@@ -147,8 +147,11 @@ impl Table {
             if !is_price && (!is_amount || has_unit) {
                 continue;
             }
-            let cells = self.rows.iter().map(|row| (row, self.text(row, column)));
-            let mut cells = cells.filter(|(_, cell)| cell.contains(|c| ('1'..='9').contains(&c)));
+            let mut cells = self
+                .rows
+                .iter()
+                .map(|row| (row, self.text(row, column)))
+                .filter(|(_, cell)| cell.contains(|c| ('1'..='9').contains(&c)));
             let unit = |cell| match split_unit(cell) {
                 (before, _, after) if is_price => (before, after),
                 (.., after) => ("", if after.is_empty() { "" } else { "any" }),
@@ -306,7 +309,8 @@ impl Table {
 
     /// Notes on what may make an answer wrong: ignored columns and unrealistic sizes.
     pub(super) fn doubts(&self, sizes: impl Iterator<Item = (i64, i64)>) -> Vec<String> {
-        let (mut most, mut sums) = ((0, 0), (0_i64, 0_i64));
+        let mut most = (0, 0);
+        let mut sums = (0_i64, 0_i64);
         for (cpu_milli, memory_mib) in sizes {
             most = (cpu_milli.max(most.0), memory_mib.max(most.1));
             sums.0 = sums.0.saturating_add(cpu_milli);
@@ -321,8 +325,11 @@ impl Table {
             // In all lists, cpus and memory are the second and the third column.
             columns: [&self.names[1], &self.names[2]],
         };
-        let unread = self.passed_over.iter();
-        let unread: Vec<String> = unread.map(|(name, _)| format!("'{name}'")).collect();
+        let unread: Vec<String> = self
+            .passed_over
+            .iter()
+            .map(|(name, _)| format!("'{name}'"))
+            .collect();
         let unread = unread.join(", ");
         let unread = (!unread.is_empty()).then(|| format!("does not read {unread}"));
         let notes = unread
@@ -357,7 +364,8 @@ impl Table {
     }
 
     pub(super) fn wrong_at(&self, line: usize, problem: String) -> PlanError {
-        let (name, text) = (&self.path, "");
+        let name = &self.path;
+        let text = "";
         ListText { name, text }.wrong(line, problem)
     }
 

@@ -56,7 +56,8 @@ impl Table {
     /// Gives the bare amounts of cpus, memory and disk the unit below their column's name.
     pub(super) fn apply_units(&mut self, units: &Row) -> Result<(), PlanError> {
         for column in 0..self.usual.len() {
-            let (name, unit) = (&self.names[column], unit(self.text(units, column)));
+            let name = &self.names[column];
+            let unit = unit(self.text(units, column));
             let factor = match self.usual[column] {
                 _ if unit.is_empty() => continue,
                 "cpu_milli" => milli_in(unit),
@@ -67,7 +68,8 @@ impl Table {
                 let text = format!("the unit '{unit}' of {name} is unknown: use cores, MB or GB");
                 return Err(self.wrong(units, text));
             }
-            let (place, unit) = (self.places[column], unit.to_owned());
+            let place = self.places[column];
+            let unit = unit.to_owned();
             let cell = |(at, cell): (usize, &str)| {
                 let is_bare = Some(at) == place && cell.ends_with(char::is_numeric);
                 if is_bare {
@@ -97,7 +99,8 @@ impl Table {
                 .is_some_and(|first| is_total(first, List::Nodes))
         };
         let mut skipped = Vec::new();
-        let (mut part, mut all) = (Vec::new(), Vec::new());
+        let mut part = Vec::new();
+        let mut all = Vec::new();
         let has_totals = self.rows.iter().any(is_called);
         for (index, row) in self.rows.iter().enumerate() {
             let is_comment = filled(row)

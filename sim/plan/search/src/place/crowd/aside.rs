@@ -102,7 +102,9 @@ impl Crowd {
     /// had no place before is pushed less readily (Nagata and Bräysy, "A powerful route
     /// minimization heuristic for the vehicle routing problem with time windows", 2009).
     fn take_turns(&mut self, mut waiting: Vec<usize>, patience: usize, budget: &Budget) -> bool {
-        let (mut fewest, mut best, mut last_success) = (waiting.len(), 0, 0);
+        let mut fewest = waiting.len();
+        let mut best = 0;
+        let mut last_success = 0;
         for turn in 0..TURNS_MAX * patience {
             waiting.sort_by_key(|task| Reverse(self.kind(*task).size));
             waiting = self.settle_each(&waiting, 0, budget);
@@ -172,7 +174,8 @@ impl Crowd {
 impl Ways<'_> {
     /// Adds the ways on one machine. `loose` is only passed to save allocations.
     fn on(&mut self, machine: usize, task: usize, loose: &mut Vec<(i64, usize)>) {
-        let (crowd, free) = (self.crowd, &self.crowd.free[machine]);
+        let crowd = self.crowd;
+        let free = &self.crowd.free[machine];
         self.steps += 2;
         if !self.is_cheap(size(&crowd.worth, &self.missing(free)), machine)
             || self.shape.gpus as usize > free.devices().len()
@@ -185,7 +188,8 @@ impl Ways<'_> {
         loose.clear();
         let mut without_all = *free;
         for one in crowd.on[machine].iter().copied() {
-            let (kind, is_move) = (crowd.kind(one), crowd.is_at_home(one));
+            let kind = crowd.kind(one);
+            let is_move = crowd.is_at_home(one);
             let cost = (kind.size.max(1) * kind.weight) * if is_move { MOVE_COST } else { 1 };
             // A task of the same kind would have no other place either.
             let is_other = crowd.kind_of[one] != crowd.kind_of[task];
@@ -212,7 +216,8 @@ impl Ways<'_> {
         for (number, (cost, one)) in loose.iter().copied().enumerate() {
             self.steps += 2;
             let alike = (cost, crowd.kind_of[one], crowd.at[one]);
-            let (cost, is_move) = (before + cost, usize::from(crowd.is_at_home(one)));
+            let cost = before + cost;
+            let is_move = usize::from(crowd.is_at_home(one));
             if last.replace(alike) == Some(alike)
                 || is_move > moves
                 || !self.is_cheap(cost, machine)
@@ -241,7 +246,8 @@ impl Ways<'_> {
 
     /// Keeps the current set, unless its first task need not leave.
     fn add(&mut self, cost: i64, machine: usize) {
-        let (others, free) = (self.aside[1..].iter(), self.crowd.free[machine]);
+        let others = self.aside[1..].iter();
+        let free = self.crowd.free[machine];
         let free = others.fold(free, |free, one| self.without(free, *one));
         if !free.fits(self.shape) {
             let rank = (cost, self.crowd.disturbed[machine]);

@@ -82,13 +82,16 @@ impl Inputs<'_> {
         }
         self.rng.shuffle(&mut names);
         names.truncate(2 + self.rng.below(4) as usize);
-        let posts = names.iter().map(|name| self.new_job(reference, name));
-        let posts = posts.collect();
+        let posts = names
+            .iter()
+            .map(|name| self.new_job(reference, name))
+            .collect();
         self.post(posts)
     }
 
     pub(super) fn post(&mut self, jobs: Vec<(Job, Option<Plan>)>) -> Input {
-        let (mut posts, mut plans) = (Vec::new(), Plans::new());
+        let mut posts = Vec::new();
+        let mut plans = Plans::new();
         for (mut job, plan) in jobs {
             if let Some(plan) = plan {
                 job.trigger = Trigger::Schedule(plan.schedule());

@@ -40,13 +40,16 @@ pub fn agent(
     let drain = mark.and_then(|mark| mark.drain);
     let grace = drain.and_then(|drain| drain.config.max_grace_period);
     let ends_at = part.drain_started_at.zip(grace);
-    let executors = part.executors.iter().map(|executor| Executor {
-        id: Arc::from(executor.executor_id.as_str()),
-        framework_id: texts.share(executor.framework_id.as_str()),
-        name: Arc::from(executor.name.as_str()),
-        resources: amounts(&executor.resources),
-    });
-    let executors = executors.collect();
+    let executors = part
+        .executors
+        .iter()
+        .map(|executor| Executor {
+            id: Arc::from(executor.executor_id.as_str()),
+            framework_id: texts.share(executor.framework_id.as_str()),
+            name: Arc::from(executor.name.as_str()),
+            resources: amounts(&executor.resources),
+        })
+        .collect();
     Agent {
         state,
         since: moment(since.unwrap_or(part.registered_at)),
@@ -110,11 +113,15 @@ pub fn duplicate(conflict: &Conflict) -> Duplicate {
 
 /// An agent by its own description, without resources.
 fn described(info: &AgentInfo, texts: &mut Texts) -> Agent {
-    let attributes = info.attributes.iter().map(|attribute| {
-        let (name, value) = (&attribute.name, attribute.value.to_string());
-        (texts.share(name), texts.share(&value))
-    });
-    let attributes = attributes.collect();
+    let attributes = info
+        .attributes
+        .iter()
+        .map(|attribute| {
+            let name = &attribute.name;
+            let value = attribute.value.to_string();
+            (texts.share(name), texts.share(&value))
+        })
+        .collect();
     let domain = info.domain.clone().unwrap_or_default();
     let host = if info.ip.is_empty() {
         &info.hostname

@@ -24,8 +24,8 @@ pub fn framework(part: &FrameworkPart, stored: Option<&str>, texts: &mut Texts) 
     let suppressed = part
         .suppressed
         .iter()
-        .map(|role| texts.share(role.as_str()));
-    let suppressed = suppressed.collect();
+        .map(|role| texts.share(role.as_str()))
+        .collect();
     Framework {
         api: stored.and_then(|stored| Api::of_stored(stored, &part.info.name)),
         suppressed,
@@ -88,8 +88,11 @@ pub fn ended_framework(info: &FrameworkInfo, times: [Wall; 2], texts: &mut Texts
 }
 
 fn framework_alone(info: &FrameworkInfo, texts: &mut Texts) -> Framework {
-    let roles = info.roles.iter().map(|role| texts.share(role.as_str()));
-    let roles = roles.collect();
+    let roles = info
+        .roles
+        .iter()
+        .map(|role| texts.share(role.as_str()))
+        .collect();
     let capabilities = capabilities_to_v1(info.capabilities);
     let names = capabilities
         .iter()

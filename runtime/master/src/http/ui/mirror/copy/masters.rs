@@ -13,17 +13,20 @@ use tepui_page::time::Moment;
 
 /// The masters, as the leader sees them.
 pub fn masters(masters: &Masters, positions: &[u64]) -> Vec<model::Master> {
-    let masters = masters.masters.iter().zip(positions);
-    let masters = masters.map(|(master, position)| model::Master {
-        id: Arc::from(master.id.to_string()),
-        hostname: Arc::from(master.address.rsplit_once(':').map_or("", |(host, _)| host)),
-        address: Arc::from(master.address.as_str()),
-        leads: master.leads,
-        votes: true,
-        answers: master.answers,
-        position: *position,
-        ..model::Master::default()
-    });
+    let masters = masters
+        .masters
+        .iter()
+        .zip(positions)
+        .map(|(master, position)| model::Master {
+            id: Arc::from(master.id.to_string()),
+            hostname: Arc::from(master.address.rsplit_once(':').map_or("", |(host, _)| host)),
+            address: Arc::from(master.address.as_str()),
+            leads: master.leads,
+            votes: true,
+            answers: master.answers,
+            position: *position,
+            ..model::Master::default()
+        });
     masters.collect()
 }
 
@@ -60,18 +63,22 @@ pub fn maintenance(settings: &Settings, cluster: &Cluster) -> Vec<model::Window>
         }
     };
     let at = |nanos: i64| Moment(u64::try_from(nanos / 1_000_000).unwrap_or(0));
-    let windows = settings.operator.schedule.iter().map(|window| {
-        let Unavailability {
-            start_nanos,
-            duration_nanos,
-        } = window.unavailability;
-        model::Window {
-            from: at(start_nanos),
-            until: duration_nanos.map(|length| at(start_nanos.saturating_add(length))),
-            machines: window.machines.iter().map(machine).collect(),
-        }
-    });
-    let mut windows: Vec<model::Window> = windows.collect();
+    let mut windows: Vec<model::Window> = settings
+        .operator
+        .schedule
+        .iter()
+        .map(|window| {
+            let Unavailability {
+                start_nanos,
+                duration_nanos,
+            } = window.unavailability;
+            model::Window {
+                from: at(start_nanos),
+                until: duration_nanos.map(|length| at(start_nanos.saturating_add(length))),
+                machines: window.machines.iter().map(machine).collect(),
+            }
+        })
+        .collect();
     windows.sort_by_key(|window| window.from);
     windows
 }

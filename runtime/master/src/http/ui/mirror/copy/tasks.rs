@@ -40,13 +40,19 @@ pub fn task(framework_id: &str, known: &KnownTask, texts: &mut Texts) -> Task {
         .iter()
         .find_map(|item| item.kind.allocation.as_ref());
     let executor = info.executor.as_ref();
-    let labels = info.labels.iter().map(|label| {
-        let value = label.value.as_deref().unwrap_or_default();
-        (texts.share(short(&label.key)), texts.share(short(value)))
-    });
-    let labels = labels.collect();
-    let statuses = known.statuses().iter().map(|one| status(one, texts));
-    let statuses: Arc<[Status]> = statuses.collect();
+    let labels = info
+        .labels
+        .iter()
+        .map(|label| {
+            let value = label.value.as_deref().unwrap_or_default();
+            (texts.share(short(&label.key)), texts.share(short(value)))
+        })
+        .collect();
+    let statuses: Arc<[Status]> = known
+        .statuses()
+        .iter()
+        .map(|one| status(one, texts))
+        .collect();
     let latest = known.statuses().last();
     Task {
         id: Arc::from(info.task_id.as_str()),
@@ -97,14 +103,17 @@ fn ports(
     discovery: Option<&v1::DiscoveryInfo>,
     texts: &mut Texts,
 ) -> Arc<[Port]> {
-    let named = discovery.and_then(|discovery| discovery.ports.as_ref());
-    let named = named.map_or(&[][..], |ports| &ports.ports);
+    let named = discovery
+        .and_then(|discovery| discovery.ports.as_ref())
+        .map_or(&[][..], |ports| &ports.ports);
     let ranges = resources.iter().filter_map(|item| match &item.value {
         Value::Ranges(ranges) if item.name() == "ports" => Some(ranges),
         _ => None,
     });
-    let numbers = ranges.flat_map(Ranges::iter).take(PORTS_MAX);
-    let numbers = numbers.filter_map(|number| u16::try_from(number).ok());
+    let numbers = ranges
+        .flat_map(Ranges::iter)
+        .take(PORTS_MAX)
+        .filter_map(|number| u16::try_from(number).ok());
     let ports = numbers.map(|number| {
         let known = named
             .iter()
