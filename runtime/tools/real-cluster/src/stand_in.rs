@@ -12,7 +12,7 @@ pub(crate) const STARTS: &str = "starts";
 
 /// The command that records the start of a task: its process id, its framework and its id.
 pub(crate) fn record_start() -> String {
-    format!("echo \"$$ $MESOS_FRAMEWORK_ID $MESOS_TASK_ID\" >> \"${FOLDER}/{STARTS}\"")
+    format!("echo \"$$ $MESOS_FRAMEWORK_ID $MESOS_TASK_ID\" >> \"${DIRECTORY}/{STARTS}\"")
 }
 
 /// A task that behaves as the simulator assumes of `task`. The command is built from numbers only,
