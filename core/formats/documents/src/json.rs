@@ -3,30 +3,31 @@
 //! As in Jackson, which Marathon and Chronos use, the text may be UTF-8, UTF-16 or UTF-32, with or
 //! without a byte order mark.
 
+use crate::SyntaxError;
 use serde_json::Value;
 use std::borrow::Cow;
 
 /// Reads one JSON value.
 ///
 /// # Errors
-/// The place of the mistake, and its probable cause.
-pub fn parse(bytes: &[u8]) -> Result<Value, String> {
+/// The position of the mistake, and its probable cause.
+pub fn parse(bytes: &[u8]) -> Result<Value, SyntaxError> {
     let text = decode(bytes)?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
-    serde_json::from_str(text).map_err(|error| match cause(text, &error) {
-        Some(cause) => format!("{error}: {cause}"),
-        None => error.to_string(),
+    serde_json::from_str(text).map_err(|error| SyntaxError::Json {
+        message: error.to_string(),
+        cause: cause(text, &error),
     })
 }
 
 /// Reads one JSON value, or else the documents that `yaml` finds in the text.
 ///
 /// # Errors
-/// The place of the mistake, in the format that the text begins like.
+/// The position of the mistake. A text that starts like JSON gets the JSON parser's error.
 pub fn parse_or(
     bytes: &[u8],
-    yaml: fn(&str) -> Result<Vec<Value>, String>,
-) -> Result<Vec<Value>, String> {
+    yaml: fn(&str) -> Result<Vec<Value>, SyntaxError>,
+) -> Result<Vec<Value>, SyntaxError> {
     let text = decode(bytes)?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
     // Broken JSON is often valid YAML with another meaning.
@@ -42,7 +43,7 @@ fn first_line(text: &str) -> Option<&str> {
     lines.find(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
-fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
+fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
     // JSON begins with an ASCII character, so its zero bytes show the encoding.
     let (width, is_big_endian) = match bytes {
         [0, 0, _, _, ..] => (4, true),
@@ -52,7 +53,7 @@ fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
         _ => {
             return str::from_utf8(bytes).map(Cow::Borrowed).map_err(|error| {
                 let line = bytes[..error.valid_up_to()].split(|byte| *byte == b'\n');
-                format!("line {} is not UTF-8: save the text as UTF-8", line.count())
+                SyntaxError::NotUtf8 { line: line.count() }
             });
         }
     };
@@ -67,9 +68,10 @@ fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
             .collect(),
         _ => units.map(char::from_u32).collect(),
     };
-    let invalid = || format!("it is not valid UTF-{}: save the text as UTF-8", width * 8);
-    let text = text.filter(|_| bytes.len().is_multiple_of(width));
-    text.map(Cow::Owned).ok_or_else(invalid)
+    match text {
+        Some(text) if bytes.len().is_multiple_of(width) => Ok(Cow::Owned(text)),
+        _ => Err(SyntaxError::NotUnicode { bits: width * 8 }),
+    }
 }
 
 /// The usual mistakes for which the parser's own message does not help.
@@ -140,7 +142,7 @@ mod tests {
             (b"\xff\xfe{\0}", "UTF-16"),
         ];
         for (bytes, cause) in cases {
-            let error = parse(bytes).unwrap_err();
+            let error = parse(bytes).unwrap_err().to_string();
             assert!(error.contains(cause), "{cause}: {error}");
         }
     }

@@ -84,29 +84,55 @@ impl Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Type(pub &'static str);
 
-/// A kind of object.
-#[derive(Default)]
-struct Keys {
-    description: &'static str,
-    /// Each with its type and its description.
-    keys: BTreeMap<&'static str, (Type, &'static str)>,
+/// A kind of object, such as an app or a health check.
+pub(crate) struct ObjectKind {
+    pub description: &'static str,
+    /// A small valid object, as JSON.
+    #[cfg_attr(not(test), expect(dead_code, reason = "a test writes the manual"))]
+    pub example: &'static str,
+    /// In the order of the table.
+    pub keys: Vec<Key>,
 }
 
-static TABLE: LazyLock<BTreeMap<&str, Keys>> = LazyLock::new(|| {
-    let (mut table, mut kind) = (BTreeMap::<&str, Keys>::new(), "");
-    let lines = include_str!("keys.txt").lines();
-    for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        let mut words = line.trim_start().splitn(3, ' ');
-        let mut word = || words.next().unwrap_or_default();
-        if line.starts_with(' ') {
-            let keys = &mut table.entry(kind).or_default().keys;
-            keys.insert(word(), (Type(word()), word()));
+/// One key of an [`ObjectKind`].
+pub(crate) struct Key {
+    pub name: &'static str,
+    pub value_type: Type,
+    pub description: &'static str,
+    /// As `keys.txt` explains it. Empty if the key has none of its own.
+    #[cfg_attr(not(test), expect(dead_code, reason = "a test writes the manual"))]
+    pub example: &'static str,
+}
+
+/// All kinds of object, by their names.
+pub(crate) static TABLE: LazyLock<BTreeMap<&str, ObjectKind>> = LazyLock::new(|| {
+    let mut kinds: Vec<(&str, ObjectKind)> = Vec::new();
+    for line in include_str!("keys.txt").lines() {
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let (line, example) = line.split_once(" || ").unwrap_or((line, ""));
+        if let Some(key_line) = line.strip_prefix("  ") {
+            let (name, rest) = key_line.split_once(' ').expect("a key has a type");
+            let (value_type, description) = rest.split_once(' ').expect("a key has a description");
+            let (_, kind) = kinds.last_mut().expect("a key follows its kind");
+            kind.keys.push(Key {
+                name,
+                value_type: Type(value_type),
+                description,
+                example,
+            });
         } else {
-            kind = word();
-            table.entry(kind).or_default().description = line[kind.len()..].trim_start();
+            let (name, description) = line.split_once(' ').unwrap_or((line, ""));
+            let kind = ObjectKind {
+                description,
+                example,
+                keys: Vec::new(),
+            };
+            kinds.push((name, kind));
         }
     }
-    table
+    kinds.into_iter().collect()
 });
 
 impl Type {
@@ -135,7 +161,7 @@ impl Type {
         self.within(['{', '}'])
     }
 
-    /// Empty for a list, and for an object with any keys.
+    /// The types that a value may have. Empty for a list, and for an object with any keys.
     pub fn alternatives(self) -> impl Iterator<Item = &'static str> {
         let is_simple = !self.0.starts_with(['[', '{']);
         self.0.split('|').filter(move |_| is_simple)
@@ -146,13 +172,18 @@ impl Type {
         let Some(kind) = self.alternatives().find_map(|name| TABLE.get(name)) else {
             return Some(self.entry().unwrap_or(Type::ANY));
         };
-        let listed = kind.keys.get(key).map(|(of, _)| *of);
+        if let Some(listed) = kind.keys.iter().find(|listed| listed.name == key) {
+            return Some(listed.value_type);
+        }
         // YAML files keep their anchors under such keys.
-        let is_own = key.starts_with("x-") && DEFINITION_KINDS.contains(&self.0);
-        listed.or((is_own || of_answers(self.0).contains(&key)).then_some(Type::ANY))
+        let is_extension = key.starts_with("x-") && DEFINITION_KINDS.contains(&self.0);
+        if is_extension || read_only_keys(self.0).contains(&key) {
+            return Some(Type::ANY);
+        }
+        None
     }
 
-    /// The YAML reader takes `8080` or `true` as a text, so `is_loose` allows them for one.
+    /// The YAML reader takes `8080` or `true` as a string, so `is_loose` allows them in its place.
     fn schema(self, is_loose: bool) -> Value {
         if let Some(item) = self.item() {
             return json!({ "type": ["array", "null"], "items": item.schema(true) });
@@ -181,8 +212,8 @@ impl Type {
     }
 }
 
-/// Keys that the scheduler writes and does not read. Users send them back.
-fn of_answers(kind: &str) -> &'static [&'static str] {
+/// Keys that the API returns and ignores. They are accepted, because users post what they fetched.
+fn read_only_keys(kind: &str) -> &'static [&'static str] {
     match kind {
         "app" => &REDUNDANT_APP_KEYS,
         "job" => &JOB_STATUS_KEYS,
@@ -194,7 +225,8 @@ fn reference(kind: &str) -> Value {
     json!({ "$ref": format!("#/definitions/{kind}") })
 }
 
-/// Editors offer the examples. Patterns of JSON schemas have no flag that ignores case.
+/// The schema of one of several words. JSON schemas cannot ignore case, so this uses a pattern, and
+/// lists the words as examples for editors to complete.
 fn choice(words: &str) -> Value {
     let letters = words.chars().map(|c| match c {
         ',' => "|".to_string(),
@@ -213,15 +245,15 @@ fn choice(words: &str) -> Value {
 #[must_use]
 pub fn definition_schema(kind: Option<&str>) -> Value {
     let kinds = TABLE.iter().map(|(name, kind)| {
-        let of_answers = of_answers(name).iter();
+        let read_only_keys = read_only_keys(name).iter();
         let ignored = json!({ "description": "The scheduler writes this key, and ignores it." });
-        let mut keys: Map<_, _> = of_answers
+        let mut keys: Map<_, _> = read_only_keys
             .map(|key| (key.to_string(), ignored.clone()))
             .collect();
-        for (key, (of, description)) in &kind.keys {
-            let mut schema = of.schema(["value", "user"].contains(key));
-            schema["description"] = json!(description);
-            keys.insert(key.to_string(), schema);
+        for key in &kind.keys {
+            let mut schema = key.value_type.schema(["value", "user"].contains(&key.name));
+            schema["description"] = json!(key.description);
+            keys.insert(key.name.to_owned(), schema);
         }
         let mut schema = json!({
             "type": ["object", "null"], "properties": keys, "additionalProperties": false,
@@ -255,11 +287,16 @@ pub fn definition_schema(kind: Option<&str>) -> Value {
 
 #[test]
 fn every_key_has_a_known_type_and_a_sentence() {
-    for (key, (of, description)) in TABLE.values().flat_map(|kind| &kind.keys) {
-        for name in of.0.trim_matches(['[', ']', '{', '}']).split('|') {
+    for key in TABLE.values().flat_map(|kind| &kind.keys) {
+        for name in key
+            .value_type
+            .0
+            .trim_matches(['[', ']', '{', '}'])
+            .split('|')
+        {
             let is_simple = ["text", "number", "count", "flag", "any"].contains(&name);
             let is_known = is_simple || name.starts_with('=') || TABLE.contains_key(name);
-            assert!(is_known && description.ends_with('.'), "{key}");
+            assert!(is_known && key.description.ends_with('.'), "{}", key.name);
         }
     }
 }

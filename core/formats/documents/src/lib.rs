@@ -3,11 +3,15 @@
 //! This part of `tepui-formats` does not depend on the schedulers, so the web UI and the daemons
 //! can use it alone.
 
+mod error;
 pub mod json;
 mod keys;
+#[cfg(test)]
+mod reference;
 mod unknown_keys;
 mod yaml;
 
+pub use error::SyntaxError;
 pub use keys::{DEFINITION_KINDS, JOB_STATUS_KEYS, Kind, REDUNDANT_APP_KEYS, definition_schema};
 pub use unknown_keys::unknown_keys;
 pub use yaml::read_yaml;
@@ -18,11 +22,11 @@ use serde_json::Value;
 ///
 /// # Errors
 /// The line and the column of the first mistake.
-pub fn read(bytes: &[u8]) -> Result<Vec<Value>, String> {
+pub fn read(bytes: &[u8]) -> Result<Vec<Value>, SyntaxError> {
     json::parse_or(bytes, read_yaml)
 }
 
-/// The beginning of a text, at most `bytes` long.
+/// The start of `text`, at most `bytes` long.
 fn start(text: &str, bytes: usize) -> &str {
     let mut end = bytes.min(text.len());
     while !text.is_char_boundary(end) {

@@ -1,11 +1,11 @@
 //! Reads definitions from YAML.
 //!
-//! The type of its key decides what an unquoted value means. So `1.10`, `0755` and `no` stay texts
+//! The type of its key decides what an unquoted value means. So `1.10`, `0755` and `no` stay strings
 //! in variables, labels and arguments. Serde cannot do that for a value that may also be an object,
 //! so this module reads the parser's events.
 
 use crate::keys::{Kind, Type};
-use crate::start;
+use crate::{SyntaxError, start};
 use serde_json::{Map, Number, Value};
 use serde_saphyr::granit_parser::{Event, Marker, Parser, ScalarStyle, ScanError};
 use std::borrow::Cow;
@@ -16,7 +16,7 @@ const DEPTH_MAX: usize = 64;
 /// Aliases may make a file longer by this many bytes.
 const GROWTH_MAX: usize = 8 << 20;
 
-/// What each value counts as, beside its text.
+/// The bytes that each value adds to the size of a document, in addition to its text.
 const VALUE_BYTES: usize = 8;
 
 const PLACEHOLDER: &str = "a placeholder of a template is not filled in";
@@ -36,22 +36,26 @@ struct Tree<'a> {
     documents: Vec<usize>,
 }
 
-fn error(at: Marker, why: &str) -> String {
-    format!("line {} column {}: {why}", at.line(), at.col() + 1)
+fn error(at: Marker, why: &str) -> SyntaxError {
+    SyntaxError::Yaml {
+        line: at.line(),
+        column: at.col() + 1,
+        problem: why.to_owned(),
+    }
 }
 
-fn no_value(text: &str, key: Marker) -> String {
+fn no_value(text: &str, key: Marker) -> SyntaxError {
     let line = text.lines().nth(key.line().saturating_sub(1));
     let why = match line.is_some_and(|line| line.contains("{{")) {
         true => PLACEHOLDER,
         false => {
-            "this key has no value: put a text with commas in quotes, and a space after a colon"
+            "this key has no value: put a string with commas in quotes, and a space after a colon"
         }
     };
     error(key, why)
 }
 
-/// The parser's words, and a probable cause that the user cannot see.
+/// The parser's message, with a hint if the probable cause is hard to see in an editor.
 fn cause(text: &str, why: &ScanError) -> String {
     let before = text.lines().take(why.marker().line()).enumerate();
     match before.filter(|(_, line)| line.contains('\u{a0}')).last() {
@@ -60,7 +64,7 @@ fn cause(text: &str, why: &ScanError) -> String {
             .iter()
             .any(|word| why.info().contains(word)) =>
         {
-            format!("{}. Put a text that begins with * in quotes", why.info())
+            format!("{}. Put a string that starts with * in quotes", why.info())
         }
         None => why.info(),
     }
@@ -70,7 +74,7 @@ fn cause(text: &str, why: &ScanError) -> String {
 ///
 /// # Errors
 /// The line and the column of the first mistake.
-pub fn read_yaml(text: &str) -> Result<Vec<Value>, String> {
+pub fn read_yaml(text: &str) -> Result<Vec<Value>, SyntaxError> {
     let tree = Tree::parse(text)?;
     let mut reader = Reader {
         tree: &tree,
@@ -92,7 +96,7 @@ pub fn read_yaml(text: &str) -> Result<Vec<Value>, String> {
 }
 
 impl<'a> Tree<'a> {
-    fn parse(text: &'a str) -> Result<Tree<'a>, String> {
+    fn parse(text: &'a str) -> Result<Tree<'a>, SyntaxError> {
         let mut nodes = Vec::new();
         let mut documents = Vec::new();
         let mut open = Vec::<usize>::new();
@@ -106,7 +110,7 @@ impl<'a> Tree<'a> {
             let alias = event.alias_id();
             let is_text = event.tag().map(|tag| tag.is_yaml_core_schema_tag("str"));
             if is_text == Some(false) {
-                let why = "tags are not supported: put a text that begins with ! in quotes";
+                let why = "tags are not supported: put a string that starts with ! in quotes";
                 return Err(error(span.tag_start().unwrap_or(span.start), why));
             }
             let before = rest;
@@ -164,24 +168,29 @@ struct Reader<'t, 'a> {
 }
 
 impl Reader<'_, '_> {
-    fn definition(&mut self, index: usize) -> Result<Value, String> {
-        // The keys that tell the kind can come from a merge.
+    fn definition(&mut self, index: usize) -> Result<Value, SyntaxError> {
+        // Read it once without types to find its kind, because the deciding keys may be merged in.
         let bytes_left = self.bytes_left;
         let untyped = self.value(index, Type::ANY, 0)?;
         self.bytes_left = bytes_left;
         self.value(index, Type::of(Kind::of(&untyped)), 0)
     }
 
-    fn value(&mut self, index: usize, of: Type, depth: usize) -> Result<Value, String> {
+    fn value(&mut self, index: usize, of: Type, depth: usize) -> Result<Value, SyntaxError> {
         let (node, at) = &self.tree.nodes[index];
         let bytes = match node {
             Node::Quoted(text) | Node::Plain(text) => text.len(),
             _ => 0,
         };
-        // An alias inside its own anchor also ends here.
-        let left = self.bytes_left.checked_sub(VALUE_BYTES + bytes);
-        let over = || error(*at, "over a limit: 64 levels, or 8 MiB that aliases repeat");
-        self.bytes_left = left.filter(|_| depth <= DEPTH_MAX).ok_or_else(over)?;
+        // These limits also stop an alias that is inside its own anchor.
+        let size = VALUE_BYTES + bytes;
+        if size > self.bytes_left || depth > DEPTH_MAX {
+            return Err(error(
+                *at,
+                "over a limit: 64 levels, or 8 MiB that aliases repeat",
+            ));
+        }
+        self.bytes_left -= size;
         match node {
             Node::Quoted(text) => Ok(Value::from(&**text)),
             Node::Plain(text) => plain(text, of).map_err(|why| error(*at, &why)),
@@ -194,9 +203,9 @@ impl Reader<'_, '_> {
         }
     }
 
-    /// A text in a list, or in an object with any keys. Null has no meaning there, so the words
-    /// for it are texts too.
-    fn member(&mut self, index: usize, of: Type, depth: usize) -> Result<Value, String> {
+    /// Reads an item of a list, or an entry of an object with any keys. Null has no meaning there,
+    /// so `null` and `~` are read as strings where a string is allowed.
+    fn member(&mut self, index: usize, of: Type, depth: usize) -> Result<Value, SyntaxError> {
         let value = self.value(index, of, depth)?;
         Ok(match &self.tree.nodes[index].0 {
             Node::Plain(text) if of.alternatives().any(|name| name == "text") => (&**text).into(),
@@ -209,7 +218,7 @@ impl Reader<'_, '_> {
         children: &[usize],
         of: Type,
         depth: usize,
-    ) -> Result<Map<String, Value>, String> {
+    ) -> Result<Map<String, Value>, SyntaxError> {
         let mut own = Map::new();
         let mut merged = Vec::new();
         for &[key, index] in children.as_chunks().0 {
@@ -230,7 +239,7 @@ impl Reader<'_, '_> {
             let Value::String(name) = self.member(key, Type("text"), depth)? else {
                 return Err(error(
                     *at,
-                    &format!("a key must be a text, or {PLACEHOLDER}"),
+                    &format!("a key must be a string, or {PLACEHOLDER}"),
                 ));
             };
             let inner = of.of_key(&name).unwrap_or(Type::ANY);
@@ -362,7 +371,7 @@ environmentVariables: [{ name: N, value: 007 }, { name: M, value: null }]
             ("id: &a [*a]", "line 1"),
             (&bomb, "over a limit"),
         ] {
-            let error = read_yaml(text).unwrap_err();
+            let error = read_yaml(text).unwrap_err().to_string();
             assert!(error.contains(wanted), "{text}: {error}");
         }
     }

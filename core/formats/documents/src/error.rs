@@ -1,0 +1,36 @@
+//! The error of both readers.
+
+/// Why a file is not valid JSON or YAML.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SyntaxError {
+    /// The file is in an encoding such as Latin-1.
+    #[error("line {line} is not UTF-8: save the text as UTF-8")]
+    NotUtf8 {
+        /// The first invalid line, counting from 1.
+        line: usize,
+    },
+    /// The file starts like UTF-16 or UTF-32, but is damaged.
+    #[error("it is not valid UTF-{bits}: save the text as UTF-8")]
+    NotUnicode {
+        /// 16 or 32.
+        bits: usize,
+    },
+    /// The JSON parser has rejected the file.
+    #[error("{message}{}", cause.map(|cause| format!(": {cause}")).unwrap_or_default())]
+    Json {
+        /// The parser's message, which includes the line and the column.
+        message: String,
+        /// The probable mistake, if it is a common one.
+        cause: Option<&'static str>,
+    },
+    /// The YAML is malformed, or a value does not have its key's type.
+    #[error("line {line} column {column}: {problem}")]
+    Yaml {
+        /// The line, counting from 1.
+        line: usize,
+        /// The column, counting from 1.
+        column: usize,
+        /// What is wrong there.
+        problem: String,
+    },
+}

@@ -1,0 +1,271 @@
+//! Generates the manual's reference of apps, pods, groups and jobs from `keys.txt`, and checks each
+//! example with the readers that the APIs use.
+
+use crate::keys::{DEFINITION_KINDS, Key, Kind, ObjectKind, TABLE, Type};
+use crate::{read_yaml, unknown_keys};
+use serde_json::{Value, json};
+use std::fmt::Write;
+use std::fs;
+use std::path::Path;
+use tepui_core::time::Wall;
+
+/// The alias under which examples list a secret.
+const SECRET_ALIAS: &str = "my-secret";
+
+/// The endpoint that the checks in the examples of pods refer to.
+const ENDPOINT: &str = "http";
+
+/// A key, and the kind of object that it is in.
+#[derive(Clone, Copy)]
+struct Step {
+    object: &'static ObjectKind,
+    key: &'static Key,
+}
+
+/// The type of the items of a list or the entries of a map; otherwise the type itself.
+fn element(value_type: Type) -> Type {
+    value_type
+        .item()
+        .or(value_type.entry())
+        .unwrap_or(value_type)
+}
+
+/// The name and the keys of the objects that a key holds, if it holds any.
+fn nested(key: &Key) -> Option<(&'static str, &'static ObjectKind)> {
+    let mut alternatives = element(key.value_type).alternatives();
+    alternatives.find_map(|name| Some((name, TABLE.get(name)?)))
+}
+
+fn parse(example: &str) -> Value {
+    serde_json::from_str(example).unwrap_or_else(|error| panic!("{example}: {error}"))
+}
+
+/// Puts `object` in a list or a map, if the key holds one.
+fn wrap(key: &Key, object: Value) -> Value {
+    if key.value_type.item().is_some() {
+        json!([object])
+    } else if key.value_type.0 == "{secret}" {
+        json!({ SECRET_ALIAS: object })
+    } else if key.value_type.entry().is_some() {
+        json!({ "PASSWORD": object })
+    } else {
+        object
+    }
+}
+
+/// The part of a definition that shows the last key of `path`.
+fn example(path: &[Step]) -> Value {
+    let (Step { key, .. }, rest) = path.split_first().expect("a path has a key");
+    let value = if let Some(next) = rest.first() {
+        let mut object = match next.key.example.strip_prefix("= ") {
+            Some(whole) => parse(whole),
+            None => parse(next.object.example),
+        };
+        object[next.key.name] = example(rest)[next.key.name].take();
+        wrap(key, object)
+    } else if let Some(whole) = key.example.strip_prefix("= ") {
+        parse(whole)[key.name].take()
+    } else if key.example.is_empty() {
+        let (_, kind) = nested(key).unwrap_or_else(|| panic!("{} needs an example", key.name));
+        wrap(key, parse(kind.example))
+    } else {
+        parse(key.example)
+    };
+    json!({ key.name: value })
+}
+
+/// Writes a value that fits on one line of YAML. `None` for objects, and for lists of objects.
+fn inline_yaml(value: &Value) -> Option<String> {
+    match value {
+        Value::Object(_) => None,
+        Value::Array(items) => {
+            let items: Option<Vec<String>> = items.iter().map(inline_yaml).collect();
+            Some(format!("[{}]", items?.join(", ")))
+        }
+        Value::String(text) if !needs_quotes(text) => Some(text.clone()),
+        other => Some(other.to_string()),
+    }
+}
+
+fn needs_quotes(text: &str) -> bool {
+    let starts_plainly = text.starts_with(|c: char| c.is_alphabetic() || "/.".contains(c));
+    !starts_plainly || text.contains(['[', '>', ';'])
+}
+
+/// The lines of an object in YAML's block style. Keys are in the order of the table.
+fn yaml_lines(object: &Value, kind: Option<&ObjectKind>) -> Vec<String> {
+    let keys = kind.map_or(&[][..], |kind| &kind.keys);
+    let mut entries: Vec<_> = object.as_object().expect("an object").iter().collect();
+    entries.sort_by_key(|(name, _)| keys.iter().position(|key| key.name == *name));
+
+    let mut lines = Vec::new();
+    for (name, value) in entries {
+        if let Some(text) = inline_yaml(value) {
+            lines.push(format!("{name}: {text}"));
+            continue;
+        }
+        lines.push(format!("{name}:"));
+        let key = keys.iter().find(|key| key.name == name);
+        let inner = key.and_then(nested).map(|(_, kind)| kind);
+        let Some(items) = value.as_array() else {
+            lines.extend(
+                yaml_lines(value, inner)
+                    .iter()
+                    .map(|line| format!("  {line}")),
+            );
+            continue;
+        };
+        for item in items {
+            for (index, line) in yaml_lines(item, inner).iter().enumerate() {
+                let bullet = if index == 0 { '-' } else { ' ' };
+                lines.push(format!("  {bullet} {line}"));
+            }
+        }
+    }
+    lines
+}
+
+fn describe(value_type: Type) -> String {
+    if let Some(item) = value_type.item() {
+        return format!("list; each item: {}", describe(item));
+    }
+    if let Some(entry) = value_type.entry() {
+        return format!("map; each value: {}", describe(entry));
+    }
+    let mut names = Vec::new();
+    for alternative in value_type.alternatives() {
+        match alternative {
+            "text" => names.push(String::from("string")),
+            "count" => names.push(String::from("integer")),
+            "flag" => names.push(String::from("boolean")),
+            "number" | "any" => names.push(alternative.to_owned()),
+            kind if DEFINITION_KINDS.contains(&kind) => {
+                names.push(format!("[{kind}]({kind}-fields.md)"));
+            }
+            other => match other.strip_prefix('=') {
+                Some(words) => names.extend(words.split(',').map(|word| format!("`{word}`"))),
+                None => names.push(String::from("object")),
+            },
+        }
+    }
+    names.join(" or ")
+}
+
+/// The page of one of [`DEFINITION_KINDS`], while it is written.
+struct Page {
+    kind: Kind,
+    root: &'static ObjectKind,
+    text: String,
+    /// The examples that a reader rejects.
+    problems: Vec<String>,
+}
+
+impl Page {
+    /// Adds a section for each key of `object`, which `parents` lead to.
+    fn add_keys(&mut self, object: &'static ObjectKind, parents: &[Step]) {
+        for key in &object.keys {
+            let mut path = parents.to_vec();
+            path.push(Step { object, key });
+            self.add_section(&path);
+            // Apps and pods in a group have their own pages.
+            if let Some((name, inner)) = nested(key)
+                && !DEFINITION_KINDS.contains(&name)
+            {
+                self.add_keys(inner, &path);
+            }
+        }
+    }
+
+    fn add_section(&mut self, path: &[Step]) {
+        let names: Vec<&str> = path.iter().map(|step| step.key.name).collect();
+        let title = names.join(".");
+        let level = if path.len() == 1 { "##" } else { "###" };
+        let key = path[path.len() - 1].key;
+        let _ = writeln!(self.text, "\n{level} {title}\n\n{}", key.description);
+        if key.description.starts_with("Not supported") {
+            return;
+        }
+        let yaml = yaml_lines(&example(path), Some(self.root)).join("\n");
+        let type_name = describe(key.value_type);
+        let _ = writeln!(self.text, "\nType: {type_name}.\n\n```yaml\n{yaml}\n```");
+        if let Err(problem) = self.check(&yaml) {
+            self.problems.push(format!("{title}: {problem}\n{yaml}"));
+        }
+    }
+
+    /// Reads an example as a part of a small definition.
+    fn check(&self, yaml: &str) -> Result<(), String> {
+        let mut definition = parse(self.root.example);
+        let documents = read_yaml(yaml).map_err(|error| error.to_string())?;
+        for (name, value) in documents[0].as_object().expect("an object") {
+            definition[name] = value.clone();
+        }
+        if self.kind == Kind::Pod && definition["containers"][0].get("endpoints").is_none() {
+            definition["containers"][0]["endpoints"] = json!([{ "name": ENDPOINT, "hostPort": 0 }]);
+        }
+        if let Some(warning) = unknown_keys(self.kind, &definition) {
+            return Err(warning);
+        }
+        if self.kind == Kind::Job {
+            tepui_formats::job(&definition, Wall::default()).map_err(|error| error.to_string())?;
+        } else {
+            tepui_formats::app_or_group(&definition).map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+}
+
+fn page(kind: Kind, guide: &str) -> Page {
+    let name = Type::of(kind).0;
+    let root = &TABLE[name];
+    let title = name[..1].to_uppercase() + &name[1..];
+    let links: Vec<String> = root
+        .keys
+        .iter()
+        .map(|key| format!("[{}](#{})", key.name, key.name.to_lowercase()))
+        .collect();
+    let text = format!(
+        "# {title} fields\n\n\
+         <!-- Generated from core/formats/documents/src/keys.txt. Do not edit. -->\n\n\
+         {} This page lists every field of its definition, in YAML or JSON. Start with\n\
+         [the guide](../apps/{guide}.md). `tepui schema` prints the same list as a JSON schema for \
+         editors.\n\n{}\n",
+        root.description,
+        links.join(",\n"),
+    );
+    let mut page = Page {
+        kind,
+        root,
+        text,
+        problems: Vec::new(),
+    };
+    page.add_keys(root, &[]);
+    page
+}
+
+#[test]
+fn the_reference_is_up_to_date_and_its_examples_are_valid() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../runtime/docs/reference");
+    let pages = [
+        (Kind::App, "deploy"),
+        (Kind::Pod, "pods"),
+        (Kind::Group, "deploy"),
+        (Kind::Job, "jobs"),
+    ];
+    let mut problems = Vec::new();
+    for (kind, guide) in pages {
+        let page = page(kind, guide);
+        problems.extend(page.problems);
+        let path = directory.join(format!("{}-fields.md", Type::of(kind).0));
+        if std::env::var_os("TEPUI_REWRITE").is_some() {
+            fs::write(&path, &page.text).unwrap();
+        }
+        if fs::read_to_string(&path).unwrap_or_default() != page.text {
+            let path = path.display();
+            problems.push(format!(
+                "{path} is out of date: run this test with TEPUI_REWRITE=1"
+            ));
+        }
+    }
+    assert!(problems.is_empty(), "{}", problems.join("\n\n"));
+}
