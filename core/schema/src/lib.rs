@@ -13,12 +13,12 @@
 //! fails until the version is increased and the test is run with `TEPUI_REWRITE=1`. Any other
 //! change of the encoding fails the test for good. Never edit or delete the two files.
 
-mod found;
 mod pin;
 mod text;
 mod trace;
+mod type_table;
 
-pub use text::Schema;
+pub use text::{IncompatibleChange, Schema};
 pub use trace::Tracer;
 
 #[cfg(test)]

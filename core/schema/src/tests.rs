@@ -70,7 +70,7 @@ fn only_additions_with_defaults_are_accepted() {
         (schema_of::<mandatory::Root>(), "lacks #[serde(default)]"),
     ];
     for (schema, why) in refused {
-        let error = schema.extends(&first).unwrap_err();
+        let error = schema.extends(&first).unwrap_err().to_string();
         assert!(error.contains(why), "{error}");
     }
     assert!(first.extends(&schema_of::<grown::Root>()).is_err());
@@ -85,7 +85,10 @@ fn what_masters_agree_on_gains_only_fields_that_are_zero_by_default() {
     assert_eq!(heavy.adds_only_zeros(&first, &[]), Ok(()));
     for agreed in [["root"], ["Root"], ["Choice"]] {
         assert_eq!(grown.adds_only_zeros(&first, &agreed), Ok(()));
-        let error = heavy.adds_only_zeros(&first, &agreed).unwrap_err();
+        let error = heavy
+            .adds_only_zeros(&first, &agreed)
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("Choice.B.y"), "{error}");
     }
 }

@@ -18,6 +18,34 @@ pub(super) enum Kind {
 /// Names and types of fields or variants. The name of a field with a default ends with `?`.
 type Entries = Vec<(String, String)>;
 
+/// A schema change that other builds would misread. `place` identifies a field or variant of the
+/// old schema.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs)]
+pub enum IncompatibleChange {
+    #[error("{name} is no longer a {previous}")]
+    Kind { name: String, previous: String },
+    #[error("{place} was removed")]
+    Removed { place: String },
+    #[error("{place} was moved, removed or renamed: now {name}")]
+    Moved { place: String, name: String },
+    #[error("{place} lost its default")]
+    DefaultRemoved { place: String },
+    #[error("{place} has another type: {previous} before, {current} now")]
+    Type {
+        place: String,
+        previous: String,
+        current: String,
+    },
+    #[error("{field} is new and lacks #[serde(default)]")]
+    DefaultMissing { field: String },
+    #[error(
+        "masters of the previous release would stop at {field}, because the default of \
+         {field_type} is not encoded as zeros: make it an option"
+    )]
+    DefaultNotZero { field: String, field_type: String },
+}
+
 /// How types are encoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schema {
@@ -83,7 +111,7 @@ impl Schema {
     ///
     /// # Errors
     /// The first entry that they would misread.
-    pub fn extends(&self, old: &Schema) -> Result<(), String> {
+    pub fn extends(&self, old: &Schema) -> Result<(), IncompatibleChange> {
         let mut seen = BTreeSet::new();
         let mut waiting = vec![(ALL, ALL)];
         while let Some((was, is)) = waiting.pop() {
@@ -92,29 +120,39 @@ impl Schema {
             }
             let ((old_kind, before), (kind, after)) = (&old.types[was], &self.types[is]);
             if kind != old_kind {
-                return Err(format!("{was} is no longer a {old_kind:?}"));
+                return Err(IncompatibleChange::Kind {
+                    name: was.to_string(),
+                    previous: format!("{old_kind:?}"),
+                });
             }
             for (index, (old_name, old_type)) in before.iter().enumerate() {
                 let place = format!("{was}, entry {index} ({old_name})");
                 let Some((name, of)) = after.get(index) else {
-                    return Err(format!("{place} was removed"));
+                    return Err(IncompatibleChange::Removed { place });
                 };
                 if name.trim_end_matches('?') != old_name.trim_end_matches('?') {
-                    return Err(format!("{place} was moved, removed or renamed: now {name}"));
+                    return Err(IncompatibleChange::Moved {
+                        place,
+                        name: name.clone(),
+                    });
                 }
                 if old_name.ends_with('?') && !name.ends_with('?') {
-                    return Err(format!("{place} lost its default"));
+                    return Err(IncompatibleChange::DefaultRemoved { place });
                 }
                 let pairs = self.same_type(of, old, old_type);
-                waiting.extend(pairs.ok_or_else(|| {
-                    format!("{place} has another type: {old_type} before, {of} now")
+                waiting.extend(pairs.ok_or_else(|| IncompatibleChange::Type {
+                    place,
+                    previous: old_type.clone(),
+                    current: of.clone(),
                 })?);
             }
             let mut added = after.iter().skip(before.len());
             if *kind == Kind::Struct
                 && let Some((name, _)) = added.find(|(name, _)| !name.ends_with('?'))
             {
-                return Err(format!("{is}.{name} is new and lacks #[serde(default)]"));
+                return Err(IncompatibleChange::DefaultMissing {
+                    field: format!("{is}.{name}"),
+                });
             }
         }
         Ok(())
@@ -126,7 +164,7 @@ impl Schema {
     ///
     /// # Errors
     /// The first field with another default.
-    pub fn adds_only_zeros(&self, old: &Schema, agreed: &[&str]) -> Result<(), String> {
+    pub fn adds_only_zeros(&self, old: &Schema, agreed: &[&str]) -> Result<(), IncompatibleChange> {
         let mut waiting = Vec::new();
         for name in agreed {
             let is_named = |(root, _): &&(String, String)| root == name;
@@ -150,10 +188,10 @@ impl Schema {
                 && let Some((name, of)) = added.find(|(_, of)| !self.is_zero_by_default(of))
             {
                 let name = name.trim_end_matches('?');
-                return Err(format!(
-                    "masters of the last release would stop at {is}.{name}, because the default of \
-                     {of} is not encoded as zeros: make it an option"
-                ));
+                return Err(IncompatibleChange::DefaultNotZero {
+                    field: format!("{is}.{name}"),
+                    field_type: of.clone(),
+                });
             }
         }
         Ok(())

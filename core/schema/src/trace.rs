@@ -4,8 +4,8 @@
 //! enum, and no element of an empty list. So the type is read repeatedly. Each time the path leads
 //! to a part that was not seen before, and is as short as possible otherwise.
 
-use super::found::Found;
 use super::text::{Kind, Schema};
+use super::type_table::TypeTable;
 use serde::de::value::{Error, U32Deserializer};
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error as _, IntoDeserializer,
@@ -18,7 +18,7 @@ use std::vec;
 /// Traces types that are sent or stored.
 #[derive(Default)]
 pub struct Tracer {
-    found: RefCell<Found>,
+    found: RefCell<TypeTable>,
     /// The names of whole values, and the places of their types.
     roots: Vec<(&'static str, usize)>,
     /// The text that is given to types that are stored as JSON; `None` for the wire format.
@@ -78,7 +78,7 @@ struct At<'t> {
 }
 
 impl<'t> At<'t> {
-    fn found(&self) -> std::cell::RefMut<'t, Found> {
+    fn found(&self) -> std::cell::RefMut<'t, TypeTable> {
         self.tracer.found.borrow_mut()
     }
 

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 /// How long an expired token is kept, in milliseconds.
-const EXPIRED_KEPT: i64 = 7 * 24 * 60 * 60 * 1_000;
+const EXPIRED_TOKEN_RETENTION_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
 /// What sealing may add to a value.
 const SEAL_BYTES_MAX: usize = 64;
 
@@ -82,20 +82,24 @@ pub enum Change {
 #[error("{0}")]
 pub struct AccessReject(pub String);
 
-type Applied = Result<(), AccessReject>;
+type ApplyResult = Result<(), AccessReject>;
 
-fn require(holds: bool, why: impl FnOnce() -> String) -> Applied {
-    holds.then_some(()).ok_or_else(|| AccessReject(why()))
+fn require(holds: bool, why: impl FnOnce() -> String) -> ApplyResult {
+    if holds {
+        Ok(())
+    } else {
+        Err(AccessReject(why()))
+    }
 }
 
-fn has_room(count: usize, most: usize, what: &str) -> Applied {
-    require(count < most, || {
-        format!("a cluster can have at most {most} {what}")
+fn check_limit(count: usize, limit: usize, what: &str) -> ApplyResult {
+    require(count < limit, || {
+        format!("a cluster can have at most {limit} {what}")
     })
 }
 
 /// Names appear in headers, paths and logs. Basic authentication ends a name at a colon.
-fn check_name(name: &str, what: &str) -> Applied {
+fn check_name(name: &str, what: &str) -> ApplyResult {
     let is_allowed = |c: char| c.is_ascii_graphic() && !":%".contains(c);
     let is_valid = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_allowed);
     require(is_valid, || {
@@ -118,7 +122,7 @@ pub fn check_secret_name(name: &str) -> Result<(), AccessReject> {
     })
 }
 
-fn check_list(list: &[String]) -> Applied {
+fn check_list(list: &[String]) -> ApplyResult {
     let fits = |entry: &String| (1..=NAME_BYTES_MAX).contains(&entry.len());
     require(list.len() <= PATTERNS_MAX && list.iter().all(fits), || {
         format!("a list has at most {PATTERNS_MAX} entries, each of 1 to {NAME_BYTES_MAX} bytes")
@@ -130,14 +134,15 @@ impl Access {
     ///
     /// # Errors
     /// When the state does not allow one of them.
-    pub fn apply(&mut self, changes: &[Change]) -> Applied {
+    pub fn apply(&mut self, changes: &[Change]) -> ApplyResult {
         let mut next = self.clone();
         next.revision += 1;
         changes.iter().try_for_each(|change| next.change(change))?;
         let is_admin = |principal: &Arc<Principal>| principal.rights.is_admin();
         let has_admin = |access: &Access| access.principals.values().any(is_admin);
-        let is_same = Arc::ptr_eq(&self.principals, &next.principals);
-        require(is_same || has_admin(&next) || !has_admin(self), || {
+        let principals_changed = !Arc::ptr_eq(&self.principals, &next.principals);
+        let removes_last_admin = principals_changed && !has_admin(&next) && has_admin(self);
+        require(!removes_last_admin, || {
             String::from("no administrator would be left: give 'admin' to another principal first")
         })?;
         *self = next;
@@ -160,7 +165,7 @@ impl Access {
         )))
     }
 
-    fn change(&mut self, change: &Change) -> Applied {
+    fn change(&mut self, change: &Change) -> ApplyResult {
         match change {
             Change::UseKey { former, key } => {
                 require(self.key == *former, || {
@@ -182,9 +187,11 @@ impl Access {
                 require(*before <= self.latest_authority(), || {
                     format!("there is no authority {before}")
                 })?;
-                let all = Arc::make_mut(&mut self.authorities).iter_mut();
-                all.filter(|one| one.number < *before)
-                    .for_each(|one| one.key = None);
+                for authority in Arc::make_mut(&mut self.authorities) {
+                    if authority.number < *before {
+                        authority.key = None;
+                    }
+                }
             }
             Change::Join { token, id, host } => self.join(*token, *id, host)?,
             Change::Renew { id, authority } => {
@@ -192,7 +199,10 @@ impl Access {
                 require(host.revoked.is_none(), || why_revoked(*id))?;
                 host.authority = *authority;
             }
-            Change::Revoke { id, at } => drop(self.host_mut(*id)?.revoked.get_or_insert(*at)),
+            Change::Revoke { id, at } => {
+                // Revoking a host again keeps the original time.
+                self.host_mut(*id)?.revoked.get_or_insert(*at);
+            }
             Change::SetPrincipal { name, principal } => self.set_principal(name, principal)?,
             Change::DeletePrincipal { name } => {
                 let found = Arc::make_mut(&mut self.principals).remove(name);
@@ -234,7 +244,7 @@ impl Access {
         self.authorities.last().map_or(0, |latest| latest.number)
     }
 
-    fn add_authority(&mut self, authority: &Authority) -> Applied {
+    fn add_authority(&mut self, authority: &Authority) -> ApplyResult {
         let is_next = authority.number == self.latest_authority() + 1 && authority.key.is_some();
         require(is_next, || {
             String::from("the authority has changed meanwhile: try again")
@@ -255,14 +265,14 @@ impl Access {
         host.map(Arc::make_mut).ok_or_else(unknown)
     }
 
-    fn join(&mut self, token: Option<TokenId>, id: HostId, host: &Host) -> Applied {
+    fn join(&mut self, token: Option<TokenId>, id: HostId, host: &Host) -> ApplyResult {
         if let Some(known) = self.hosts.get(&id) {
             require(known.revoked.is_none(), || why_revoked(id))?;
             return require(known.key == host.key && known.master == host.master, || {
                 format!("host {id} has joined before, with another key or in another role")
             });
         }
-        has_room(self.hosts.len(), HOSTS_MAX, "hosts")?;
+        check_limit(self.hosts.len(), HOSTS_MAX, "hosts")?;
         check_list(&host.names)?;
         if let Some(master) = host.master {
             let is_taken = |one: &Arc<Host>| one.master == host.master && one.revoked.is_none();
@@ -287,7 +297,7 @@ impl Access {
         at: Wall,
         what: &str,
         fits: impl Fn(&Grant) -> bool,
-    ) -> Applied {
+    ) -> ApplyResult {
         let mut token = Token::clone(self.usable_token(id, at)?);
         require(fits(&token.grant), || {
             format!("token {id} is not for {what}: see `tepui token create --help`")
@@ -299,7 +309,7 @@ impl Access {
         Ok(())
     }
 
-    fn set_principal(&mut self, name: &str, principal: &Principal) -> Applied {
+    fn set_principal(&mut self, name: &str, principal: &Principal) -> ApplyResult {
         check_name(name, "principal")?;
         // Such names are those of hosts and replicated schedulers.
         require(!name.contains('/'), || {
@@ -311,13 +321,13 @@ impl Access {
             .into_iter()
             .try_for_each(check_list)?;
         if !self.principals.contains_key(name) {
-            has_room(self.principals.len(), PRINCIPALS_MAX, "principals")?;
+            check_limit(self.principals.len(), PRINCIPALS_MAX, "principals")?;
         }
         Arc::make_mut(&mut self.principals).insert(name.into(), Arc::new(principal.clone()));
         Ok(())
     }
 
-    fn add_token(&mut self, id: TokenId, token: &Token) -> Applied {
+    fn add_token(&mut self, id: TokenId, token: &Token) -> ApplyResult {
         if let Some(name) = token.grant.principal() {
             require(self.principals.contains_key(name), || {
                 format!("there is no principal {name}: add it with `tepui principal add`")
@@ -329,18 +339,19 @@ impl Access {
         let mut token = token.clone();
         // The parent may have been deleted since the request was authenticated.
         if let Some(parent) = token.parent {
-            let end = self.usable_token(parent, token.created)?.expires;
-            token.expires = token.expires.into_iter().chain(end).min();
+            let parent_expires = self.usable_token(parent, token.created)?.expires;
+            // A token never outlives its parent.
+            token.expires = token.expires.into_iter().chain(parent_expires).min();
         }
-        let long_ago = Wall(token.created.0.saturating_sub(EXPIRED_KEPT));
+        let cutoff = Wall(token.created.0.saturating_sub(EXPIRED_TOKEN_RETENTION_MS));
         let tokens = Arc::make_mut(&mut self.tokens);
-        tokens.retain(|_, one| one.expires.is_none_or(|end| end > long_ago));
-        has_room(tokens.len(), TOKENS_MAX, "tokens")?;
-        let former = tokens.insert(id, Arc::new(token));
-        require(former.is_none(), || format!("token {id} exists already"))
+        tokens.retain(|_, one| one.expires.is_none_or(|end| end > cutoff));
+        check_limit(tokens.len(), TOKENS_MAX, "tokens")?;
+        let previous = tokens.insert(id, Arc::new(token));
+        require(previous.is_none(), || format!("token {id} exists already"))
     }
 
-    fn delete_token(&mut self, id: TokenId) -> Applied {
+    fn delete_token(&mut self, id: TokenId) -> ApplyResult {
         require(self.tokens.contains_key(&id), || {
             format!("there is no token {id}: see `tepui token list`")
         })?;
@@ -349,19 +360,26 @@ impl Access {
     }
 
     /// Also deletes the tokens that were obtained with these. They may be of other principals.
-    fn delete_tokens(&mut self, is_meant: impl Fn(&TokenId, &Token) -> bool) {
+    fn delete_tokens(&mut self, should_delete: impl Fn(&TokenId, &Token) -> bool) {
         let mut deleted = BTreeSet::new();
-        let mut count = usize::MAX;
-        while count != deleted.len() {
-            count = deleted.len();
-            Arc::make_mut(&mut self.tokens).retain(|id, one| {
-                let is_orphan = one.parent.is_some_and(|parent| deleted.contains(&parent));
-                !((is_orphan || is_meant(id, one)) && deleted.insert(*id))
+        // A child can sort before its parent, so repeat until a pass deletes nothing.
+        loop {
+            let deleted_before = deleted.len();
+            Arc::make_mut(&mut self.tokens).retain(|id, token| {
+                let is_orphan = token.parent.is_some_and(|parent| deleted.contains(&parent));
+                if is_orphan || should_delete(id, token) {
+                    deleted.insert(*id);
+                    return false;
+                }
+                true
             });
+            if deleted.len() == deleted_before {
+                break;
+            }
         }
     }
 
-    fn set_secret(&mut self, name: &str, value: &Sealed, changed: Wall, keep: u8) -> Applied {
+    fn set_secret(&mut self, name: &str, value: &Sealed, changed: Wall, keep: u8) -> ApplyResult {
         check_secret_name(name)?;
         require(
             value.bytes.0.len() <= SECRET_BYTES_MAX + SEAL_BYTES_MAX,
@@ -383,9 +401,9 @@ impl Access {
                 history,
             },
         );
-        has_room(secrets.len() - 1, SECRETS_MAX, "secrets")?;
+        check_limit(secrets.len() - 1, SECRETS_MAX, "secrets")?;
         let bytes = secrets.values().map(|one| one.value.bytes.0.len()).sum();
-        has_room(bytes, SECRETS_BYTES_MAX, "bytes of secrets")?;
+        check_limit(bytes, SECRETS_BYTES_MAX, "bytes of secrets")?;
         self.trim_histories(SECRETS_BYTES_MAX - bytes);
         Ok(())
     }

@@ -14,7 +14,7 @@ mod tests;
 
 pub use action::{Action, Verb};
 pub use change::{AccessReject, Change, check_secret_name, why_revoked};
-pub use rights::{Acls, HostPath, Launch, Object, Rights, Rule, acl_covers, covers};
+pub use rights::{Acls, HostPath, Launch, LaunchDenied, Object, Rights, Rule, acl_covers, covers};
 pub use secret_history::SECRET_VERSION_LABEL;
 pub use state::{
     AUTHORITIES_MAX, Access, Authority, Bytes, Grant, HOSTS_MAX, Host, HostId, Mode,

@@ -2,12 +2,13 @@
 
 use super::{Action, Verb};
 use crate::resources::Resource;
-use alloc::format;
+
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::fmt;
 use serde::{Deserialize, Serialize};
+use thiserror::Error;
 
 /// The pattern that covers all names.
 const ALL: &str = "%";
@@ -102,6 +103,27 @@ pub struct HostPath {
     pub is_writable: bool,
 }
 
+/// The part of a [`Launch`] that a principal is not allowed to use. The message completes a
+/// sentence such as "ci may not ...".
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum LaunchDenied {
+    /// The principal may not run tasks as this user.
+    #[error("run tasks as user '{0}'")]
+    User(String),
+    /// This setting is equivalent to root access on the host.
+    #[error("use {0}, which requires the permission 'privileged'")]
+    Privilege(String),
+    /// The principal may not read this host path.
+    #[error("read the host's path '{0}'")]
+    ReadHostPath(String),
+    /// The principal may not write to this host path.
+    #[error("write the host's path '{0}'")]
+    WriteHostPath(String),
+    /// The principal may not use this secret.
+    #[error("use the secret '{0}'")]
+    Secret(String),
+}
+
 /// Whether `pattern` covers `name`. A final `%` stands for any text that is not empty, so `/shop/%`
 /// covers all below `/shop`. `%` alone covers everything.
 #[must_use]
@@ -116,7 +138,7 @@ pub fn covers(pattern: &str, name: &str) -> bool {
 /// Like [`covers`], for a name in one of Mesos' ACLs. There only `ROLE/%` is a pattern.
 #[must_use]
 pub fn acl_covers(listed: &str, name: &str) -> bool {
-    listed == name || listed.ends_with("/%") && covers(listed, name)
+    listed == name || (listed.ends_with("/%") && covers(listed, name))
 }
 
 fn any_covers(patterns: &[String], name: &str) -> bool {
@@ -142,14 +164,19 @@ impl Rights {
     /// Whether all roles, apps, jobs and their tasks may be viewed, so that no view needs a filter.
     #[must_use]
     pub fn sees_all(&self) -> bool {
-        self.is_admin() || self.acls.is_none() && self.allows(Action::ViewTasks, &Object::CLUSTER)
+        if self.is_admin() {
+            return true;
+        }
+        self.acls.is_none() && self.allows(Action::ViewTasks, &Object::CLUSTER)
     }
 
     /// Whether `action` may be allowed on some object. If not, a request is refused unread.
     #[must_use]
     pub fn allows_some(&self, action: Action) -> bool {
+        if self.is_admin() {
+            return true;
+        }
         match self.acls_for(action) {
-            _ if self.is_admin() => true,
             Some(acls) => acls.permissive || acls.of(action).any(|rule| rule.allows),
             None => self.has_verb_for(action),
         }
@@ -164,17 +191,20 @@ impl Rights {
         if let Some(acls) = self.acls_for(action) {
             return acls.allows(action, action.subject_of(object));
         }
-        let user = object.user.filter(|_| action.acts_as_user());
-        self.has_verb_for(action)
-            && (action.is_common() || self.reaches(object))
-            && user.is_none_or(|user| self.lists_user(user))
+        if action.acts_as_user()
+            && let Some(user) = object.user
+            && !self.lists_user(user)
+        {
+            return false;
+        }
+        self.has_verb_for(action) && (action.is_common() || self.covers_object(object))
     }
 
     /// Checks what a task needs. Its role, app or job is checked by [`Rights::allows`].
     ///
     /// # Errors
     /// The first thing that is not allowed, as the end of a sentence such as "ci may not ..".
-    pub fn may_launch(&self, launch: &Launch) -> Result<(), String> {
+    pub fn may_launch(&self, launch: &Launch) -> Result<(), LaunchDenied> {
         if self.is_admin() {
             return Ok(());
         }
@@ -183,24 +213,27 @@ impl Rights {
             None => self.lists_user(user),
         };
         if let Some(user) = launch.users.iter().find(|user| !may_be(user)) {
-            return Err(format!("run tasks as user '{user}'"));
+            return Err(LaunchDenied::User(user.clone()));
         }
-        if let Some(setting) = launch.privileges.first().filter(|_| !self.privileged) {
-            return Err(format!("use {setting}, which needs the right 'privileged'"));
+        if !self.privileged
+            && let Some(setting) = launch.privileges.first()
+        {
+            return Err(LaunchDenied::Privilege(setting.clone()));
         }
         let is_listed = |used: &HostPath| self.host_paths.iter().any(|own| used.is_within(own));
         if let Some(used) = launch.host_paths.iter().find(|used| !is_listed(used)) {
-            let verb = if used.is_writable { "write" } else { "read" };
-            return Err(format!("{verb} the host's path '{}'", used.path));
+            let path = used.path.clone();
+            if used.is_writable {
+                return Err(LaunchDenied::WriteHostPath(path));
+            }
+            return Err(LaunchDenied::ReadHostPath(path));
         }
-        match launch
-            .secrets
-            .iter()
-            .find(|name| !any_covers(&self.secrets, name))
-        {
-            Some(name) => Err(format!("use the secret '{name}'")),
-            None => Ok(()),
+        for name in &launch.secrets {
+            if !any_covers(&self.secrets, name) {
+                return Err(LaunchDenied::Secret(name.clone()));
+            }
         }
+        Ok(())
     }
 
     /// All lists of patterns.
@@ -217,14 +250,17 @@ impl Rights {
     }
 
     fn acls_for(&self, action: Action) -> Option<&Acls> {
-        self.acls.as_ref().filter(|_| action.is_of_mesos())
+        if !action.is_of_mesos() {
+            return None;
+        }
+        self.acls.as_ref()
     }
 
     fn has_verb_for(&self, action: Action) -> bool {
         action.verbs().iter().any(|verb| self.may.contains(verb))
     }
 
-    fn reaches(&self, object: &Object<'_>) -> bool {
+    fn covers_object(&self, object: &Object<'_>) -> bool {
         let named = [
             (object.secret, &self.secrets),
             (object.scheduler, &self.schedulers),
@@ -233,24 +269,25 @@ impl Rights {
             // Apps of all teams may share a role, so it counts last.
             (object.role, &self.roles),
         ];
-        match named
-            .into_iter()
-            .find_map(|(name, list)| Some((name?, list)))
-        {
-            Some((name, patterns)) => any_covers(patterns, name),
-            None => [&self.roles, &self.apps, &self.jobs]
-                .iter()
-                .all(|patterns| patterns.iter().any(|pattern| pattern == ALL)),
+        for (name, patterns) in named {
+            if let Some(name) = name {
+                return any_covers(patterns, name);
+            }
         }
+        // The object is the whole cluster, which requires access to all roles, apps and jobs.
+        [&self.roles, &self.apps, &self.jobs]
+            .iter()
+            .all(|patterns| patterns.iter().any(|pattern| pattern == ALL))
     }
 
     fn lists_user(&self, user: &str) -> bool {
         // Images and Docker take USER:GROUP, and numbers in any spelling.
         let is_root = |part: &str| part == "root" || part.trim().parse::<i64>() == Ok(0);
-        match user.split(':').any(is_root) {
-            true => self.users.iter().any(|own| own == "root"),
-            false => any_covers(&self.users, user),
+        if user.split(':').any(is_root) {
+            // No pattern covers root.
+            return self.users.iter().any(|listed| listed == "root");
         }
+        any_covers(&self.users, user)
     }
 }
 
@@ -276,10 +313,18 @@ impl HostPath {
     fn is_within(&self, allowed: &str) -> bool {
         let read_only = allowed.strip_suffix(":ro");
         let directory = read_only.unwrap_or(allowed).trim_end_matches('/');
-        let rest = self.path.strip_prefix(directory);
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-            && !self.path.split('/').any(|part| part == "..")
-            && !(self.is_writable && read_only.is_some())
+        if self.is_writable && read_only.is_some() {
+            return false;
+        }
+        if self.path.split('/').any(|part| part == "..") {
+            // The path could leave the allowed directory.
+            return false;
+        }
+        match self.path.strip_prefix(directory) {
+            // `/data` must not match `/database`.
+            Some(rest) => rest.is_empty() || rest.starts_with('/'),
+            None => false,
+        }
     }
 }
 

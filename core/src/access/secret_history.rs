@@ -23,12 +23,12 @@ impl Access {
         history
     }
 
-    /// Erases the oldest previous values of all secrets until the rest fits in `room` bytes, so
+    /// Erases the oldest previous values of all secrets until the rest fits in `available` bytes, so
     /// that a history never causes a new value to be rejected.
-    pub(super) fn trim_histories(&mut self, room: usize) {
+    pub(super) fn trim_histories(&mut self, available: usize) {
         let previous = self.secrets.values().flat_map(|one| one.history.values());
         let mut bytes: usize = previous.map(|value| value.bytes.0.len()).sum();
-        if bytes <= room {
+        if bytes <= available {
             return;
         }
         let mut oldest_first: Vec<(u64, String)> = Vec::new();
@@ -39,7 +39,7 @@ impl Access {
         oldest_first.sort();
         let secrets = Arc::make_mut(&mut self.secrets);
         for (version, name) in oldest_first {
-            if bytes <= room {
+            if bytes <= available {
                 return;
             }
             if let Some(secret) = secrets.get_mut(&name)

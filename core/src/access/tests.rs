@@ -85,7 +85,7 @@ fn a_launch_needs_each_of_its_users_paths_and_secrets() {
         secrets,
         ..Launch::default()
     });
-    assert_eq!(refused, Err(String::from("use the secret 'bank/db'")));
+    assert_eq!(refused.unwrap_err().to_string(), "use the secret 'bank/db'");
     let privileges = list(&["privileged"]);
     assert!(
         team()

@@ -86,7 +86,11 @@ impl AgentNode {
             executor_id: executor.executor_id.clone(),
             command: (!command).then(|| executor.command.clone()),
             executor: Arc::clone(executor),
-            task: tasks.first().filter(|_| command).map(Arc::clone),
+            task: if command {
+                tasks.first().map(Arc::clone)
+            } else {
+                None
+            },
             user: user.unwrap_or_else(|| info.map(|i| i.user.clone()).unwrap_or_default()),
             resources: resources.unwrap_or_else(|_| executor.resources.clone()),
             checkpoint: info.is_some_and(|info| info.checkpoint),
@@ -273,7 +277,7 @@ impl AgentNode {
                 ) => TaskState::Gone.visible_to(self.is_partition_aware(framework_id)),
                 (false, _) => why.state(),
             };
-            self.end_task_as(framework_id, &task_id, (state, why), cx);
+            self.end_task_as(framework_id, &task_id, state, why, cx);
         }
         let record = self.checkpoint.executor(framework_id, executor_id);
         let is_command = record.is_some_and(|record| record.command);

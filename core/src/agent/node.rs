@@ -208,8 +208,10 @@ impl AgentNode {
     /// The drain in progress, or `None` once no tasks and executors are left.
     #[must_use]
     pub fn drain(&self) -> Option<Drain> {
+        if self.checkpoint.frameworks.is_empty() {
+            return None;
+        }
         self.drain
-            .filter(|_| !self.checkpoint.frameworks.is_empty())
     }
 
     /// An executor's current run and its state.

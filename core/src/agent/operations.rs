@@ -50,7 +50,8 @@ impl AgentNode {
     /// on the old connection are ignored.
     pub(super) fn on_operation(
         &mut self,
-        (uuid, id): (OperationUuid, Option<OperationId>),
+        uuid: OperationUuid,
+        id: Option<OperationId>,
         framework_id: Option<FrameworkId>,
         operation: Arc<ResourceOperation>,
         cx: &mut Context<'_>,
@@ -65,8 +66,8 @@ impl AgentNode {
             cx.refuse("too many operations wait for acknowledgement".into());
             return self.on_master_lost(LostMaster::Contradicted, cx);
         }
-        let done = self.converted(&operation);
-        let (state, message) = match &done {
+        let result = self.converted(&operation);
+        let (state, message) = match &result {
             Ok(_) => (OperationState::Finished, String::new()),
             Err(why) => (OperationState::Dropped, why.clone()),
         };
@@ -78,12 +79,12 @@ impl AgentNode {
             update_id: Some(UpdateId::draw(&mut self.rng)),
             agent_id: self.checkpoint.agent_id.clone(),
         };
-        let failed = done.is_err();
-        if let Ok(total) = done {
+        let failed = result.is_err();
+        if let Ok(total) = result {
             self.total = total;
         }
         let name = String::from(operation.name());
-        let wiped = match &*operation {
+        let volumes_to_wipe = match &*operation {
             ResourceOperation::Create { volumes } | ResourceOperation::Destroy { volumes } => {
                 Some(volumes.clone())
             }
@@ -98,14 +99,14 @@ impl AgentNode {
         let kept = self.total.kept();
         self.persist(Write::OperationSettled { report, kept }, cx);
         cx.notice(Notice::Operation { uuid, name, state });
-        if let Some(volumes) = wiped.filter(|_| !failed) {
+        if failed {
+            // The leader assumes that the operation succeeded. Registering again corrects it.
+            return self.on_master_lost(LostMaster::Contradicted, cx);
+        }
+        if let Some(volumes) = volumes_to_wipe {
             self.emit_when_durable(Effect::WipeVolumes { volumes }, cx);
         }
-        if failed {
-            self.on_master_lost(LostMaster::Contradicted, cx);
-        } else {
-            self.send_operation(uuid, 0, cx);
-        }
+        self.send_operation(uuid, 0, cx);
     }
 
     /// Computes the agent's total resources after the operation, or why the operation is

@@ -60,11 +60,11 @@ impl AgentNode {
         self.lost_in_recovery = lost;
         self.end_tasks_without_executor(cx);
         self.stage = Stage::Recovering;
-        let patience = self
+        let timeout = self
             .config
             .executor_reregistration_timeout
             .min(EXECUTOR_REREGISTRATION_TIMEOUT_MAX);
-        self.timers.set(Timer::Recovery, cx.now.mono + patience);
+        self.timers.set(Timer::Recovery, cx.now.mono + timeout);
         self.finish_recovery_early(cx);
     }
 

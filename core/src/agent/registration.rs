@@ -222,7 +222,7 @@ impl AgentNode {
                     ping_timeout,
                     cluster,
                 },
-            ) => self.on_registered(agent_id, (ballot, cluster), ping_timeout, cx),
+            ) => self.on_registered(agent_id, ballot, cluster, ping_timeout, cx),
             (
                 Link::Asking(_),
                 ToAgent::Reregistered {
@@ -231,7 +231,7 @@ impl AgentNode {
                     cluster,
                     reconcile,
                 },
-            ) => self.on_reregistered((ballot, cluster), ping_timeout, reconcile, cx),
+            ) => self.on_reregistered(ballot, cluster, ping_timeout, reconcile, cx),
             (Link::Asking(_), ToAgent::Refused { why, is_duplicate }) => {
                 if is_duplicate {
                     self.note_duplicate(cx);
@@ -275,7 +275,8 @@ impl AgentNode {
     fn on_registered(
         &mut self,
         agent_id: AgentId,
-        (ballot, cluster): (Ballot, u64),
+        ballot: Ballot,
+        cluster: u64,
         ping_timeout: Duration,
         cx: &mut Context<'_>,
     ) {
@@ -296,7 +297,8 @@ impl AgentNode {
 
     fn on_reregistered(
         &mut self,
-        (ballot, cluster): (Ballot, u64),
+        ballot: Ballot,
+        cluster: u64,
         ping_timeout: Duration,
         reconcile: Vec<(FrameworkId, TaskId)>,
         cx: &mut Context<'_>,

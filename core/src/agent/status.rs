@@ -147,7 +147,7 @@ impl AgentNode {
         cx: &mut Context<'_>,
     ) {
         let why = Termination::new(reason, message);
-        self.end_task_as(framework_id, task_id, (state, &why), cx);
+        self.end_task_as(framework_id, task_id, state, &why, cx);
     }
 
     /// As [`AgentNode::end_task`], with details.
@@ -155,7 +155,8 @@ impl AgentNode {
         &mut self,
         framework_id: &FrameworkId,
         task_id: &TaskId,
-        (state, why): (TaskState, &Termination),
+        state: TaskState,
+        why: &Termination,
         cx: &mut Context<'_>,
     ) {
         assert!(state.is_terminal(), "the agent makes up only ends");

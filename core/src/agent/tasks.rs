@@ -81,7 +81,7 @@ impl AgentNode {
                 operation_id,
                 framework_id,
                 operation,
-            } => self.on_operation((uuid, operation_id), framework_id, operation, cx),
+            } => self.on_operation(uuid, operation_id, framework_id, operation, cx),
             ToAgent::NotLeading { .. }
             | ToAgent::Registered { .. }
             | ToAgent::Reregistered { .. }
@@ -279,7 +279,10 @@ impl AgentNode {
             self.answer_unknown(framework_id, task_id, cx);
             return;
         };
-        let Some(launched) = task.launched.as_ref().filter(|_| task.is_live()) else {
+        if !task.is_live() {
+            return;
+        }
+        let Some(launched) = &task.launched else {
             return;
         };
         let executor_id = launched.executor_id.clone();
@@ -316,12 +319,16 @@ impl AgentNode {
             // The executor sends SIGKILL by itself after the grace period. If it hangs, this timer
             // destroys its container. As in the executor, a second kill may shorten the wait but
             // not extend it.
-            let patience = grace.or(own_grace).unwrap_or(self.config.kill_grace);
-            let patience = patience.saturating_add(self.config.executor_shutdown_grace);
+            let timeout = grace.or(own_grace).unwrap_or(self.config.kill_grace);
+            let timeout = timeout.saturating_add(self.config.executor_shutdown_grace);
             let timer = Timer::Executor(container_id);
-            let set = self.timers.at(&timer).filter(|_| before.is_some());
-            let at = cx.now.mono + patience;
-            self.timers.set(timer, set.map_or(at, |set| set.min(at)));
+            let mut deadline = cx.now.mono + timeout;
+            if before.is_some()
+                && let Some(previous) = self.timers.at(&timer)
+            {
+                deadline = deadline.min(previous);
+            }
+            self.timers.set(timer, deadline);
         }
     }
 

@@ -45,7 +45,8 @@ const DEAD_AFTER: u32 = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Stage {
     Connecting,
-    Asked,
+    #[serde(rename = "Asked")]
+    Sent,
     Answered,
 }
 
@@ -173,7 +174,7 @@ impl LeaderWatch {
         }
         match self.question {
             Some((peer, Stage::Answered)) => {
-                self.question = Some((peer, Stage::Asked));
+                self.question = Some((peer, Stage::Sent));
                 self.wait_for_answer(now);
                 Step::Ask(peer)
             }
@@ -216,7 +217,7 @@ impl LeaderWatch {
     pub fn on_connected(&mut self, peer: Peer) -> Step {
         match &mut self.question {
             Some((open, stage)) if *open == peer => {
-                *stage = Stage::Asked;
+                *stage = Stage::Sent;
                 Step::Ask(peer)
             }
             _ => Step::Wait,

@@ -92,7 +92,7 @@ impl Alive {
             last = Some(*peer);
         }
         let is_over = last == self.listeners.last_key_value().map(|(peer, _)| *peer);
-        self.told = last.filter(|_| !is_over);
+        self.told = if is_over { None } else { last };
         self.due = match self.told {
             Some(_) => now + self.interval / PARTS as u32,
             None => (self.round_began + self.interval).max(now),

@@ -139,18 +139,20 @@ impl<Id, T> Arena<Id, T> {
 
     pub fn get(&self, index: Index<Id>) -> Option<&T> {
         let place = self.slots.get(index.slot as usize)?;
-        place
-            .item
-            .as_ref()
-            .filter(|_| place.generation == index.generation)
+        if place.generation != index.generation {
+            // The index refers to an item that was removed from this slot.
+            return None;
+        }
+        place.item.as_ref()
     }
 
     pub fn get_mut(&mut self, index: Index<Id>) -> Option<&mut T> {
         let place = self.slots.get_mut(index.slot as usize)?;
-        place
-            .item
-            .as_mut()
-            .filter(|_| place.generation == index.generation)
+        if place.generation != index.generation {
+            // The index refers to an item that was removed from this slot.
+            return None;
+        }
+        place.item.as_mut()
     }
 
     pub fn len(&self) -> usize {

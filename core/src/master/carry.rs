@@ -15,6 +15,7 @@ use crate::message::scheduler::{Event, ToScheduler};
 use crate::model::MasterInfo;
 use crate::registry::{self, Batch, Operation, Outcome, snapshot};
 use alloc::format;
+use alloc::string::ToString;
 use alloc::sync::Arc;
 use core::mem;
 
@@ -126,9 +127,11 @@ impl MasterNode {
             Action::Membership(_) => self.on_membership(out),
             Action::Append(record) => match reader.batch(record, &self.config.registry.format) {
                 Ok(batch) => self.on_batch(&batch, out),
-                Err(why) => out
-                    .fx
-                    .push(Effect::Halt(Fatal::Unreadable { position, why })),
+                Err(error) => {
+                    let why = error.to_string();
+                    out.fx
+                        .push(Effect::Halt(Fatal::Unreadable { position, why }));
+                }
             },
         }
     }
@@ -174,10 +177,10 @@ impl MasterNode {
                 self.registry.reader = reader;
                 self.history.after_snapshot(&self.registry);
             }
-            Err(why) => {
+            Err(error) => {
                 return out.fx.push(Effect::Halt(Fatal::Unreadable {
                     position: through,
-                    why,
+                    why: error.to_string(),
                 }));
             }
         }

@@ -32,5 +32,5 @@ pub use input::Input;
 pub use invariants::INVARIANTS;
 pub use node::MasterNode;
 pub use notice::Notice;
-pub use opaque::{Direct, Opaque};
+pub use opaque::{Direct, Opaque, OpaqueError};
 pub use subscriber::{LaunchReader, Subscriber};

@@ -11,6 +11,24 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use core::fmt;
 use core::ops::Deref;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+/// Opaque bytes could not be decoded. Flight recordings store this error as its message.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
+#[serde(transparent)]
+#[error("{message}")]
+pub struct OpaqueError {
+    message: String,
+}
+
+impl OpaqueError {
+    fn new(cause: &impl fmt::Display) -> OpaqueError {
+        OpaqueError {
+            message: cause.to_string(),
+        }
+    }
+}
 
 /// Computes results from opaque bytes. Errors are the texts of those of decoding.
 pub trait Opaque: Sync {
@@ -18,13 +36,13 @@ pub trait Opaque: Sync {
     fn record(&self, encoded: Arc<[u8]>) -> Arc<[u8]>;
 
     /// Decodes a record of the log.
-    fn batch(&self, record: &[u8], format: &Format) -> Result<Batch, String>;
+    fn batch(&self, record: &[u8], format: &Format) -> Result<Batch, OpaqueError>;
 
     /// Decodes a snapshot of the registry.
-    fn registry(&self, snapshot: &[u8], format: &Format) -> Result<Registry, String>;
+    fn registry(&self, snapshot: &[u8], format: &Format) -> Result<Registry, OpaqueError>;
 
     /// Decodes the joined parts of a scheduler's transaction.
-    fn transaction(&self, parts: &[u8]) -> Result<Transaction, String>;
+    fn transaction(&self, parts: &[u8]) -> Result<Transaction, OpaqueError>;
 
     /// The digest of the log after `action`, given the digest before it.
     fn digest(&self, before: u64, action: &Action) -> u64;
@@ -39,16 +57,16 @@ impl Opaque for Direct {
         encoded
     }
 
-    fn batch(&self, record: &[u8], format: &Format) -> Result<Batch, String> {
-        Batch::decode(record, format).map_err(|error| error.to_string())
+    fn batch(&self, record: &[u8], format: &Format) -> Result<Batch, OpaqueError> {
+        Batch::decode(record, format).map_err(|error| OpaqueError::new(&error))
     }
 
-    fn registry(&self, snapshot: &[u8], format: &Format) -> Result<Registry, String> {
-        snapshot::decode(snapshot, format).map_err(|error| error.to_string())
+    fn registry(&self, snapshot: &[u8], format: &Format) -> Result<Registry, OpaqueError> {
+        snapshot::decode(snapshot, format).map_err(|error| OpaqueError::new(&error))
     }
 
-    fn transaction(&self, parts: &[u8]) -> Result<Transaction, String> {
-        registry::decode_transaction(parts)
+    fn transaction(&self, parts: &[u8]) -> Result<Transaction, OpaqueError> {
+        registry::decode_transaction(parts).map_err(|message| OpaqueError { message })
     }
 
     fn digest(&self, before: u64, action: &Action) -> u64 {

@@ -14,7 +14,7 @@ pub type LaunchReader = fn(&TaskInfo, Option<&ExecutorInfo>, &str) -> Result<Lau
 
 /// The principals of the frameworks of replicated schedulers begin with one of these. Agents have
 /// no registry, and recognise the tasks of apps and jobs by the first two.
-const OF_INSTANCES: [&str; 3] = ["service/", "cron/", "scheduler/"];
+const INSTANCE_PREFIXES: [&str; 3] = ["service/", "cron/", "scheduler/"];
 
 /// Longer parts of a name are cut in DNS.
 const DNS_LABEL_BYTES_MAX: usize = 63;
@@ -34,12 +34,13 @@ impl Subscriber {
     /// The elected instance of the replicated scheduler `name`. The framework belongs to that name,
     /// because the instances may have different credentials.
     pub(super) fn elected(name: &str, rights: Arc<Rights>) -> Subscriber {
-        let principal = match OF_INSTANCES[..2]
+        let has_prefix = INSTANCE_PREFIXES[..2]
             .iter()
-            .any(|start| name.starts_with(start))
-        {
-            true => String::from(name),
-            false => format!("{}{name}", OF_INSTANCES[2]),
+            .any(|prefix| name.starts_with(prefix));
+        let principal = if has_prefix {
+            String::from(name)
+        } else {
+            format!("{}{name}", INSTANCE_PREFIXES[2])
         };
         Subscriber {
             principal,
@@ -50,9 +51,9 @@ impl Subscriber {
 
     /// Whether the principal is one that only [`Subscriber::elected`] gives.
     pub(super) fn is_instance(&self) -> bool {
-        OF_INSTANCES
+        INSTANCE_PREFIXES
             .iter()
-            .any(|start| self.principal.starts_with(start))
+            .any(|prefix| self.principal.starts_with(prefix))
     }
 
     /// The scheduler of apps or jobs whose name a framework `name` would take without the right.
@@ -68,10 +69,12 @@ impl Subscriber {
         };
         let parts = || name.split('.').chain([name]);
         registry.schedulers().keys().find(|stored| {
-            let own = OF_INSTANCES[..2]
+            if self.may_join(stored) {
+                return false;
+            }
+            let own = INSTANCE_PREFIXES[..2]
                 .iter()
-                .find_map(|start| stored.strip_prefix(start))
-                .filter(|_| !self.may_join(stored))
+                .find_map(|prefix| stored.strip_prefix(prefix))
                 .map(letters);
             own.is_some_and(|own| parts().any(|part| is_like(part, &own)))
         })

@@ -323,14 +323,14 @@ impl SchedulerDriver {
         let call = self.next_call();
         let first = self.config.registration_backoff_factor;
         let most = self.config.registration_backoff_max;
-        let patience = doubled(first, self.unanswered, most);
+        let timeout = doubled(first, self.unanswered, most);
         // The time that the leader has for its answer is random. If a thousand schedulers have
         // overloaded a new leader, they do not all subscribe again at once.
-        let patience = self.rng.between(patience / 2, patience);
+        let timeout = self.rng.between(timeout / 2, timeout);
         self.link = Link::Subscribing {
             peer,
             call,
-            until: cx.now.mono + patience,
+            until: cx.now.mono + timeout,
         };
         self.subscribed_without = self.suppressed.clone();
         let message = ToMaster {

@@ -34,8 +34,10 @@ impl SchedulerDriver {
 
     /// The connection to the master, once it is open.
     pub(super) fn open_peer(&self) -> Option<Peer> {
-        let is_open = !matches!(self.link, Link::Connecting { .. });
-        self.peer().filter(|_| is_open)
+        if matches!(self.link, Link::Connecting { .. }) {
+            return None;
+        }
+        self.peer()
     }
 
     /// Whether the connection is open, and no subscription was sent on it.

@@ -33,8 +33,8 @@ impl SchedulerDriver {
             heartbeat, until, ..
         } = &mut self.link
         {
-            let patience = heartbeat.saturating_mul(self.config.heartbeats_missed_max);
-            *until = cx.now.mono + patience;
+            let timeout = heartbeat.saturating_mul(self.config.heartbeats_missed_max);
+            *until = cx.now.mono + timeout;
         }
         match message {
             ToScheduler::Event(event) => self.on_event(event, cx),
@@ -154,11 +154,11 @@ impl SchedulerDriver {
             }
         }
         let heartbeat = heartbeat.clamp(HEARTBEAT_MIN, HEARTBEAT_MAX);
-        let patience = heartbeat.saturating_mul(self.config.heartbeats_missed_max);
+        let timeout = heartbeat.saturating_mul(self.config.heartbeats_missed_max);
         self.link = Link::Subscribed {
             peer,
             heartbeat,
-            until: cx.now.mono + patience,
+            until: cx.now.mono + timeout,
         };
         self.master = Some(master.clone());
         self.unanswered = 0;

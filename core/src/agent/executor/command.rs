@@ -16,11 +16,11 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 mod resume;
-mod tell;
+mod status;
 mod watch;
 
 pub use resume::ResumedTask;
-use tell::{ended_with, killed_with};
+use status::{ended_with, killed_with};
 use watch::Watched;
 
 /// How long an executor runs.
@@ -208,11 +208,10 @@ impl CommandExecutor {
         };
         self.used = true;
         if let Some(why) = refused {
-            let told = (TaskState::Failed, None, String::from(why));
-            self.end(&task_id, told, cx);
+            self.end(&task_id, TaskState::Failed, None, String::from(why), cx);
             return;
         }
-        self.tell(&task_id, (TaskState::Starting, None, String::new()), cx);
+        self.send_status(&task_id, TaskState::Starting, None, String::new(), cx);
         cx.push(Effect::Start { task: info });
     }
 
@@ -228,7 +227,7 @@ impl CommandExecutor {
         match task.kill {
             None => {
                 if !is_reported {
-                    self.tell(task_id, (TaskState::Running, None, String::new()), cx);
+                    self.send_status(task_id, TaskState::Running, None, String::new(), cx);
                 }
                 self.start_watching(cx.now, task_id);
             }
@@ -259,13 +258,14 @@ impl CommandExecutor {
         // The tasks of a group share a limit. The end of the task that exceeded it may be reported
         // after that of another one.
         let is_requested = killed && !task.ends_with_group;
-        if let Some(termination) = task.termination.as_ref().filter(|_| !is_requested) {
+        if !is_requested && let Some(termination) = &task.termination {
             let message = termination.message.clone();
-            let told = (termination.state(), Some(termination.reason), message);
-            self.end(task_id, told, cx);
+            let state = termination.state();
+            let reason = Some(termination.reason);
+            self.end(task_id, state, reason, message, cx);
             return;
         }
-        let told = match status {
+        let (state, reason, message) = match status {
             Some(status) if overdue => {
                 let reason = Some(Reason::MaxCompletionTimeReached);
                 (TaskState::Failed, reason, ended_with(status))
@@ -283,7 +283,7 @@ impl CommandExecutor {
                 (TaskState::Failed, reason, text)
             }
         };
-        self.end(task_id, told, cx);
+        self.end(task_id, state, reason, message, cx);
     }
 
     /// A task has ended: sends its terminal update. Unless it finished successfully, the rest of
@@ -291,18 +291,22 @@ impl CommandExecutor {
     fn end(
         &mut self,
         task_id: &TaskId,
-        told: (TaskState, Option<Reason>, String),
+        state: TaskState,
+        reason: Option<Reason>,
+        message: String,
         cx: &mut Context<'_>,
     ) {
-        let ended_well = told.0 == TaskState::Finished;
         self.timers.cancel(&Timer::Force(task_id.clone()));
         self.stop_watching(task_id);
-        self.tell(task_id, told, cx);
+        self.send_status(task_id, state, reason, message, cx);
         let Some(task) = self.tasks.get_mut(task_id) else {
             return;
         };
         task.phase = Phase::Ended;
-        let Some(group) = task.group.filter(|_| !ended_well) else {
+        if state == TaskState::Finished {
+            return;
+        }
+        let Some(group) = task.group else {
             return;
         };
         let others: alloc::vec::Vec<_> = self
@@ -340,8 +344,7 @@ impl CommandExecutor {
         self.stop_watching(task_id);
         // A task that ran for too long has failed. It is not reported as being killed.
         if first && self.tells_killing && !overdue && !is_reported {
-            let told = (TaskState::Killing, None, String::new());
-            self.tell(task_id, told, cx);
+            self.send_status(task_id, TaskState::Killing, None, String::new(), cx);
         }
         if first {
             let task_id = task_id.clone();
@@ -472,7 +475,7 @@ impl Machine for CommandExecutor {
                 passed,
                 seen,
                 cause,
-            } => self.on_checked((task_id, *kind), (*passed, seen, cause), cx),
+            } => self.on_checked(task_id, *kind, *passed, seen, cause, cx),
             Input::Tick => self.on_tick(cx),
             Input::Connected { .. } | Input::Disconnected { .. } | Input::FromAgent { .. } => {}
         }

@@ -194,8 +194,8 @@ impl ExecutorDriver {
                         self.peers += 1;
                         let peer = Peer::Outbound(self.peers);
                         self.link = Link::Connecting(peer);
-                        let patience = cx.now.mono + self.config.connect_timeout;
-                        self.timers.set(Timer::Link, patience);
+                        let deadline = cx.now.mono + self.config.connect_timeout;
+                        self.timers.set(Timer::Link, deadline);
                         cx.push(Effect::Connect { peer });
                     }
                     Link::Connecting(peer) | Link::Subscribing(peer) => {
@@ -211,8 +211,8 @@ impl ExecutorDriver {
     fn subscribe(&mut self, peer: Peer, cx: &mut Context<'_>) {
         self.link = Link::Subscribing(peer);
         self.told = self.updates.len();
-        let patience = cx.now.mono + self.config.connect_timeout;
-        self.timers.set(Timer::Link, patience);
+        let deadline = cx.now.mono + self.config.connect_timeout;
+        self.timers.set(Timer::Link, deadline);
         let call = Call::Subscribe {
             unacknowledged_tasks: self.tasks.values().cloned().collect(),
             unacknowledged_updates: self.updates.iter().cloned().collect(),

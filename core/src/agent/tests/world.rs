@@ -51,12 +51,12 @@ pub(super) struct Container {
 
 /// The master's view of a task.
 #[derive(Default)]
-pub struct Believed {
+pub struct MasterView {
     /// Updates without repetitions, in the order of their first arrival.
     pub updates: Vec<Arc<TaskStatus>>,
 }
 
-impl Believed {
+impl MasterView {
     pub fn terminal(&self) -> Option<&Arc<TaskStatus>> {
         self.updates.iter().find(|s| s.state.is_terminal())
     }
@@ -81,7 +81,7 @@ pub struct World {
     pub(super) round: u64,
     /// Whether acknowledgements are lost.
     pub lossy: bool,
-    pub tasks: BTreeMap<TaskId, Believed>,
+    pub tasks: BTreeMap<TaskId, MasterView>,
     pub torn_down: bool,
     pub starts: BTreeMap<TaskId, u32>,
     /// Updates that were acknowledged to executors, and all updates that executors sent, in order.

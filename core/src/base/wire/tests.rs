@@ -36,12 +36,12 @@ fn an_old_version_says_what_to_do() {
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 enum Today {
-    Known { x: u8 },
+    Shared { x: u8 },
 }
 
 #[derive(Serialize)]
 enum Tomorrow {
-    Known { x: u8, more: Vec<u8> },
+    Shared { x: u8, more: Vec<u8> },
     Added,
 }
 
@@ -74,11 +74,11 @@ fn short_input_cannot_take_much_memory() {
 
 #[test]
 fn states_that_must_be_equal_lose_only_defaults() {
-    let known = |more| from_tomorrow(&Tomorrow::Known { x: 7, more });
+    let known = |more| from_tomorrow(&Tomorrow::Shared { x: 7, more });
     for bytes in [known(vec![]), known(vec![9])] {
-        assert_eq!(decode(&bytes), Ok(Today::Known { x: 7 }));
+        assert_eq!(decode(&bytes), Ok(Today::Shared { x: 7 }));
     }
-    assert_eq!(decode_exact(&known(vec![])), Ok(Today::Known { x: 7 }));
+    assert_eq!(decode_exact(&known(vec![])), Ok(Today::Shared { x: 7 }));
     let error = decode_exact::<Today>(&known(vec![9])).unwrap_err();
     assert!(matches!(error, DecodeError::Newer { .. }), "{error}");
 }

@@ -26,7 +26,10 @@ impl CommandInfo {
     /// The value of [`Self::USER_INSTEAD_OF_ROOT`], unless the command names a user.
     #[must_use]
     pub fn user_instead_of_root(&self) -> Option<&str> {
-        let mut variables = self.environment.iter().filter(|_| self.user.is_none());
+        if self.user.is_some() {
+            return None;
+        }
+        let mut variables = self.environment.iter();
         let found = variables.rfind(|(name, _)| name == Self::USER_INSTEAD_OF_ROOT);
         found.map(|(_, value)| value.as_str())
     }

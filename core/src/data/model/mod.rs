@@ -32,4 +32,4 @@ pub use operation::{OperationState, OperationStatus, ResourceOperation};
 pub use quota::{Limits, Quota, listed};
 pub use status::{Reason, Source, StatusUpdate, TaskStatus, Termination};
 pub use task::{ExecutorInfo, Label, TaskInfo, TaskState};
-pub use wants::{AgentRule, OfferConditions, Pattern, Property, Test, Wants};
+pub use wants::{AgentRule, OfferConditions, Pattern, PatternError, Property, Test, Wants};

@@ -107,16 +107,21 @@ impl AgentRule {
     }
 }
 
+/// A regular expression is invalid, or its compiled form is too large.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[error("{0}")]
+pub struct PatternError(regex::Error);
+
 impl Pattern {
     /// Compiles a regular expression.
     ///
     /// # Errors
     /// When the text is not a valid regular expression, or the compiled form is too large.
-    pub fn new(text: &str) -> Result<Pattern, String> {
+    pub fn new(text: &str) -> Result<Pattern, PatternError> {
         let translate = |text: &str| {
             let mut builder = RegexBuilder::new(text);
             let built = builder.size_limit(PATTERN_BYTES_MAX).build();
-            built.map_err(|error| error.to_string())
+            built.map_err(PatternError)
         };
         // Compile `text` by itself first: unbalanced parentheses in it could close the group that
         // is added below.
@@ -141,9 +146,9 @@ impl PartialEq for Pattern {
 }
 
 impl TryFrom<String> for Pattern {
-    type Error = String;
+    type Error = PatternError;
 
-    fn try_from(text: String) -> Result<Pattern, String> {
+    fn try_from(text: String) -> Result<Pattern, PatternError> {
         Pattern::new(&text)
     }
 }

@@ -168,8 +168,10 @@ fn parse_ranges(inside: &str) -> Result<Ranges, ParseProblem> {
         let number = |text: &str| {
             let text = text.trim();
             // `parse` alone would accept a plus sign.
-            let digits = text.bytes().all(|b| b.is_ascii_digit());
-            text.parse::<u64>().ok().filter(|_| digits).ok_or_else(bad)
+            if !text.bytes().all(|b| b.is_ascii_digit()) {
+                return Err(bad());
+            }
+            text.parse::<u64>().map_err(|_| bad())
         };
         Ok(Range {
             begin: number(begin)?,

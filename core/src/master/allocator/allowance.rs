@@ -53,7 +53,7 @@ impl Quotas {
                 _ => 0,
             };
             helps |= own > 0;
-            let limited = bound.filter(|_| !waived.limits);
+            let limited = if waived.limits { None } else { bound };
             let room = limited.and_then(|bound| {
                 let limit = bound.quota.limits.milli(name)?;
                 Some((limit - bound.consumed.milli(name)).max(0))

@@ -32,7 +32,7 @@ pub(super) struct Group {
 impl Group {
     /// Whether the cycle with this time and number removes the filter. A filter stays until one
     /// cycle has used it.
-    fn ends_in(&self, (now, cycle): (Time, u64)) -> bool {
+    fn ends_in(&self, now: Time, cycle: u64) -> bool {
         self.expires <= now && self.cycle < cycle
     }
 }
@@ -121,7 +121,7 @@ impl Filters {
     pub(super) fn expire(&mut self, now: Time, cycle: u64, ended: &mut Bits) -> bool {
         let mut waits = false;
         self.groups.retain(|group| {
-            let ends = group.ends_in((now, cycle));
+            let ends = group.ends_in(now, cycle);
             if ends {
                 ended.add_all(&group.clients);
             }
@@ -162,7 +162,8 @@ impl Filters {
             .groups
             .iter()
             .filter(move |group| group.clients.has(client));
-        let lasting = mine.filter(move |group| !next.is_some_and(|next| group.ends_in(next)));
+        let lasting =
+            mine.filter(move |group| !next.is_some_and(|(at, cycle)| group.ends_in(at, cycle)));
         lasting.filter(move |group| covers(&group.refused, free, &offered))
     }
 

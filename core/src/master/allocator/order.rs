@@ -144,11 +144,12 @@ pub(super) struct AllocationIndices {
     pub(super) version: u32,
     /// The value of [`Mix::changes`] when `typical` was last updated.
     pub(super) seen: u64,
-    pub(super) by_slot: Vec<Option<Known>>,
+    pub(super) by_slot: Vec<Option<CachedPlace>>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Known {
+#[serde(rename = "Known")]
+pub(super) struct CachedPlace {
     pub(super) version: u32,
     pub(super) agent: AgentIndex,
     pub(super) free: [i64; DENSE],

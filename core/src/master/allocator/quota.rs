@@ -11,7 +11,6 @@
 
 use super::agent::Agent;
 use super::bits::Bits;
-use super::client::Client;
 use super::counted::{Counted, add_item};
 use super::quotas::{Bound, Quotas, UNBOUND};
 use super::records::Records;
@@ -68,7 +67,11 @@ impl Allocator {
 
     /// Computes all sums from scratch, after the quotas have changed.
     fn rebuild_quota(&mut self) {
-        let clients: Vec<(u32, Role)> = self.clients.iter().map(role_of).collect();
+        let clients: Vec<(u32, Role)> = self
+            .clients
+            .iter()
+            .map(|(client, entry)| (client, entry.role.clone()))
+            .collect();
         for (client, role) in clients {
             self.clients.at_mut(client).bound = self.quota.note_client(client, &role);
         }
@@ -182,10 +185,6 @@ impl Allocator {
     pub fn has_quota(&self) -> bool {
         self.quota.is_on()
     }
-}
-
-fn role_of((client, entry): (u32, &Client)) -> (u32, Role) {
-    (client, entry.role.clone())
 }
 
 /// The sums of [`Quotas`], computed from scratch: what is free, and what is free and reserved.

@@ -26,7 +26,7 @@ pub(super) struct Fitting {
 }
 
 /// The allocations of this cycle: for each agent slot and client, the index in the result.
-type Places = BTreeMap<(u32, u32), usize>;
+type AllocationIndex = BTreeMap<(u32, u32), usize>;
 
 impl Allocator {
     /// Does the work of [`Allocator::allocate`] while some role has a quota.
@@ -45,7 +45,7 @@ impl Allocator {
             &self.dirty
         };
         let slots: Vec<u32> = slots.iter().collect();
-        let mut places = Places::new();
+        let mut places = AllocationIndex::new();
         if !self.quota.lacking.is_empty() {
             for slot in self.ordered(seed, &slots) {
                 self.serve_within_quota(slot, Stage::Guarantees, &mut places, out);
@@ -72,7 +72,7 @@ impl Allocator {
         &mut self,
         slot: u32,
         stage: Stage,
-        places: &mut Places,
+        places: &mut AllocationIndex,
         out: &mut Vec<Allocation>,
     ) {
         let mut eligible = core::mem::take(&mut self.eligible);
@@ -178,7 +178,7 @@ impl Allocator {
         slot: u32,
         client: u32,
         fitting: Fitting,
-        places: &mut Places,
+        places: &mut AllocationIndex,
         out: &mut Vec<Allocation>,
     ) {
         let Fitting {

@@ -2,7 +2,7 @@
 //! agent's free resources or the typical tasks have changed.
 
 use super::Allocator;
-use super::order::{AgentOrder, CLASSES_MAX, Known, Place, measure};
+use super::order::{AgentOrder, CLASSES_MAX, CachedPlace, Place, measure};
 use crate::placement::{Class, Mix};
 use alloc::vec::Vec;
 
@@ -63,7 +63,7 @@ impl Allocator {
             _ => {
                 let order = self.options.agent_order;
                 let place = order.place(&agent.ledger.id, free, &places.typical);
-                *known = Some(Known {
+                *known = Some(CachedPlace {
                     version,
                     agent: index,
                     free: *free,
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_computed_anew_when_something_changed() {
+    fn a_place_is_computed_again_when_something_changed() {
         let mut allocator = allocator("fgdx", &["cpus:2;mem:99;gpus:4", "cpus:8;mem:99;gpus:1"]);
         let class = |cpus: i64, gpus: u32| Class {
             cpu_milli: cpus * 1_000,

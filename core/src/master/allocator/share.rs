@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 /// Each estimate has at most six roundings of relative error 2^-53. If two estimates differ by more
 /// than 2^-48, their order is correct.
-const DOUBT: f64 = 1.0 / (1_u64 << 48) as f64;
+const RELATIVE_ERROR: f64 = 1.0 / (1_u64 << 48) as f64;
 
 /// The cluster's total resources, with their reciprocals to speed up the computation of shares.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -83,13 +83,13 @@ impl Share {
     #[inline]
     fn raise(&mut self, amount: i64, total: i64, estimate: f64) {
         let gap = estimate - self.estimate;
-        let doubt = DOUBT * estimate.max(self.estimate);
+        let tolerance = RELATIVE_ERROR * estimate.max(self.estimate);
         // Skip resources that are not allocated or that the cluster lacks: all estimates may then
         // be zero, and comparing them would decide nothing.
-        if gap < -doubt || amount == 0 || total == 0 {
+        if gap < -tolerance || amount == 0 || total == 0 {
             return;
         }
-        if gap > doubt || is_larger((amount, total), (self.amount, self.total)) {
+        if gap > tolerance || is_larger((amount, total), (self.amount, self.total)) {
             (self.amount, self.total, self.estimate) = (amount, total, estimate);
         }
     }
@@ -98,11 +98,11 @@ impl Share {
     #[inline]
     pub(super) fn compare(&self, other: &Share) -> Ordering {
         let gap = self.estimate - other.estimate;
-        let doubt = DOUBT * self.estimate.max(other.estimate);
-        if gap > doubt {
+        let tolerance = RELATIVE_ERROR * self.estimate.max(other.estimate);
+        if gap > tolerance {
             return Ordering::Greater;
         }
-        if gap < -doubt {
+        if gap < -tolerance {
             return Ordering::Less;
         }
         self.compare_exactly(other)

@@ -126,18 +126,28 @@ impl Allocator {
         if !self.is_enough(terms, &quantities) || !terms.wanted.is_none_or(fits) {
             return Err(Failed::Amounts);
         }
-        let Some(client) = terms.client.filter(|_| !terms.waived.filters) else {
+        if terms.waived.filters {
+            return Ok(());
+        }
+        let Some(client) = terms.client else {
             return Ok(());
         };
         let filters = &self.agents.at(terms.slot).filters;
         let next = terms.next_cycle.map(|at| (at, self.cycle));
         let mut blocking = filters.blocking(client, resources, offered, next);
-        blocking.next().map_or(Ok(()), |_| Err(Failed::Filter))
+        if blocking.next().is_some() {
+            return Err(Failed::Filter);
+        }
+        Ok(())
     }
 
     /// Whether an offer of this size reaches the client's own minimum, or else the general one.
     pub(super) fn is_enough(&self, terms: &Terms<'_>, quantities: &Quantities) -> bool {
-        let client = self.client_of(terms).filter(|_| !terms.waived.minimum);
+        let client = if terms.waived.minimum {
+            None
+        } else {
+            self.client_of(terms)
+        };
         match client.and_then(|client| client.conditions.least.as_deref()) {
             None => self.is_allocatable(quantities),
             Some([]) => !quantities.is_zero(),

@@ -342,7 +342,9 @@ impl Election {
 
     fn remove(&mut self, peer: Peer, why: &str, cx: &mut Context<'_>) {
         let member = self.members.remove(peer);
-        if let Some(member) = member.filter(|_| self.leader() == Some(peer)) {
+        if let Some(member) = member
+            && self.leader() == Some(peer)
+        {
             let address = member.address();
             cx.notice(&self.name, format!("{address} no longer leads: {why}"));
             self.vacate(cx);

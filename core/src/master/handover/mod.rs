@@ -196,7 +196,7 @@ impl MasterNode {
             out.fx.push(Effect::ToMaster { to, message });
         };
         let has_news = core::mem::take(&mut self.handover.has_news);
-        if let Some(leader) = self.redirect().filter(|_| has_news) {
+        if has_news && let Some(leader) = self.redirect() {
             let redirected = self.handover.redirected.agents();
             send(leader.id, WARNING | redirected as u64);
         }

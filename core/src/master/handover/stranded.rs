@@ -134,7 +134,9 @@ impl Registrations {
                 Identity::Nonce(_) => false,
                 Identity::Host(_, is_admitted) => *is_admitted,
             };
-            census.others = census.others.saturating_sub(u32::from(is_admitted));
+            if is_admitted {
+                census.others = census.others.saturating_sub(1);
+            }
         }
         census
     }

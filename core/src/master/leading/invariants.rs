@@ -165,7 +165,7 @@ impl Leading {
     ///
     /// # Errors
     /// Describes the first difference.
-    pub fn matches(&self, registry: &Registry) -> Result<(), String> {
+    pub(crate) fn matches(&self, registry: &Registry) -> Result<(), String> {
         self.agents.matches(registry)?;
         self.frameworks.matches(registry)?;
         if self.operator.state() == registry.operator() {

@@ -28,7 +28,8 @@ struct Transfer {
 
 /// A request without an answer yet.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-struct Asked {
+#[serde(rename = "Asked")]
+struct PendingFetch {
     peer: MasterId,
     until: Time,
 }
@@ -38,7 +39,7 @@ struct Asked {
 pub(super) struct Fetch {
     known: BTreeMap<MasterId, Position>,
     target: Position,
-    asked: Option<Asked>,
+    asked: Option<PendingFetch>,
     /// The last peer that did not answer in time, or whose snapshot was too large. Another peer is
     /// preferred.
     silent: Option<MasterId>,
@@ -108,7 +109,7 @@ impl Fetch {
     fn ask(&mut self, peer: MasterId, message: Message, config: &Config, out: &mut Out<'_>) {
         assert_ne!(peer, out.me, "nobody learns from himself");
         let until = out.now + config.fetch_timeout;
-        self.asked = Some(Asked { peer, until });
+        self.asked = Some(PendingFetch { peer, until });
         out.send(peer, message);
     }
 

@@ -76,7 +76,7 @@ pub(super) fn restore(
                 .push(Effect::Halt(Fatal::Unrepairable { at_bytes, why }));
             restored.halted = true;
         } else {
-            join_anew(&mut restored, rng, &damage, out);
+            join_from_scratch(&mut restored, rng, &damage, out);
         }
     } else {
         // Before a voter votes again, its peers must confirm that its disk has lost no records at
@@ -115,14 +115,14 @@ fn read(replay: &mut Replay, writes: Vec<Write>, gaps: &[usize]) -> Result<(), S
 
 /// Acknowledged records cannot be read, so votes may be lost. The replica joins as a new
 /// incarnation, and fetches the values that it lacks.
-fn join_anew(restored: &mut Restored, rng: &mut Rng, damage: &Damage, out: &mut Out<'_>) {
+fn join_from_scratch(restored: &mut Restored, rng: &mut Rng, damage: &Damage, out: &mut Out<'_>) {
     restored.repairing = true;
     let incarnation = draw(rng);
     out.notice(Notice::Joining {
         incarnation,
         why: alloc::format!("damage at byte {}: {}", damage.at_bytes, damage.why),
     });
-    restored.replica.begin_anew(incarnation, out);
+    restored.replica.start_from_scratch(incarnation, out);
 }
 
 /// Draws a new incarnation. It is never zero, because zero means that none was drawn yet.

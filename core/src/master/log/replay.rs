@@ -36,7 +36,7 @@ pub(super) struct Replay {
     /// Whether some records could not be read.
     has_gaps: bool,
     /// Whether a gap was found, and no summary after it has shown yet what was lost.
-    in_doubt: bool,
+    is_uncertain: bool,
     /// The highest position at which a lost record may contain an accepted value.
     lost_through: Position,
 }
@@ -47,7 +47,7 @@ impl Replay {
             replica,
             covered,
             has_gaps: false,
-            in_doubt: false,
+            is_uncertain: false,
             lost_through: Position::ZERO,
         }
     }
@@ -56,7 +56,7 @@ impl Replay {
     /// before them.
     pub fn skip(&mut self, is_first: bool) {
         self.has_gaps = true;
-        self.in_doubt = true;
+        self.is_uncertain = true;
         if is_first {
             // The lost record may have been a checkpoint, which replaces all records before it.
             // Only the snapshot remains of those.
@@ -74,8 +74,8 @@ impl Replay {
     }
 
     /// Checks that no vote in the journal was lost.
-    pub fn check(&self) -> Result<(), String> {
-        if self.in_doubt {
+    pub(crate) fn check(&self) -> Result<(), String> {
+        if self.is_uncertain {
             return Err(String::from(
                 "nothing behind the damage shows what was lost",
             ));
@@ -91,9 +91,9 @@ impl Replay {
 
     /// Applies one record. Returns an error if the record contradicts those before it, or shows
     /// that a vote was lost.
-    pub fn take(&mut self, write: Write) -> Result<(), String> {
+    pub(crate) fn take(&mut self, write: Write) -> Result<(), String> {
         if let Write::Accept { before, .. } | Write::Learned { before, .. } = &write
-            && self.in_doubt
+            && self.is_uncertain
         {
             self.settle(before)?;
         }
@@ -199,7 +199,7 @@ impl Replay {
         replica.promised = replica.promised.max(before.promised);
         replica.count = before.count;
         self.lost_through = self.lost_through.max(before.end);
-        self.in_doubt = false;
+        self.is_uncertain = false;
         Ok(())
     }
 

@@ -432,7 +432,7 @@ impl Replica {
 
     /// Starts a new incarnation. Drops all votes, but keeps the learned values: they are chosen,
     /// whatever happened to this disk.
-    pub fn begin_anew(&mut self, incarnation: Incarnation, out: &mut Out<'_>) {
+    pub fn start_from_scratch(&mut self, incarnation: Incarnation, out: &mut Out<'_>) {
         assert_ne!(incarnation, self.incarnation, "a new life has a new name");
         assert!(self.next_status.is_none(), "one change of status at a time");
         // The messages that wait for a write confirm votes, and these votes are dropped now.

@@ -87,7 +87,8 @@ pub fn found(
     master: MasterInfo,
     history: u64,
     incarnation: Incarnation,
-    (through, promised): (Position, Ballot),
+    through: Position,
+    promised: Ballot,
     now: Wall,
     state: Arc<[u8]>,
 ) -> Result<(Write, Write), MembershipError> {

@@ -197,7 +197,7 @@ impl SchedulerRecord {
                 .collect();
             let transaction = reader
                 .transaction(&pieces.concat())
-                .map_err(SchedulerReject::Invalid)?;
+                .map_err(|error| SchedulerReject::Invalid(error.to_string()))?;
             self.commit(transaction, room.min(STATE_BYTES_MAX))?;
             self.clear_staged();
         } else {

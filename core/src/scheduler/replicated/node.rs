@@ -168,7 +168,10 @@ impl<L: Replicated> ReplicatedNode<L> {
 
     /// The leader's state, if its logic may take steps.
     fn acting(&self) -> Option<&Leader<L>> {
-        self.leading().filter(|_| self.leave_at.is_none())
+        if self.leave_at.is_some() {
+            return None;
+        }
+        self.leading()
     }
 
     /// Runs one step if the logic may take steps.
@@ -187,9 +190,12 @@ impl<L: Replicated> ReplicatedNode<L> {
     fn admit(&self, request: Option<&L::Request>) -> Result<(), Failure> {
         match self.acting() {
             Some(leader) => leader.admit(&self.config, request),
-            None => Err(Failure::NotLeading {
-                leader: self.reported.0.clone().filter(|_| !self.reported.1),
-            }),
+            None => {
+                let (address, is_self) = &self.reported;
+                // An instance never redirects a request to itself.
+                let leader = if *is_self { None } else { address.clone() };
+                Err(Failure::NotLeading { leader })
+            }
         }
     }
 

@@ -158,7 +158,7 @@ fn an_unanswered_subscription_is_repeated_and_the_old_connection_ignored() {
 }
 
 #[test]
-fn patience_with_a_slow_leader_doubles_to_its_cap() {
+fn the_timeout_for_a_slow_leader_doubles_to_its_cap() {
     let mut pair = Pair::new();
     let mut longest = Duration::ZERO;
     for _ in 0..12 {
@@ -230,7 +230,7 @@ fn a_master_that_gives_another_id_is_not_believed() {
 }
 
 #[test]
-fn a_master_that_forgot_the_subscription_is_asked_anew() {
+fn a_master_that_forgot_the_subscription_is_asked_again() {
     let (mut pair, peer) = Pair::up();
     let reject = Reject::NotSubscribed(String::from("who?"));
     let effects = pair.reply(peer, CallId(99), Err(reject));

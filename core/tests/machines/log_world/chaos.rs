@@ -35,7 +35,7 @@ impl World {
                 0..600 => self.any_event(),
                 600..760 => self.any_tick(id),
                 760..860 => self.append(1),
-                860..900 => self.doubt_the_leader(id),
+                860..900 => self.suspect_the_leader(id),
                 900..910 => {
                     let kept_percent = self.rng.below(101) as u8;
                     self.stop(id, kept_percent);
@@ -87,7 +87,7 @@ impl World {
 
     /// Notifies master `id`, and sometimes others, that all their connections broke. So they
     /// suspect the leader.
-    fn doubt_the_leader(&mut self, id: usize) {
+    fn suspect_the_leader(&mut self, id: usize) {
         let everybody = self.rng.chance(1, 2);
         for other in 0..self.count {
             if other != id && !(everybody && self.rng.chance(3, 4)) {

@@ -14,13 +14,13 @@ use tepui_core::log::{
 
 /// What one incarnation of a replica has confirmed in messages.
 #[derive(Default)]
-struct Vouched {
+struct Confirmations {
     ballot: Ballot,
     accepted: BTreeMap<Position, Ballot>,
 }
 
 /// A node's state before an input.
-pub struct Glance {
+pub struct PriorState {
     incarnation: Incarnation,
     promised: Ballot,
     learned_through: Position,
@@ -31,7 +31,7 @@ pub struct Checks {
     chosen: BTreeMap<Position, Action>,
     digests: BTreeMap<Position, Vec<u8>>,
     applied: Vec<Position>,
-    vouched: BTreeMap<(usize, Incarnation), Vouched>,
+    vouched: BTreeMap<(usize, Incarnation), Confirmations>,
     proposed: BTreeMap<(Ballot, Position), Action>,
     open: BTreeSet<u64>,
     acknowledged: BTreeMap<u64, Position>,
@@ -67,8 +67,8 @@ impl Checks {
         self.acknowledged.len()
     }
 
-    pub fn glance(node: &Node) -> Glance {
-        Glance {
+    pub fn prior_state(node: &Node) -> PriorState {
+        PriorState {
             incarnation: node.incarnation(),
             promised: node.promised(),
             learned_through: node.learned_through(),
@@ -76,7 +76,7 @@ impl Checks {
         }
     }
 
-    pub fn on_handled(&mut self, id: usize, node: &Node, before: &Glance) {
+    pub fn on_handled(&mut self, id: usize, node: &Node, before: &PriorState) {
         if node.incarnation() == before.incarnation {
             assert!(
                 node.promised() >= before.promised,

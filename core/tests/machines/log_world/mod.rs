@@ -211,7 +211,7 @@ impl World {
         self.note(|| format!("node {id} <- {input:?}"));
         let now = self.clock(id);
         let node = self.nodes[id].as_mut().expect("looked at just now");
-        let before = Checks::glance(node);
+        let before = Checks::prior_state(node);
         node.handle(now, input, &mut self.fx);
         self.checks.on_handled(id, node, &before);
         self.settle(id);

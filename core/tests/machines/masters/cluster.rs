@@ -26,7 +26,7 @@ const EVENTS_MAX: usize = 2_000_000;
 /// An effect of a master, with the time. Messages to other masters and writes to disk are not
 /// recorded.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Said {
+pub struct RecordedEffect {
     pub at: Time,
     pub by: MasterId,
     pub effect: Effect,
@@ -63,7 +63,7 @@ pub struct Cluster {
     queue: BTreeMap<(Time, u64), (MasterId, u64, Event)>,
     events: u64,
     lost: Filter,
-    pub said: Vec<Said>,
+    pub said: Vec<RecordedEffect>,
     /// Which invariants are checked after every input.
     pub checks: Cost,
     peers: u64,
@@ -350,7 +350,7 @@ impl Cluster {
                     self.schedule(DISK_DELAY, from, event);
                 }
                 Effect::Halt(fatal) => panic!("{from} halted: {fatal:?}"),
-                effect => self.said.push(Said {
+                effect => self.said.push(RecordedEffect {
                     at: self.now,
                     by: from,
                     effect,

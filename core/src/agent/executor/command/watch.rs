@@ -98,8 +98,11 @@ impl CommandExecutor {
     /// Handles a check's result: whether it passed, what it returned, and why it failed.
     pub(super) fn on_checked(
         &mut self,
-        (task_id, kind): (&TaskId, CheckKind),
-        (passed, seen, cause): (bool, &Arc<[u8]>, &str),
+        task_id: &TaskId,
+        kind: CheckKind,
+        passed: bool,
+        seen: &Arc<[u8]>,
+        cause: &str,
         cx: &mut Context<'_>,
     ) {
         if !self.is_watched(task_id) {
@@ -117,7 +120,7 @@ impl CommandExecutor {
             return;
         };
         let (reason, kills) = match kind {
-            CheckKind::Health => match watched.judge(cx.now, passed) {
+            CheckKind::Health => match watched.record_health(cx.now, passed) {
                 None => (None, false),
                 Some(kills) => (Some(Reason::TaskHealthCheckStatusUpdated), kills),
             },
@@ -134,7 +137,7 @@ impl CommandExecutor {
                 CheckKind::Health if !passed => format!("{HEALTH_CHECK_FAILED}{cause}"),
                 _ => String::new(),
             };
-            self.tell(task_id, (TaskState::Running, reason, message), cx);
+            self.send_status(task_id, TaskState::Running, reason, message, cx);
         }
         if kills {
             self.unhealthy = true;
@@ -159,7 +162,9 @@ impl CommandExecutor {
         let unhealthy = (state.is_terminal() && self.unhealthy).then_some(false);
         let task = self.tasks.get(task_id);
         let termination = task.and_then(|task| task.termination.as_ref());
-        if let Some(termination) = termination.filter(|_| state == TaskState::Failed) {
+        if state == TaskState::Failed
+            && let Some(termination) = termination
+        {
             return (unhealthy, Arc::clone(&termination.details));
         }
         let Some(watched) = task.and_then(|task| task.watched.as_ref()) else {
@@ -183,7 +188,7 @@ impl Watched {
 
     /// Handles the result of one health check. Returns `None` if no status update is due, otherwise
     /// whether the task must be killed.
-    fn judge(&mut self, now: Now, passed: bool) -> Option<bool> {
+    fn record_health(&mut self, now: Now, passed: bool) -> Option<bool> {
         let policy = self.watch.health.as_ref()?;
         if passed {
             let news = self.initial || self.failures > 0;

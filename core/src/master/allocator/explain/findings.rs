@@ -1,6 +1,6 @@
 //! What the surveys of all agents mean for the framework: causes, amounts and remedies.
 
-use super::survey::{Asked, Obstacle, is_removable};
+use super::survey::{Obstacle, Query, is_removable};
 use super::tally::{Close, Tally};
 use super::{Cause, Finding, Holder, Near, Remedy, Unmet, Wanted};
 use crate::allocator::Allocator;
@@ -11,14 +11,14 @@ use alloc::vec::Vec;
 
 impl Allocator {
     /// Causes that have nothing to do with agents.
-    pub(super) fn findings_of_framework(&self, asked: &Asked<'_>) -> Vec<Finding> {
+    pub(super) fn findings_of_framework(&self, query: &Query<'_>) -> Vec<Finding> {
         let mut causes = Vec::new();
-        let role = asked.question.role;
+        let role = query.question.role;
         if self.agents.len() == 0 {
-            let each = asked.need.clone();
+            let each = query.need.clone();
             causes.push((Cause::NoAgents, Remedy::AddAgents { each }));
         }
-        if let Some(index) = asked.framework() {
+        if let Some(index) = query.framework() {
             let slot = self.framework_slot(index).ok();
             let framework = slot.map(|slot| self.frameworks.at(slot));
             if !framework.is_some_and(|framework| framework.active) {
@@ -27,7 +27,7 @@ impl Allocator {
                 let cause = Cause::Disconnected { since, ends_at };
                 causes.push((cause, Remedy::Subscribe));
             }
-            match (framework, asked.client) {
+            match (framework, query.client) {
                 (Some(framework), None) => {
                     let own = framework.clients.iter();
                     let subscribed = |client: u32| self.clients.at(client).subscribed;
@@ -35,7 +35,7 @@ impl Allocator {
                     let roles = own.map(|(role, _)| role.clone()).collect();
                     let role = role.clone();
                     let cause = Cause::OtherRoles { role, roles };
-                    causes.push((cause, Remedy::SubscribeTo(asked.question.role.clone())));
+                    causes.push((cause, Remedy::SubscribeTo(query.question.role.clone())));
                 }
                 (_, Some(client)) if self.clients.at(client).suppressed => {
                     let cause = Cause::Suppressed { role: role.clone() };
@@ -55,12 +55,12 @@ impl Allocator {
     }
 
     /// Causes on agents.
-    pub(super) fn findings_of_agents(&self, asked: &Asked<'_>, tally: &Tally) -> Vec<Finding> {
+    pub(super) fn findings_of_agents(&self, query: &Query<'_>, tally: &Tally) -> Vec<Finding> {
         let obstacles = Obstacle::ALL.into_iter();
         let found = obstacles.filter(|obstacle| tally.of(*obstacle).agents > 0);
         let findings = found.map(|obstacle| {
             let count = tally.of(obstacle);
-            let (cause, remedies) = self.cause(obstacle, asked, tally);
+            let (cause, remedies) = self.cause(obstacle, query, tally);
             let nearest = count.nearest.iter().map(|close| {
                 let agent = self.agents.at(close.slot);
                 Near {
@@ -81,11 +81,11 @@ impl Allocator {
         findings.collect()
     }
 
-    fn cause(&self, obstacle: Obstacle, asked: &Asked<'_>, tally: &Tally) -> (Cause, Vec<Remedy>) {
+    fn cause(&self, obstacle: Obstacle, query: &Query<'_>, tally: &Tally) -> (Cause, Vec<Remedy>) {
         let nearest = &tally.of(obstacle).nearest;
         let near = &nearest[0];
         let add = || Remedy::AddAgents {
-            each: asked.need.clone(),
+            each: query.need.clone(),
         };
         match obstacle {
             Obstacle::SetAside => {
@@ -99,23 +99,23 @@ impl Allocator {
                 (cause, Vec::from([Remedy::Reactivate { agents }]))
             }
             Obstacle::Filter => {
-                let ends = tally.first_filter_ends.unwrap_or(asked.now.mono);
-                let first_ends_at = asked.now.wall_at(ends);
+                let ends = tally.first_filter_ends.unwrap_or(query.now.mono);
+                let first_ends_at = query.now.wall_at(ends);
                 let cause = Cause::Filtered { first_ends_at };
                 (cause, Vec::from([Remedy::ForgetFilters]))
             }
             Obstacle::OwnOffers | Obstacle::OthersOffers => {
-                self.offers_cause(obstacle, asked, tally)
+                self.offers_cause(obstacle, query, tally)
             }
-            Obstacle::Limits => self.limits_cause(asked),
-            Obstacle::Guarantees => self.guarantees_cause(asked, add()),
+            Obstacle::Limits => self.limits_cause(query),
+            Obstacle::Guarantees => self.guarantees_cause(query, add()),
             Obstacle::Reserved => {
                 let roles = tally
                     .reserved
                     .iter()
                     .map(|(role, amounts)| (role.clone(), amounts.clone()));
                 let agent = self.agents.at(near.slot);
-                let free = agent.free.iter().filter(|item| is_removable(item, asked));
+                let free = agent.free.iter().filter(|item| is_removable(item, query));
                 let remedy = Remedy::Unreserve {
                     agent_id: agent.ledger.id.clone(),
                     amounts: sum(free),
@@ -125,21 +125,21 @@ impl Allocator {
             }
             Obstacle::InUse | Obstacle::TooSmall | Obstacle::TooLarge | Obstacle::TooLittle => {
                 let remedies = [
-                    self.shrink(asked, near),
-                    self.end_tasks(asked, near),
+                    self.shrink(query, near),
+                    self.end_tasks(query, near),
                     Some(add()),
                 ];
                 let remedies = remedies.into_iter().flatten().collect();
-                (self.size_cause(obstacle, asked, tally), remedies)
+                (self.size_cause(obstacle, query, tally), remedies)
             }
             Obstacle::Ports => {
-                let wanted = asked.question.wanted;
+                let wanted = query.question.wanted;
                 let exact = wanted.is_some_and(|wanted| !wanted.ports.is_empty());
                 let other = exact.then_some(Remedy::OtherPorts);
                 (Cause::Ports, other.into_iter().chain([add()]).collect())
             }
             Obstacle::GpuModel => (Cause::GpuModel, Vec::from([Remedy::OtherModels])),
-            other => self.description_cause(other, asked, tally),
+            other => self.description_cause(other, query, tally),
         }
     }
 
@@ -147,7 +147,7 @@ impl Allocator {
     fn description_cause(
         &self,
         obstacle: Obstacle,
-        asked: &Asked<'_>,
+        query: &Query<'_>,
         tally: &Tally,
     ) -> (Cause, Vec<Remedy>) {
         let declare = |capabilities| Vec::from([Remedy::Declare { capabilities }]);
@@ -174,7 +174,7 @@ impl Allocator {
             }
             Obstacle::Excluded => (Cause::Excluded, Vec::from([Remedy::ChangeConstraints])),
             Obstacle::OwnMinimum => {
-                let least = self.least(&self.plain_terms(asked));
+                let least = self.least(&self.plain_terms(query));
                 let cause = Cause::OwnMinimum { least };
                 (cause, Vec::from([Remedy::LowerMinimum]))
             }
@@ -186,19 +186,19 @@ impl Allocator {
     fn offers_cause(
         &self,
         obstacle: Obstacle,
-        asked: &Asked<'_>,
+        query: &Query<'_>,
         tally: &Tally,
     ) -> (Cause, Vec<Remedy>) {
         let id = |index| self.framework_id(index).cloned();
         if obstacle == Obstacle::OwnOffers {
-            let own = |framework| Some(framework) == asked.framework();
-            let offers = asked.question.offers.iter();
+            let own = |framework| Some(framework) == query.framework();
+            let offers = query.question.offers.iter();
             let cause = Cause::OwnOffers {
                 amounts: tally.own_offers.clone(),
                 since: None,
                 offers: offers.filter(|offer| own(offer.framework)).count(),
             };
-            let frameworks = asked.framework().and_then(id).into_iter().collect();
+            let frameworks = query.framework().and_then(id).into_iter().collect();
             return (cause, Vec::from([Remedy::Rescind { frameworks }]));
         }
         let mut holders: Vec<_> = tally.holders.iter().collect();
@@ -222,11 +222,11 @@ impl Allocator {
     }
 
     /// The limits of the role's quota. The new ones allow one more offer.
-    fn limits_cause(&self, asked: &Asked<'_>) -> (Cause, Vec<Remedy>) {
-        let bound = &asked.quota.bounds[asked.bound as usize];
-        let terms = self.plain_terms(asked);
+    fn limits_cause(&self, query: &Query<'_>) -> (Cause, Vec<Remedy>) {
+        let bound = &query.quota.bounds[query.bound as usize];
+        let terms = self.plain_terms(query);
         // Any of the minimum amounts may be what agents have, so the limits must allow all of them.
-        let mut need = asked.need.clone();
+        let mut need = query.need.clone();
         if terms.wanted.is_none() {
             for least in self.least(&terms) {
                 need.add(&least.saturating_sub(&need));
@@ -249,11 +249,11 @@ impl Allocator {
         (cause, Vec::from([remedy]))
     }
 
-    fn guarantees_cause(&self, asked: &Asked<'_>, mut add: Remedy) -> (Cause, Vec<Remedy>) {
-        let quota = &asked.quota;
+    fn guarantees_cause(&self, query: &Query<'_>, mut add: Remedy) -> (Cause, Vec<Remedy>) {
+        let quota = &query.quota;
         let bounds = quota.bounds.iter().enumerate();
         let others = bounds.filter(|(at, bound)| {
-            let is_own = *at == asked.bound as usize;
+            let is_own = *at == query.bound as usize;
             !is_own && !bound.unmet.is_zero()
         });
         let roles: Vec<Unmet> = others
@@ -282,11 +282,11 @@ impl Allocator {
     }
 
     /// Which of the causes that concern amounts applies.
-    fn size_cause(&self, obstacle: Obstacle, asked: &Asked<'_>, tally: &Tally) -> Cause {
+    fn size_cause(&self, obstacle: Obstacle, query: &Query<'_>, tally: &Tally) -> Cause {
         match obstacle {
             Obstacle::InUse => return Cause::InUse,
             Obstacle::TooSmall => {
-                let least = self.least(&self.plain_terms(asked));
+                let least = self.least(&self.plain_terms(query));
                 return Cause::TooSmall { least };
             }
             Obstacle::TooLarge => {
@@ -297,7 +297,7 @@ impl Allocator {
         }
         let free = tally.pieces.clone();
         let most = tally.most.clone();
-        let need = asked.need.clone();
+        let need = query.need.clone();
         let in_pieces =
             |(name, need): (&str, i64)| most.milli(name) < need && free.milli(name) >= need;
         if tally.ready == 0 && free.contains(&need) && need.iter().any(in_pieces) {
@@ -307,14 +307,14 @@ impl Allocator {
     }
 
     /// The size with which the task fits on an agent, if that is an offer at all.
-    fn shrink(&self, asked: &Asked<'_>, near: &Close) -> Option<Remedy> {
-        let wanted = asked.question.wanted?;
+    fn shrink(&self, query: &Query<'_>, near: &Close) -> Option<Remedy> {
+        let wanted = query.question.wanted?;
         let amounts = wanted.amounts.saturating_sub(&near.missing);
         let uses_all = wanted
             .amounts
             .iter()
             .all(|(name, _)| amounts.milli(name) > 0);
-        let terms = self.plain_terms(asked);
+        let terms = self.plain_terms(query);
         (uses_all && self.is_enough(&terms, &amounts)).then(|| Remedy::Shrink {
             agent_id: self.agents.at(near.slot).ledger.id.clone(),
             to: Wanted {
@@ -325,13 +325,13 @@ impl Allocator {
     }
 
     /// `None` if the agent would have too little for the framework even if it were empty.
-    fn end_tasks(&self, asked: &Asked<'_>, near: &Close) -> Option<Remedy> {
+    fn end_tasks(&self, query: &Query<'_>, near: &Close) -> Option<Remedy> {
         let agent = self.agents.at(near.slot);
-        let terms = self.plain_terms(asked);
+        let terms = self.plain_terms(query);
         let total = agent.ledger.total.iter();
         let total = sum(total.filter(|item| terms.includes(item)));
         total
-            .contains(&asked.need.clone())
+            .contains(&query.need.clone())
             .then(|| Remedy::EndTasks {
                 agent_id: agent.ledger.id.clone(),
                 amounts: near.missing.clone(),
@@ -339,15 +339,15 @@ impl Allocator {
     }
 
     /// The framework's terms, without an agent.
-    pub(super) fn plain_terms<'a>(&self, asked: &'a Asked<'_>) -> Terms<'a> {
+    pub(super) fn plain_terms<'a>(&self, query: &'a Query<'_>) -> Terms<'a> {
         const NOTHING: &Resources = &Resources::EMPTY;
         Terms {
             slot: 0,
-            client: asked.client,
-            role: asked.question.role,
-            accepts: asked.accepts,
+            client: query.client,
+            role: query.question.role,
+            accepts: query.accepts,
             free: NOTHING,
-            wanted: asked.question.wanted,
+            wanted: query.question.wanted,
             waived: Waived::default(),
             next_cycle: None,
         }

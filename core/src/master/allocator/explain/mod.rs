@@ -21,7 +21,7 @@ use super::quotas::Quotas;
 use crate::resources::Quantities;
 use crate::time::Now;
 use alloc::vec::Vec;
-use survey::Asked;
+use survey::Query;
 use tally::Tally;
 
 impl Allocator {
@@ -30,17 +30,17 @@ impl Allocator {
     pub fn explain(&self, question: &Question<'_>, now: Now) -> Explanation {
         let sorted = question.offers.is_sorted_by_key(|offer| offer.agent.slot());
         assert!(sorted, "offers are sorted by agent");
-        let asked = self.asked(question, now);
+        let query = self.query(question, now);
         let mut tally = Tally::default();
         for (slot, agent) in self.agents.iter() {
-            let survey = self.survey(&asked, slot);
-            tally.add(slot, agent, &survey, &asked);
+            let survey = self.survey(&query, slot);
+            tally.add(slot, agent, &survey, &query);
         }
-        let mut findings = self.findings_of_framework(&asked);
+        let mut findings = self.findings_of_framework(&query);
         let takes_part = findings.is_empty();
-        findings.extend(self.findings_of_agents(&asked, &tally));
+        findings.extend(self.findings_of_agents(&query, &tally));
         if takes_part && tally.ready > 0 {
-            findings.push(self.turn(&asked, &tally));
+            findings.push(self.turn(&query, &tally));
         }
         findings.sort_by_key(|finding| finding.cause.rank());
         Explanation {
@@ -50,11 +50,11 @@ impl Allocator {
         }
     }
 
-    fn asked<'a>(&self, question: &'a Question<'a>, now: Now) -> Asked<'a> {
+    fn query<'a>(&self, question: &'a Question<'a>, now: Now) -> Query<'a> {
         let slot = question.framework.map(|index| self.framework_slot(index));
         let framework = slot.and_then(|slot| Some(self.frameworks.at(slot.ok()?)));
         let client = framework.and_then(|framework| framework.client(question.role));
-        let mut asked = Asked {
+        let mut query = Query {
             question,
             now,
             client: client.filter(|client| self.clients.at(*client).subscribed),
@@ -63,8 +63,8 @@ impl Allocator {
             quota: self.current_quotas(),
             need: Quantities::ZERO,
         };
-        asked.need = self.need(&self.plain_terms(&asked));
-        asked
+        query.need = self.need(&self.plain_terms(&query));
+        query
     }
 
     /// The quotas with the sums that the next cycle will use.

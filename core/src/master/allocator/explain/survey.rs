@@ -106,7 +106,7 @@ impl Survey {
 }
 
 /// The question with what the allocator knows about the framework.
-pub(super) struct Asked<'a> {
+pub(super) struct Query<'a> {
     pub(super) question: &'a Question<'a>,
     pub(super) now: Now,
     /// The framework in this role, if it is subscribed to it.
@@ -120,7 +120,7 @@ pub(super) struct Asked<'a> {
     pub(super) need: Quantities,
 }
 
-impl Asked<'_> {
+impl Query<'_> {
     /// The unanswered offers of an agent: the framework's own, or those of others.
     pub(super) fn offers(&self, slot: u32, own: bool) -> impl Iterator<Item = &Unanswered<'_>> {
         let all = self.question.offers;
@@ -158,16 +158,16 @@ const CHANGES: [Obstacle; 5] = [
 ];
 
 impl Trial {
-    fn terms<'a>(&'a self, asked: &'a Asked<'_>, slot: u32) -> Terms<'a> {
+    fn terms<'a>(&'a self, query: &'a Query<'_>, slot: u32) -> Terms<'a> {
         Terms {
             slot,
-            client: asked.client,
-            role: asked.question.role,
+            client: query.client,
+            role: query.question.role,
             accepts: self.accepts,
             free: &self.free,
-            wanted: asked.question.wanted,
+            wanted: query.question.wanted,
             waived: self.waived,
-            next_cycle: Some(asked.now.mono),
+            next_cycle: Some(query.now.mono),
         }
     }
 
@@ -181,7 +181,7 @@ impl Trial {
     }
 
     /// Changes the terms as if `obstacle` did not exist.
-    fn remove(&mut self, obstacle: Obstacle, asked: &Asked<'_>, slot: u32) {
+    fn remove(&mut self, obstacle: Obstacle, query: &Query<'_>, slot: u32) {
         match obstacle {
             Obstacle::Capabilities => {
                 self.accepts = Accepts {
@@ -192,13 +192,13 @@ impl Trial {
             }
             Obstacle::OwnMinimum => self.waived.minimum = true,
             Obstacle::Reserved => {
-                let role = asked.question.role;
-                let others = self.free.filter(|item| is_removable(item, asked));
+                let role = query.question.role;
+                let others = self.free.filter(|item| is_removable(item, query));
                 self.free = self.free.allocatable_to(role);
                 self.release(&others.flatten());
             }
             Obstacle::OwnOffers | Obstacle::OthersOffers => {
-                for offer in asked.offers(slot, obstacle == Obstacle::OwnOffers) {
+                for offer in query.offers(slot, obstacle == Obstacle::OwnOffers) {
                     let back = offer.resources.exclusive();
                     let owed = self.deficit.intersection(&back);
                     let within = "an intersection lies within both";
@@ -212,20 +212,20 @@ impl Trial {
 }
 
 /// Whether a resource is reserved for another role, and the reservation can be removed.
-pub(super) fn is_removable(item: &Resource, asked: &Asked<'_>) -> bool {
-    !item.kind.is_allocatable_to(asked.question.role) && item.kind.volume().is_none()
+pub(super) fn is_removable(item: &Resource, query: &Query<'_>) -> bool {
+    !item.kind.is_allocatable_to(query.question.role) && item.kind.volume().is_none()
 }
 
 impl Allocator {
     /// Finds everything that is in the way on one agent.
-    pub(super) fn survey(&self, asked: &Asked<'_>, slot: u32) -> Survey {
+    pub(super) fn survey(&self, query: &Query<'_>, slot: u32) -> Survey {
         let agent = self.agents.at(slot);
         let mut survey = Survey::default();
         let mut trial = Trial {
             free: agent.free.clone(),
             uncounted: Quantities::ZERO,
             deficit: agent.ledger.deficit.clone(),
-            accepts: asked.accepts,
+            accepts: query.accepts,
             waived: Waived::default(),
         };
         if !agent.active {
@@ -233,15 +233,15 @@ impl Allocator {
             let bounded = agent.free.iter().filter(|item| is_bounded(item));
             trial.uncounted = sum(bounded);
         }
-        let wanted = asked.question.wanted;
+        let wanted = query.question.wanted;
         if wanted.is_some_and(|wanted| !wanted.gpu_models.is_empty())
-            && !(asked.question.has_model)(self.agents.index(slot))
+            && !(query.question.has_model)(self.agents.index(slot))
         {
             survey.add(Obstacle::GpuModel);
         }
         // Each turn removes at least one obstacle, and none returns.
         for _ in Obstacle::ALL {
-            let Err(failed) = self.check(&trial.terms(asked, slot)) else {
+            let Err(failed) = self.check(&trial.terms(query, slot)) else {
                 break;
             };
             match failed {
@@ -258,25 +258,25 @@ impl Allocator {
                     trial.waived.exclusion = true;
                 }
                 Failed::Amounts => {
-                    self.survey_amounts(asked, slot, &mut trial, &mut survey);
-                    if agent.filters.groups.is_empty() && !asked.quota.is_on() {
+                    self.survey_amounts(query, slot, &mut trial, &mut survey);
+                    if agent.filters.groups.is_empty() && !query.quota.is_on() {
                         // Only filters and quotas are checked after the amounts. Most agents of a
                         // busy cluster end here.
                         return survey;
                     }
                 }
-                Failed::Filter => self.survey_filters(asked, slot, &mut trial, &mut survey),
+                Failed::Filter => self.survey_filters(query, slot, &mut trial, &mut survey),
             }
         }
-        if asked.quota.is_on() {
-            self.survey_quotas(asked, slot, &mut trial, &mut survey);
+        if query.quota.is_on() {
+            self.survey_quotas(query, slot, &mut trial, &mut survey);
         }
         survey
     }
 
     /// What may be offered is too little. Finds the smallest set of changes that makes it enough.
-    fn survey_amounts(&self, asked: &Asked<'_>, slot: u32, trial: &mut Trial, survey: &mut Survey) {
-        let possible = self.possible_changes(asked, slot, trial);
+    fn survey_amounts(&self, query: &Query<'_>, slot: u32, trial: &mut Trial, survey: &mut Survey) {
+        let possible = self.possible_changes(query, slot, trial);
         for size in 1..=possible.count_ones() {
             let sets = 1..1_u32 << CHANGES.len();
             for set in sets.filter(|set| set.count_ones() == size && set & !possible == 0) {
@@ -286,22 +286,22 @@ impl Allocator {
                     .enumerate()
                     .filter(|(bit, _)| set >> bit & 1 == 1);
                 for (_, change) in chosen.clone() {
-                    next.remove(*change, asked, slot);
+                    next.remove(*change, query, slot);
                 }
-                if self.check(&next.terms(asked, slot)) != Err(Failed::Amounts) {
+                if self.check(&next.terms(query, slot)) != Err(Failed::Amounts) {
                     chosen.for_each(|(_, change)| survey.add(*change));
                     *trial = next;
                     return;
                 }
             }
         }
-        self.top_up(asked, slot, trial, survey);
+        self.top_up(query, slot, trial, survey);
     }
 
     /// The members of [`CHANGES`] that would make a difference on this agent, one bit each.
-    fn possible_changes(&self, asked: &Asked<'_>, slot: u32, trial: &Trial) -> u32 {
+    fn possible_changes(&self, query: &Query<'_>, slot: u32, trial: &Trial) -> u32 {
         let agent = self.agents.at(slot);
-        let client = asked.client.map(|client| self.clients.at(client));
+        let client = query.client.map(|client| self.clients.at(client));
         let mut possible = 0;
         for (bit, change) in CHANGES.iter().enumerate() {
             let differs = match change {
@@ -312,11 +312,11 @@ impl Allocator {
                 }
                 Obstacle::Reserved => {
                     let mut free = trial.free.iter();
-                    !agent.reserved.is_empty() && free.any(|item| is_removable(item, asked))
+                    !agent.reserved.is_empty() && free.any(|item| is_removable(item, query))
                 }
                 change => {
                     let own = *change == Obstacle::OwnOffers;
-                    asked.offers(slot, own).next().is_some()
+                    query.offers(slot, own).next().is_some()
                 }
             };
             possible |= u32::from(differs) << bit;
@@ -326,17 +326,17 @@ impl Allocator {
 
     /// The agent lacks something that no change of the terms provides. Adds it, as if a task had
     /// ended.
-    fn top_up(&self, asked: &Asked<'_>, slot: u32, trial: &mut Trial, survey: &mut Survey) {
-        let terms = trial.terms(asked, slot);
+    fn top_up(&self, query: &Query<'_>, slot: u32, trial: &mut Trial, survey: &mut Survey) {
+        let terms = trial.terms(query, slot);
         let offered = trial.free.iter().filter(|item| terms.includes(item));
         let there = sum(offered.clone().filter(|item| !item.kind.shared));
         survey.offered.clone_from(&there);
         let need = match trial.waived.minimum {
             true => self.need(&terms),
-            false => asked.need.clone(),
+            false => query.need.clone(),
         };
         let missing = need.saturating_sub(&there);
-        let wanted = asked.question.wanted;
+        let wanted = query.question.wanted;
         if wanted.is_some_and(|wanted| !wanted.has_ports_in(offered)) && !trial.waived.ports {
             survey.add(Obstacle::Ports);
             trial.waived.ports = true;
@@ -356,7 +356,7 @@ impl Allocator {
             let part = milli.saturating_mul(1000) / need.milli(name).max(1);
             survey.distance = survey.distance.max(part);
         }
-        if asked.quota.is_on() || !self.agents.at(slot).filters.groups.is_empty() {
+        if query.quota.is_on() || !self.agents.at(slot).filters.groups.is_empty() {
             let parts = missing.iter().map(|(name, milli)| {
                 let amount = Scalar::from_milli(milli.min(Scalar::MAX.milli()))
                     .expect("capped, and never negative");
@@ -382,7 +382,11 @@ impl Allocator {
 
     /// The minimum contents of an offer, of which one must be reached.
     pub(super) fn least(&self, terms: &Terms<'_>) -> Vec<Quantities> {
-        let client = terms.client.filter(|_| !terms.waived.minimum);
+        let client = if terms.waived.minimum {
+            None
+        } else {
+            terms.client
+        };
         let client = client.map(|client| self.clients.at(client));
         match client.and_then(|client| client.conditions.least.as_deref()) {
             None => self.options.min_allocatable.clone(),
@@ -391,28 +395,28 @@ impl Allocator {
         }
     }
 
-    fn survey_filters(&self, asked: &Asked<'_>, slot: u32, trial: &mut Trial, survey: &mut Survey) {
+    fn survey_filters(&self, query: &Query<'_>, slot: u32, trial: &mut Trial, survey: &mut Survey) {
         survey.add(Obstacle::Filter);
         trial.waived.filters = true;
-        let next = Some((asked.now.mono, self.cycle));
+        let next = Some((query.now.mono, self.cycle));
         let filters = &self.agents.at(slot).filters;
-        if let Some(client) = asked.client {
+        if let Some(client) = query.client {
             // What exactly is blocked does not matter here: all filters of the client have to end
             // before it can be sure of an offer.
             let blocking = filters.blocking(client, &Resources::EMPTY, |_| true, next);
             let ends = blocking.map(|group| group.expires).max();
-            survey.filtered_until = ends.unwrap_or(asked.now.mono);
+            survey.filtered_until = ends.unwrap_or(query.now.mono);
         }
     }
 
     /// Checks what is left of the offer within the quotas.
-    fn survey_quotas(&self, asked: &Asked<'_>, slot: u32, trial: &mut Trial, survey: &mut Survey) {
+    fn survey_quotas(&self, query: &Query<'_>, slot: u32, trial: &mut Trial, survey: &mut Survey) {
         // At most once for each of the two checks, and once more to see that all is well.
         for _ in 0..3 {
-            match self.check_quotas(asked, slot, trial) {
+            match self.check_quotas(query, slot, trial) {
                 Err(Failed::Amounts) => {}
                 Err(Failed::Filter) => {
-                    self.survey_filters(asked, slot, trial, survey);
+                    self.survey_filters(query, slot, trial, survey);
                     continue;
                 }
                 _ => return,
@@ -424,7 +428,7 @@ impl Allocator {
                     guarantees,
                     ..trial.waived
                 };
-                if self.check_quotas(asked, slot, &next) != Err(Failed::Amounts) {
+                if self.check_quotas(query, slot, &next) != Err(Failed::Amounts) {
                     if limits {
                         survey.add(Obstacle::Limits);
                     }
@@ -439,15 +443,15 @@ impl Allocator {
     }
 
     /// As the two stages of a cycle do it: the offer is cut to the quotas, and checked again.
-    fn check_quotas(&self, asked: &Asked<'_>, slot: u32, trial: &Trial) -> Result<(), Failed> {
-        let terms = trial.terms(asked, slot);
-        let quota = &asked.quota;
+    fn check_quotas(&self, query: &Query<'_>, slot: u32, trial: &Trial) -> Result<(), Failed> {
+        let terms = trial.terms(query, slot);
+        let quota = &query.quota;
         let mut free = quota.free.clone();
         free.add(&trial.uncounted);
         let surplus = free.saturating_sub(&quota.required);
         let mut result = Err(Failed::Amounts);
         for stage in [Stage::Guarantees, Stage::Everyone] {
-            let bound = asked.bound;
+            let bound = query.bound;
             let waived = trial.waived;
             let allowance = quota.allowance(&trial.free, bound, stage, &surplus, waived);
             if let Some(allowance) = allowance {

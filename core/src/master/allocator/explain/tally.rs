@@ -1,7 +1,7 @@
 //! Sums over the surveys of all agents.
 
 use super::NEAREST_MAX;
-use super::survey::{Asked, Obstacle, Survey, is_removable};
+use super::survey::{Obstacle, Query, Survey, is_removable};
 use crate::allocator::FrameworkIndex;
 use crate::allocator::agent::Agent;
 use crate::allocator::counted::add_item;
@@ -101,7 +101,7 @@ impl Tally {
         found == all && all > 0
     }
 
-    pub(super) fn add(&mut self, slot: u32, agent: &Agent, survey: &Survey, asked: &Asked<'_>) {
+    pub(super) fn add(&mut self, slot: u32, agent: &Agent, survey: &Survey, query: &Query<'_>) {
         let lacks = |obstacle: &Obstacle| obstacle.is_lack() && survey.has(*obstacle);
         let roomy = agent.active && !Obstacle::ALL.iter().any(lacks);
         self.agents += 1;
@@ -121,7 +121,7 @@ impl Tally {
                 count.active += usize::from(agent.active);
                 count.roomy += usize::from(roomy);
                 count.note(slot, survey);
-                self.add_details(obstacle, slot, agent, survey, asked);
+                self.add_details(obstacle, slot, agent, survey, query);
             }
         }
     }
@@ -132,7 +132,7 @@ impl Tally {
         slot: u32,
         agent: &Agent,
         survey: &Survey,
-        asked: &Asked<'_>,
+        query: &Query<'_>,
     ) {
         match obstacle {
             Obstacle::Filter => {
@@ -141,19 +141,19 @@ impl Tally {
                 *first = ends.min(*first);
             }
             Obstacle::Reserved => {
-                for item in agent.free.iter().filter(|item| is_removable(item, asked)) {
+                for item in agent.free.iter().filter(|item| is_removable(item, query)) {
                     if let Some(role) = item.kind.reserved_role() {
                         add_item(self.reserved.entry(role.clone()).or_default(), item);
                     }
                 }
             }
             Obstacle::OwnOffers => {
-                for offer in asked.offers(slot, true) {
+                for offer in query.offers(slot, true) {
                     self.own_offers.add(&offer.resources.quantities());
                 }
             }
             Obstacle::OthersOffers => {
-                for offer in asked.offers(slot, false) {
+                for offer in query.offers(slot, false) {
                     let (agents, amounts) = self.holders.entry(offer.framework).or_default();
                     *agents += 1;
                     amounts.add(&offer.resources.quantities());
@@ -165,7 +165,7 @@ impl Tally {
                 raise(&mut self.largest, &agent.ledger.total_quantities);
             }
             Obstacle::Capabilities => {
-                let accepts = asked.accepts;
+                let accepts = query.accepts;
                 let has = |test: fn(&Resource) -> bool| agent.ledger.total.iter().any(test);
                 self.kinds[0] |= !accepts.revocable && has(|item| item.kind.revocable);
                 self.kinds[1] |= !accepts.shared && has(|item| item.kind.shared);

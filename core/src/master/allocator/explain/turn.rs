@@ -1,6 +1,6 @@
 //! Whether it is the framework's turn: which others are served first.
 
-use super::survey::Asked;
+use super::survey::Query;
 use super::tally::Tally;
 use super::{Cause, Finding, NEAREST_MAX, Remedy, Rival};
 use crate::allocator::Allocator;
@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 impl Allocator {
     /// For a framework that agents have something for: the frameworks that are served first. Only
     /// those count that accept one of the first agents in `tally`.
-    pub(super) fn turn(&self, asked: &Asked<'_>, tally: &Tally) -> Finding {
+    pub(super) fn turn(&self, query: &Query<'_>, tally: &Tally) -> Finding {
         let nothing = Finding {
             cause: Cause::Nothing,
             stops_all: false,
@@ -20,7 +20,7 @@ impl Allocator {
             nearest: Vec::new(),
             remedies: Vec::from([Remedy::Wait]),
         };
-        let Some(client) = asked.client else {
+        let Some(client) = query.client else {
             return nothing;
         };
         let mut tree = self.tree.clone();
@@ -30,7 +30,7 @@ impl Allocator {
             let mut slots = tally.ready_slots.iter();
             let is_eligible = |slot: &u32| {
                 let terms = Terms {
-                    next_cycle: Some(asked.now.mono),
+                    next_cycle: Some(query.now.mono),
                     ..self.terms(*slot, rival)
                 };
                 self.check(&terms).is_ok()
@@ -38,7 +38,7 @@ impl Allocator {
             rivals.put(rival, slots.any(is_eligible));
         }
         rivals.set(client);
-        let ahead = self.ahead(asked, client, &tree, rivals.clone());
+        let ahead = self.ahead(query, client, &tree, rivals.clone());
         if ahead.is_empty() {
             return nothing;
         }
@@ -52,7 +52,7 @@ impl Allocator {
             }
         });
         let cause = Cause::OthersFirst {
-            share: share(asked.question.role),
+            share: share(query.question.role),
             ahead: ahead.len(),
             first: first.collect(),
         };
@@ -60,7 +60,7 @@ impl Allocator {
         let weight = weight.filter(|(role, weight)| {
             tree.set_weight(role, *weight);
             tree.refresh();
-            let ahead = self.ahead(asked, client, &tree, rivals);
+            let ahead = self.ahead(query, client, &tree, rivals);
             ahead.is_empty()
         });
         let mut remedies = Vec::from([Remedy::Wait]);
@@ -75,9 +75,9 @@ impl Allocator {
     }
 
     /// The clients among `rivals` that are served before `client`, in their order.
-    fn ahead(&self, asked: &Asked<'_>, client: u32, tree: &Tree, mut rivals: Bits) -> Vec<u32> {
+    fn ahead(&self, query: &Query<'_>, client: u32, tree: &Tree, mut rivals: Bits) -> Vec<u32> {
         let mut ahead = Vec::new();
-        let lacking = &asked.quota.lacking;
+        let lacking = &query.quota.lacking;
         if !lacking.has(client) {
             // The first stage of a cycle serves only clients with unmet guarantees.
             ahead.extend(rivals.iter().filter(|rival| lacking.has(*rival)));

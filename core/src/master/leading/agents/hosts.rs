@@ -35,8 +35,10 @@ impl Leading {
     #[must_use]
     pub fn task_of_container(
         &self,
-        (host, agent_id): (Option<u64>, &AgentId),
-        (framework_id, executor_id): (&FrameworkId, &ExecutorId),
+        host: Option<u64>,
+        agent_id: &AgentId,
+        framework_id: &FrameworkId,
+        executor_id: &ExecutorId,
         task_id: Option<&TaskId>,
     ) -> Option<Option<&Arc<TaskInfo>>> {
         let agent = self.agents.find(agent_id)?;

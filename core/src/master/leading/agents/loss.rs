@@ -27,7 +27,7 @@ enum Loss {
 impl Loss {
     /// The state, reason and message that a framework receives for a live task on the lost agent.
     /// Frameworks that are not partition-aware receive LOST.
-    fn rejection(self, partition_aware: bool) -> (TaskState, Reason, &'static str) {
+    fn task_status(self, partition_aware: bool) -> (TaskState, Reason, &'static str) {
         let (state, reason, message) = match self {
             Loss::Unreachable => (
                 TaskState::Unreachable,
@@ -50,7 +50,7 @@ impl Loss {
 
     /// The state and message that a framework receives for an operation on the lost agent. `None`
     /// for a removed agent: as in Mesos, no update is sent.
-    const fn fate_of_operations(self) -> Option<(OperationState, &'static str)> {
+    const fn operation_status(self) -> Option<(OperationState, &'static str)> {
         match self {
             Loss::Unreachable => Some((OperationState::Unreachable, "the agent did not answer")),
             Loss::Gone => Some((
@@ -72,7 +72,7 @@ impl Leading {
         });
         // This leader has no record of the tasks of an agent that was missing since the election.
         // Their schedulers would only ask again after up to 30 seconds.
-        self.end_doubts(id, out);
+        self.answer_pending_queries(id, out);
         self.on_missing_agent_lost();
     }
 
@@ -82,21 +82,21 @@ impl Leading {
         if peer.is_some() {
             self.shut_down_agent(id, peer, "an operator declared the agent gone", out);
         }
-        self.lose_for_good(id, Loss::Gone, out);
+        self.lose_permanently(id, Loss::Gone, out);
         let agent_id = id.clone();
         out.notice(Notice::AgentGone { agent_id });
     }
 
     pub(super) fn on_removed(&mut self, id: &AgentId, out: &mut Out<'_>) {
         self.agents.on_removed(id);
-        self.lose_for_good(id, Loss::Removed, out);
+        self.lose_permanently(id, Loss::Removed, out);
         let agent_id = id.clone();
         out.notice(Notice::AgentRemoved { agent_id });
     }
 
     /// Removes all records of an agent that never returns, whether it was registered, missing or
     /// unreachable.
-    fn lose_for_good(&mut self, id: &AgentId, loss: Loss, out: &mut Out<'_>) {
+    fn lose_permanently(&mut self, id: &AgentId, loss: Loss, out: &mut Out<'_>) {
         self.operator.forget(id);
         self.lose_agent(id, loss, out);
         for task in self.tasks.out_of_sight(id).collect::<Vec<_>>() {
@@ -104,7 +104,7 @@ impl Leading {
         }
         self.agents.forget(id);
         self.duplicates.forget(id);
-        self.end_doubts(id, out);
+        self.answer_pending_queries(id, out);
         self.on_missing_agent_lost();
     }
 
@@ -135,19 +135,21 @@ impl Leading {
         };
         self.rescind_agent(index, out);
         self.forget_due(index, true, out);
-        let mut witnesses: BTreeSet<FrameworkIndex> = BTreeSet::new();
+        let mut affected: BTreeSet<FrameworkIndex> = BTreeSet::new();
         let mut live = 0;
         for task in self.tasks.on_agent(index).clone() {
-            witnesses.insert(self.tasks[task].framework);
-            live += usize::from(!self.tasks[task].state.is_terminal());
+            affected.insert(self.tasks[task].framework);
+            if !self.tasks[task].state.is_terminal() {
+                live += 1;
+            }
             self.lose_task(task, loss, out);
         }
         let executors: Vec<_> = self.agents[index].executors.keys().cloned().collect();
         for (framework, executor) in executors {
-            witnesses.insert(framework);
+            affected.insert(framework);
             self.remove_executor(index, framework, &executor);
         }
-        self.lose_operations(index, loss.fate_of_operations(), out);
+        self.lose_operations(index, loss.operation_status(), out);
         self.allocation.remove_agent(index);
         self.timers.cancel(&Timer::Ping(index));
         if let Some(peer) = self.agents.remove(index).peer {
@@ -155,15 +157,15 @@ impl Leading {
             // If the agent is still running, it finds the master again and re-registers at once.
             out.close(peer);
         }
-        for framework in witnesses {
-            self.tell_failure(framework, id, out);
+        for framework in affected {
+            self.send_failure(framework, id, out);
         }
         live
     }
 
     /// Sends a failure event to a framework that had tasks or executors on a lost agent. Other
     /// frameworks do not receive one.
-    fn tell_failure(&self, framework: FrameworkIndex, id: &AgentId, out: &mut Out<'_>) {
+    fn send_failure(&self, framework: FrameworkIndex, id: &AgentId, out: &mut Out<'_>) {
         if let Some(peer) = self.frameworks[framework].peer {
             let event = Event::Failure {
                 agent_id: id.clone(),
@@ -179,17 +181,17 @@ impl Leading {
     fn lose_task(&mut self, task: TaskIndex, loss: Loss, out: &mut Out<'_>) {
         let framework = self.tasks[task].framework;
         let aware = self.frameworks[framework].partition_aware();
-        let (state, reason, message) = loss.rejection(aware);
+        let (state, reason, message) = loss.task_status(aware);
         let record = &self.tasks[task];
         if record.state.is_terminal() {
             // The task has ended. If its framework received the terminal status but has not
             // acknowledged it, the task is kept: it is the answer to reconciliation until the agent
             // returns.
-            let told = record.reported.is_terminal() && record.awaiting.is_some();
+            let awaits_ack = record.reported.is_terminal() && record.awaiting.is_some();
             if loss != Loss::Unreachable {
-                return self.tell_end_for_the_agent(task, reason, out);
+                return self.send_final_status(task, reason, out);
             }
-            if !told {
+            if !awaits_ack {
                 if !record.reported.is_terminal() {
                     // Only the agent has the terminal update, which waits behind an earlier one.
                     // Without a status, the framework would count the task as running.
@@ -216,7 +218,7 @@ impl Leading {
 
     /// Sends the terminal status of a task whose agent never returns. The framework has not
     /// acknowledged it, and the agent can no longer send it again.
-    fn tell_end_for_the_agent(&mut self, task: TaskIndex, reason: Reason, out: &mut Out<'_>) {
+    fn send_final_status(&mut self, task: TaskIndex, reason: Reason, out: &mut Out<'_>) {
         let record = &self.tasks[task];
         assert!(record.state.is_terminal(), "only an end is told so");
         let framework = record.framework;

@@ -2,6 +2,7 @@
 
 use super::super::Leading;
 use super::super::out::Out;
+use super::registration::RegisterAttempt;
 use crate::ids::Peer;
 use crate::master::arena::AgentIndex;
 use crate::message::agent;
@@ -21,7 +22,10 @@ impl Leading {
                 nonce,
                 kept,
                 work_dir,
-            } => self.on_register(peer, &info, (run, nonce), &kept, work_dir, out),
+            } => {
+                let attempt = RegisterAttempt { run, nonce };
+                self.on_register(peer, &info, attempt, &kept, work_dir, out);
+            }
             M::Reregister(report) => self.on_reregister(peer, report, out),
             message => match self.agent_of(peer) {
                 Some(index) => self.on_registered_agent(index, message, out),

@@ -14,7 +14,7 @@ use crate::time::Time;
 use core::time::Duration;
 
 /// How many silent agents are marked unreachable in one tick. The others follow in the next ticks.
-const GIVEN_UP_PER_TICK: usize = 1_024;
+const UNREACHABLE_PER_TICK_MAX: usize = 1_024;
 
 impl Leading {
     /// How many agents have registered with this leader, and are not marked unreachable.
@@ -71,8 +71,8 @@ impl Leading {
                 is_silent: true,
             });
         }
-        let silent = ping.missed >= self.config.max_agent_ping_timeouts;
-        if silent && ping.removal.is_none() {
+        let has_timed_out = ping.missed >= self.config.max_agent_ping_timeouts;
+        if has_timed_out && ping.removal.is_none() {
             self.agents.queue_removal(index);
             self.on_removal_permit(out);
         }
@@ -91,7 +91,7 @@ impl Leading {
         if self.given_up.0 != out.now.mono {
             self.given_up = (out.now.mono, 0);
         }
-        while self.given_up.1 < GIVEN_UP_PER_TICK {
+        while self.given_up.1 < UNREACHABLE_PER_TICK_MAX {
             if self.agents.removals() == 0 || self.removal_permit_at > out.now.mono {
                 break;
             }

@@ -16,6 +16,13 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+/// Identifies the first registration of an agent, which has no ID yet.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RegisterAttempt {
+    pub(super) run: AgentRun,
+    pub(super) nonce: u64,
+}
+
 impl Leading {
     /// Handles a first registration. If it is a duplicate, even of one that an earlier leader
     /// admitted, the agent gets the same id again.
@@ -23,11 +30,12 @@ impl Leading {
         &mut self,
         peer: Peer,
         info: &Arc<AgentInfo>,
-        (run, nonce): (AgentRun, u64),
+        attempt: RegisterAttempt,
         kept: &Resources,
         work_dir: Option<WorkDirReport>,
         out: &mut Out<'_>,
     ) {
+        let RegisterAttempt { run, nonce } = attempt;
         if let Err(error) = info.resources.unallocated().with_stored_changes(kept) {
             let why = alloc::format!("its reservations and volumes: {error}");
             return self.refuse_agent(peer, None, &why, out);

@@ -19,13 +19,14 @@ use alloc::vec::Vec;
 
 /// What to send to an agent after its report is processed.
 #[derive(Default)]
-struct Consequences {
+struct MergeOutcome {
     /// Tasks that the leader has for the agent but that the agent did not report.
     missing: Vec<(FrameworkId, TaskId)>,
     /// Frameworks that have ended, to be shut down.
     ended: BTreeSet<FrameworkId>,
     /// Kill messages for tasks that must end.
     kills: Vec<ToAgent>,
+    /// How many tasks had been reported as unreachable or lost, and are back.
     returned: usize,
     /// Whether the registry had the agent as unreachable. Frameworks were informed of that, perhaps
     /// by an earlier leader, so that this leader has no record of the tasks.
@@ -51,29 +52,30 @@ impl Leading {
         let agent_id = self.agents[index].id.clone();
         self.duplicates
             .on_accepted(&agent_id, &report.info, report.work_dir.as_ref());
-        self.take_total(index, report, out);
+        self.update_total(index, report, out);
         self.recover_frameworks(report, out);
         self.merge_operations(index, &report.operations, out);
-        let mut told = self.merge(index, report, was_marked, out);
+        let mut outcome = self.merge(index, report, was_marked, out);
         out.notice(Notice::AgentReregistered {
             agent_id: agent_id.clone(),
             tasks: report.tasks.len(),
             was_unreachable: was_marked,
         });
-        if told.returned > 0 {
+        if outcome.returned > 0 {
             out.probe(Probe::TasksReturned);
         }
         let Some(peer) = returning.peer else {
             return;
         };
-        if !told.missing.is_empty() {
+        if !outcome.missing.is_empty() {
             out.probe(Probe::TaskMissingInReport);
         }
         let message = if returning.tell_id {
             // The agent had no id, so it never ran these tasks. It answers a kill with a terminal
             // status, which ends the record of the task.
-            let kills = core::mem::take(&mut told.missing).into_iter();
-            told.kills
+            let kills = core::mem::take(&mut outcome.missing).into_iter();
+            outcome
+                .kills
                 .extend(kills.map(|(framework_id, task_id)| ToAgent::Kill {
                     framework_id,
                     task_id,
@@ -85,23 +87,23 @@ impl Leading {
                 ballot: self.ballot,
                 ping_timeout: self.config.agent_timeout(),
                 cluster: self.cluster,
-                reconcile: told.missing,
+                reconcile: outcome.missing,
             }
         };
         self.greet_agent(index, message, out);
-        let ended = told
+        let ended = outcome
             .ended
             .into_iter()
             .map(|framework_id| ToAgent::ShutdownFramework { framework_id });
-        for message in ended.chain(told.kills) {
+        for message in ended.chain(outcome.kills) {
             out.send_to_agent(peer, message);
         }
-        self.tell_changed_frameworks(peer, report, out);
+        self.send_changed_frameworks(peer, report, out);
         self.tell_to_drain(index, out);
     }
 
     /// Replaces the agent's total resources by those that it reports.
-    fn take_total(&mut self, index: AgentIndex, report: &Reregistration, out: &mut Out<'_>) {
+    fn update_total(&mut self, index: AgentIndex, report: &Reregistration, out: &mut Out<'_>) {
         let agent = &self.agents[index];
         let total = total_of(&agent.info, &report.kept);
         if total == agent.total {
@@ -123,7 +125,7 @@ impl Leading {
     }
 
     /// Sends the agent new descriptions of frameworks that changed while it was disconnected.
-    fn tell_changed_frameworks(
+    fn send_changed_frameworks(
         &self,
         peer: crate::ids::Peer,
         report: &Reregistration,
@@ -151,10 +153,12 @@ impl Leading {
                 self.on_reported_again(index, info, out);
                 continue;
             }
-            let info = self.reported_framework(id, info);
-            let Some(info) = &info.filter(|_| !self.frameworks.is_removed(id)) else {
+            let Some(info) = &self.reported_framework(id, info) else {
                 continue;
             };
+            if self.frameworks.is_removed(id) {
+                continue;
+            }
             let index = self
                 .frameworks
                 .insert(id.clone(), info.clone(), out.now.wall);
@@ -179,23 +183,23 @@ impl Leading {
         report: &Reregistration,
         was_marked: bool,
         out: &mut Out<'_>,
-    ) -> Consequences {
-        let mut told = Consequences {
+    ) -> MergeOutcome {
+        let mut outcome = MergeOutcome {
             was_marked,
-            ..Consequences::default()
+            ..MergeOutcome::default()
         };
         let mut reported: BTreeSet<TaskIndex> = BTreeSet::new();
         for task in &report.tasks {
-            if let Some(task) = self.merge_task(index, task, &mut told, out) {
+            if let Some(task) = self.merge_task(index, task, &mut outcome, out) {
                 reported.insert(task);
             }
         }
-        self.find_missing(index, &reported, &mut told, out);
-        self.merge_executors(index, &report.executors, &mut told, out);
+        self.find_missing(index, &reported, &mut outcome, out);
+        self.merge_executors(index, &report.executors, &mut outcome, out);
         for task in reported {
             self.share_parts(task);
         }
-        told
+        outcome
     }
 
     /// Merges a reported task into the leader's records. Returns the task if it belongs to this
@@ -204,21 +208,21 @@ impl Leading {
         &mut self,
         agent: AgentIndex,
         report: &TaskReport,
-        told: &mut Consequences,
+        outcome: &mut MergeOutcome,
         out: &mut Out<'_>,
     ) -> Option<TaskIndex> {
         let framework_id = &report.framework_id;
         let task_id = &report.info.task_id;
         if self.frameworks.is_removed(framework_id) {
-            told.ended.insert(framework_id.clone());
+            outcome.ended.insert(framework_id.clone());
             return None;
         }
         let agent_id = &self.agents[agent].id;
         let framework = self.frameworks.find(framework_id);
-        let sensible = report.info.agent_id == *agent_id
+        let is_valid = report.info.agent_id == *agent_id
             && !report.state.is_set_by_masters()
             && !report.latest_state.is_set_by_masters();
-        let Some(framework) = framework.filter(|_| sensible) else {
+        let (Some(framework), true) = (framework, is_valid) else {
             let what = alloc::format!(
                 "{agent_id} reports task {task_id} of {framework_id} on {} as {}: it cannot",
                 report.info.agent_id,
@@ -228,21 +232,21 @@ impl Leading {
             return None;
         };
         let latest = newest(report.state, report.latest_state);
-        let over = latest.is_terminal();
+        let has_ended = latest.is_terminal();
         let Some(known) = self.tasks.find(framework, task_id) else {
             // LOST is not final: the agent may still report how the task really ended.
             let ended = |e: &Arc<Ended>| {
                 let is_same = e.info.task_id == *task_id && e.info.agent_id == *agent_id;
                 is_same && e.is_told && !e.state.may_become_at_master(latest)
             };
-            if over && self.tasks.ended(framework).iter().any(ended) {
+            if has_ended && self.tasks.ended(framework).iter().any(ended) {
                 // The framework has already received the task's end. If the agent still waits for
                 // an acknowledgement, it sends its update again.
                 return None;
             }
             let arrival = arrival_of(report, latest);
             let task = self.add_task(framework, agent, arrival, out);
-            self.on_arrival(task, report, told, out);
+            self.on_arrival(task, report, outcome, out);
             return Some(task);
         };
         let record = &self.tasks[known];
@@ -251,12 +255,12 @@ impl Leading {
             None => record.info.agent_id == *agent_id,
         };
         if !ours {
-            if !over {
-                self.on_duplicate(known, agent, report, told, out);
+            if !has_ended {
+                self.on_duplicate(known, agent, report, outcome, out);
             }
             return None;
         }
-        self.refresh(known, agent, report, told, out);
+        self.refresh(known, agent, report, outcome, out);
         Some(known)
     }
 
@@ -266,13 +270,13 @@ impl Leading {
         known: TaskIndex,
         agent: AgentIndex,
         report: &TaskReport,
-        told: &mut Consequences,
+        outcome: &mut MergeOutcome,
         out: &mut Out<'_>,
     ) {
         let framework_id = report.framework_id.clone();
         let task_id = report.info.task_id.clone();
         // Only an agent has reported the other task, and may have invented it to end this one.
-        if self.is_guarded() && !self.tasks[known].is_launched && !told.was_marked {
+        if self.is_guarded() && !self.tasks[known].is_launched && !outcome.was_marked {
             let other = &self.tasks[known].info.agent_id;
             let what = alloc::format!("agent {other} has reported task {task_id} too");
             return self.deny_report(agent, &what, out);
@@ -281,7 +285,7 @@ impl Leading {
         // may run.
         out.probe(Probe::DuplicateTaskKilled);
         let grace = None;
-        told.kills.push(ToAgent::Kill {
+        outcome.kills.push(ToAgent::Kill {
             framework_id,
             task_id,
             grace,
@@ -293,34 +297,39 @@ impl Leading {
         &mut self,
         task: TaskIndex,
         report: &TaskReport,
-        told: &mut Consequences,
+        outcome: &mut MergeOutcome,
         out: &mut Out<'_>,
     ) {
         let task_id = &report.info.task_id;
         if let Some(status) = report.status.as_ref().filter(|s| s.task_id == *task_id) {
             self.tasks.restore(task, status);
         }
-        self.take_early_kill(task, report, told);
-        if told.was_marked {
-            self.tell_returned(task, report, told, out);
+        self.take_early_kill(task, report, outcome);
+        if outcome.was_marked {
+            self.send_returned_status(task, report, outcome, out);
         }
     }
 
     /// Applies a kill that was requested before the task's agent returned.
-    fn take_early_kill(&mut self, task: TaskIndex, report: &TaskReport, told: &mut Consequences) {
+    fn take_early_kill(
+        &mut self,
+        task: TaskIndex,
+        report: &TaskReport,
+        outcome: &mut MergeOutcome,
+    ) {
         let framework = &report.framework_id;
         let id = &report.info.task_id;
         if let Some(kill) = self.tasks.take_early_kill(framework, id) {
             self.tasks.keep_kill(task, kill);
-            self.repeat_kill(task, report, told);
+            self.repeat_kill(task, report, outcome);
         }
     }
 
     /// Repeats a kill to a returning agent until the agent reports that the task is being killed:
     /// any earlier connection may have broken before the message arrived.
-    fn repeat_kill(&mut self, task: TaskIndex, report: &TaskReport, told: &mut Consequences) {
+    fn repeat_kill(&mut self, task: TaskIndex, report: &TaskReport, outcome: &mut MergeOutcome) {
         if let Some(kill) = self.tasks.kill_to_repeat(task) {
-            told.kills.push(ToAgent::Kill {
+            outcome.kills.push(ToAgent::Kill {
                 framework_id: report.framework_id.clone(),
                 task_id: report.info.task_id.clone(),
                 grace: kill.grace,
@@ -334,7 +343,7 @@ impl Leading {
         known: TaskIndex,
         agent: AgentIndex,
         report: &TaskReport,
-        told: &mut Consequences,
+        outcome: &mut MergeOutcome,
         out: &mut Out<'_>,
     ) {
         let before = self.tasks[known].state;
@@ -350,25 +359,24 @@ impl Leading {
             return;
         }
         self.tasks.take_report(known, report);
-        self.repeat_kill(known, report, told);
-        let returned =
-            before == TaskState::Unreachable || before == TaskState::Lost && before != latest;
-        if !returned {
-            return;
+        self.repeat_kill(known, report, outcome);
+        let was_unreachable = before == TaskState::Unreachable;
+        let is_no_longer_lost = before == TaskState::Lost && latest != TaskState::Lost;
+        if was_unreachable || is_no_longer_lost {
+            self.send_returned_status(known, report, outcome, out);
         }
-        self.tell_returned(known, report, told, out);
     }
 
     /// Informs the framework that a task exists after all, although it was reported unreachable or
     /// lost.
-    fn tell_returned(
+    fn send_returned_status(
         &mut self,
         task: TaskIndex,
         report: &TaskReport,
-        told: &mut Consequences,
+        outcome: &mut MergeOutcome,
         out: &mut Out<'_>,
     ) {
-        told.returned += 1;
+        outcome.returned += 1;
         if report.state.is_terminal() {
             // The agent sends a terminal status itself, because it must be acknowledged.
             return;
@@ -389,7 +397,7 @@ impl Leading {
         &mut self,
         agent: AgentIndex,
         reported: &BTreeSet<TaskIndex>,
-        told: &mut Consequences,
+        outcome: &mut MergeOutcome,
         out: &mut Out<'_>,
     ) {
         let here = self.tasks.on_agent(agent).iter().copied();
@@ -412,11 +420,11 @@ impl Leading {
                 continue;
             }
             let framework = &self.frameworks[record.framework];
-            let names = (framework.id.clone(), record.info.task_id.clone());
+            let ids = (framework.id.clone(), record.info.task_id.clone());
             if record.agent.is_none() {
                 self.attach_task(task, agent, out);
             }
-            told.missing.push(names);
+            outcome.missing.push(ids);
         }
     }
 
@@ -425,13 +433,13 @@ impl Leading {
         &mut self,
         agent: AgentIndex,
         reported: &[Arc<ExecutorInfo>],
-        told: &mut Consequences,
+        outcome: &mut MergeOutcome,
         out: &mut Out<'_>,
     ) {
         let mut seen: BTreeSet<(FrameworkIndex, ExecutorId)> = BTreeSet::new();
         for info in reported {
             if self.frameworks.is_removed(&info.framework_id) {
-                told.ended.insert(info.framework_id.clone());
+                outcome.ended.insert(info.framework_id.clone());
                 continue;
             }
             let Some(framework) = self.frameworks.find(&info.framework_id) else {

@@ -140,7 +140,9 @@ impl Leading {
             } else if self.frameworks.absent().contains_key(id) {
                 let operation = Operation::MarkFrameworkPresent { framework_id };
                 self.store_change(Change::default(), operation, out);
-            } else if let Some(subscriber) = subscriber.filter(|_| self.lacks_owner(id)) {
+            } else if let Some(subscriber) = subscriber
+                && self.lacks_owner(id)
+            {
                 self.store_owner(framework_id, subscriber, false, out);
             } else {
                 return false;

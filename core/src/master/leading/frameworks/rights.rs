@@ -114,8 +114,13 @@ impl Leading {
             Some(read) => read(task, executor, &framework.info.user),
             None => Err(String::from("this master cannot read tasks")),
         };
-        let launch = launch.map_err(|why| format!("launch what cannot be checked: {why}"));
-        let allowed = launch.and_then(|launch| subscriber.rights.may_launch(&launch));
+        let allowed = match launch {
+            Ok(launch) => subscriber
+                .rights
+                .may_launch(&launch)
+                .map_err(|denied| denied.to_string()),
+            Err(why) => Err(format!("launch what cannot be checked: {why}")),
+        };
         allowed.map_err(|what| {
             let id = &task.task_id;
             let principal = &subscriber.principal;
@@ -161,6 +166,9 @@ impl Leading {
             .subscriber
             .as_ref()
             .is_some_and(|one| one.is_instance());
-        framework.info.principal.as_deref().filter(|_| !is_instance)
+        if is_instance {
+            return None;
+        }
+        framework.info.principal.as_deref()
     }
 }

@@ -74,12 +74,12 @@ impl Leading {
             _ => {}
         }
         // A stolen agent may have invented the description that it has reported.
-        let is_doubtful = self.is_guarded() && !known.has_subscribed;
+        let is_unverified = self.is_guarded() && !known.has_subscribed;
         // The principal of a framework with an owner is checked already.
-        if !is_doubtful && self.frameworks.owner(id).is_none() {
+        if !is_unverified && self.frameworks.owner(id).is_none() {
             validation::same_principal(&known.info, info).map_err(Reject::Refused)?;
         }
-        let info = with_fixed_fields(if is_doubtful { info } else { &known.info }, info);
+        let info = with_fixed_fields(if is_unverified { info } else { &known.info }, info);
         self.fail_over(index, peer, &info, suppressed, out);
         Ok(())
     }

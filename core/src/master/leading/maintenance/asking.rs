@@ -8,7 +8,7 @@ use super::super::notice::Notice;
 use super::super::offers::capped;
 use super::super::out::Out;
 use super::super::{Leading, Timer};
-use super::records::Asked;
+use super::records::InverseOfferRecord;
 use crate::ids::OfferId;
 use crate::master::arena::{AgentIndex, FrameworkIndex};
 use crate::message::scheduler::{Call, Event};
@@ -54,23 +54,23 @@ impl Leading {
     }
 
     /// Ends the inverse offers of an agent and forgets its maintenance, because the agent is
-    /// removed or the schedule has changed. With `tell`, also sends rescind events.
+    /// removed or the schedule has changed. With `rescind`, also sends rescind events.
     pub(in super::super) fn forget_due(
         &mut self,
         index: AgentIndex,
-        tell: bool,
+        rescind: bool,
         out: &mut Out<'_>,
     ) {
-        self.withdraw_inverse(index, tell, out);
+        self.withdraw_inverse(index, rescind, out);
         self.inverse.forget(index);
     }
 
-    /// Ends the inverse offers of an agent, which stays on the schedule. With `tell`, also sends
+    /// Ends the inverse offers of an agent, which stays on the schedule. With `rescind`, also sends
     /// rescind events.
     pub(in super::super) fn withdraw_inverse(
         &mut self,
         index: AgentIndex,
-        tell: bool,
+        rescind: bool,
         out: &mut Out<'_>,
     ) {
         for number in self.inverse.of_agent(index) {
@@ -78,7 +78,7 @@ impl Leading {
                 continue;
             };
             let peer = self.frameworks[asked.framework].peer;
-            if let Some(peer) = peer.filter(|_| tell) {
+            if rescind && let Some(peer) = peer {
                 let event = Event::RescindInverseOffer { offer_id: asked.id };
                 out.event(peer, event);
             }
@@ -139,7 +139,7 @@ impl Leading {
 
     fn ask(&mut self, agent: AgentIndex, framework: FrameworkIndex) -> Arc<InverseOffer> {
         let (number, id) = self.offers.next_id();
-        let asked = Asked {
+        let asked = InverseOfferRecord {
             id: id.clone(),
             agent,
             framework,

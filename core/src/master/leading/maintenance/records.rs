@@ -24,7 +24,8 @@ struct Due {
 
 /// A valid inverse offer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Asked {
+#[serde(rename = "Asked")]
+pub struct InverseOfferRecord {
     pub id: OfferId,
     pub agent: AgentIndex,
     pub framework: FrameworkIndex,
@@ -34,7 +35,7 @@ pub struct Asked {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct InverseOffers {
     due: BTreeMap<AgentIndex, Due>,
-    by_number: BTreeMap<u64, Asked>,
+    by_number: BTreeMap<u64, InverseOfferRecord>,
     /// The last agent that `next_due` returned.
     last: Option<AgentIndex>,
 }
@@ -129,7 +130,7 @@ impl InverseOffers {
     }
 
     /// Adds an inverse offer. Returns when the agent's machine will be down.
-    pub fn insert(&mut self, number: u64, asked: Asked) -> Unavailability {
+    pub fn insert(&mut self, number: u64, asked: InverseOfferRecord) -> Unavailability {
         let due = self
             .due
             .get_mut(&asked.agent)
@@ -141,7 +142,7 @@ impl InverseOffers {
     }
 
     /// Ends an inverse offer.
-    pub fn remove(&mut self, number: u64) -> Option<Asked> {
+    pub fn remove(&mut self, number: u64) -> Option<InverseOfferRecord> {
         let asked = self.by_number.remove(&number)?;
         if let Some(due) = self.due.get_mut(&asked.agent) {
             due.standing.remove(&asked.framework);

@@ -202,13 +202,13 @@ impl Leading {
         let mut batch: Vec<Arc<TaskInfo>> = Vec::new();
         for task in tasks {
             if let Err(why) = self.authorize_task(pool.framework, &task, None, out) {
-                self.refuse_task(pool.framework, &task, (Reason::TaskUnauthorized, why), out);
+                self.refuse_task(pool.framework, &task, Reason::TaskUnauthorized, why, out);
                 continue;
             }
             let need = match self.check_task(pool.place(), &pool.left, &task) {
                 Ok(need) => need,
                 Err(why) => {
-                    self.refuse_task(pool.framework, &task, (Reason::TaskInvalid, why), out);
+                    self.refuse_task(pool.framework, &task, Reason::TaskInvalid, why, out);
                     continue;
                 }
             };
@@ -272,7 +272,8 @@ impl Leading {
         &mut self,
         framework: FrameworkIndex,
         task: &TaskInfo,
-        (reason, message): (Reason, String),
+        reason: Reason,
+        message: String,
         out: &mut Out<'_>,
     ) {
         let rejection = Rejection {

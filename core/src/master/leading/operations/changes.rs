@@ -105,10 +105,10 @@ impl Leading {
             update_id: None,
             agent_id: None,
         };
-        self.tell_of_operation(framework, status, out);
+        self.send_operation_status(framework, status, out);
     }
 
-    pub(super) fn tell_of_operation(
+    pub(super) fn send_operation_status(
         &self,
         framework: FrameworkIndex,
         status: OperationStatus,
@@ -149,7 +149,7 @@ impl Leading {
             if !self.operations[uuid].reported_by_agent {
                 out.probe(Probe::OperationLost);
                 let why = "the operation did not reach the agent";
-                self.end_unheard(uuid, OperationState::Dropped, why, out);
+                self.send_generated_status(uuid, OperationState::Dropped, why, out);
             }
             self.answer_dropped(uuid, out);
             self.forget_operation(uuid);
@@ -161,7 +161,7 @@ impl Leading {
 
     /// Sends the framework of an operation a status that the master generated. The framework need
     /// not acknowledge it.
-    fn end_unheard(
+    fn send_generated_status(
         &self,
         uuid: OperationUuid,
         state: OperationState,
@@ -179,14 +179,18 @@ impl Leading {
             .framework_id
             .as_ref()
             .and_then(|id| self.frameworks.find(id));
-        let (Some(framework), true) = (owner, record.status.operation_id.is_some()) else {
+        let Some(framework) = owner else {
             return;
         };
+        if record.status.operation_id.is_none() {
+            // A framework gets updates only for operations to which it gave an ID.
+            return;
+        }
         let mut status = record.status.clone();
         status.state = state;
         status.message = String::from(why);
         status.update_id = None;
-        self.tell_of_operation(framework, status, out);
+        self.send_operation_status(framework, status, out);
     }
 
     /// Removes the operations of an agent that is being removed. `rejection` is the status to send
@@ -204,9 +208,9 @@ impl Leading {
                 // missed it.
                 Some((state, _)) if state.is_terminal() && known.is_terminal() => {
                     let why = "its agent is gone, and will not say it again";
-                    self.end_unheard(uuid, known, why, out);
+                    self.send_generated_status(uuid, known, why, out);
                 }
-                Some((state, why)) => self.end_unheard(uuid, state, why, out),
+                Some((state, why)) => self.send_generated_status(uuid, state, why, out),
                 None => {}
             }
             self.answer_unknown(uuid, out);

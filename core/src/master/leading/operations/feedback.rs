@@ -66,8 +66,11 @@ impl Leading {
             });
             notice_deletions(&self.agents[agent].id, report, out);
         }
-        let named = report.status.operation_id.is_some();
-        let Some(owner) = report.framework_id.as_ref().filter(|_| named) else {
+        if report.status.operation_id.is_none() {
+            // A framework gets updates only for operations to which it gave an ID.
+            return self.acknowledge_for(agent, report, out);
+        }
+        let Some(owner) = report.framework_id.as_ref() else {
             return self.acknowledge_for(agent, report, out);
         };
         if self.frameworks.is_removed(owner) {
@@ -77,7 +80,7 @@ impl Leading {
             Some(framework) => {
                 let mut status = report.status.clone();
                 status.agent_id = Some(self.agents[agent].id.clone());
-                self.tell_of_operation(framework, status, out);
+                self.send_operation_status(framework, status, out);
             }
             // The framework may still subscribe to this leader. Until this timeout, the report is
             // not acknowledged, so that the agent repeats it.
@@ -147,7 +150,7 @@ impl Leading {
         if operations.is_empty() {
             for uuid in self.operations.of_framework(owner) {
                 let status = self.operation_status(uuid);
-                self.tell_of_operation(framework, status, out);
+                self.send_operation_status(framework, status, out);
             }
             return;
         }
@@ -156,7 +159,7 @@ impl Leading {
                 Some(uuid) => self.operation_status(uuid),
                 None => self.unknown_operation(id, agent_id.as_ref()),
             };
-            self.tell_of_operation(framework, status, out);
+            self.send_operation_status(framework, status, out);
         }
     }
 

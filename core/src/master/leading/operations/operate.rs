@@ -103,7 +103,7 @@ impl Leading {
     ) -> Result<(), String> {
         let host = &self.agents[agent];
         host.total.apply(steps).map_err(|error| error.to_string())?;
-        let wanted = |resources: &Resources| {
+        let contains_needed = |resources: &Resources| {
             let consumed = steps.iter().flat_map(|step| step.consumed.iter());
             let mut kinds = consumed.map(|item| &item.kind);
             kinds.any(|kind| resources.find(kind).is_some())
@@ -114,7 +114,12 @@ impl Leading {
         for number in offered {
             let resources = &self.offers[number].offer.resources;
             let shared = steps.iter().any(|step| step.requires_last_copy);
-            if !wanted(resources) || !shared && free.apply(steps).is_ok() {
+            if !contains_needed(resources) {
+                continue;
+            }
+            // An operation on the last copy of a shared volume needs every offer of it
+            // rescinded. Other operations only need enough free resources.
+            if !shared && free.apply(steps).is_ok() {
                 continue;
             }
             let more = free.checked_add(&resources.exclusive());
@@ -162,8 +167,8 @@ impl Leading {
         requester: &Requester<'_>,
     ) -> Result<(), String> {
         let mut names = BTreeSet::new();
-        let there = self.agents[agent].total.volumes();
-        for item in there.iter().chain(volumes) {
+        let existing = self.agents[agent].total.volumes();
+        for item in existing.iter().chain(volumes) {
             let id = item.kind.volume().map(|volume| &volume.id);
             let Some((id, role)) = id.zip(item.kind.reserved_role()) else {
                 continue;
@@ -188,8 +193,8 @@ impl Leading {
     }
 
     fn check_destruction(&self, agent: AgentIndex, volumes: &Resources) -> Result<(), String> {
-        let there = &self.agents[agent].total;
-        if !there.contains_single(volumes) {
+        let existing = &self.agents[agent].total;
+        if !existing.contains_single(volumes) {
             return Err(String::from("Persistent volumes not found"));
         }
         // A framework fails here only for shared volumes: others are not offered while they are
@@ -208,13 +213,15 @@ impl Leading {
         out: &mut Out<'_>,
     ) {
         let last = steps.iter().filter(|step| step.requires_last_copy);
-        let gone: Vec<_> = last.flat_map(|step| step.consumed.iter()).collect();
-        if gone.is_empty() {
+        let destroyed: Vec<_> = last.flat_map(|step| step.consumed.iter()).collect();
+        if destroyed.is_empty() {
             return;
         }
         let holds = |number: &u64| {
             let resources = &self.offers[*number].offer.resources;
-            gone.iter().any(|item| resources.find(&item.kind).is_some())
+            destroyed
+                .iter()
+                .any(|item| resources.find(&item.kind).is_some())
         };
         let offers = self.offers.of_agent(agent).iter().copied();
         let numbers: Vec<u64> = offers.filter(holds).collect();
@@ -274,13 +281,13 @@ fn check_reservation(
 }
 
 /// The principal named in a reservation or volume must be the caller's.
-fn check_principal(item: &str, asks: Option<&str>, named: Option<&str>) -> Result<(), String> {
-    match (asks, named) {
-        (Some(asks), Some(named)) if asks != named => Err(alloc::format!(
-            "{item} is signed by principal '{named}', but principal '{asks}' asks"
+fn check_principal(item: &str, caller: Option<&str>, named: Option<&str>) -> Result<(), String> {
+    match (caller, named) {
+        (Some(caller), Some(named)) if caller != named => Err(alloc::format!(
+            "{item} is signed by principal '{named}', but principal '{caller}' asks"
         )),
-        (Some(asks), None) => Err(alloc::format!(
-            "{item} is not signed, but principal '{asks}' asks"
+        (Some(caller), None) => Err(alloc::format!(
+            "{item} is not signed, but principal '{caller}' asks"
         )),
         _ => Ok(()),
     }

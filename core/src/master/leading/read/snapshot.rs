@@ -275,8 +275,16 @@ impl Leading {
             elected_at: self.elected_at(),
             agents: known.map(|(_, index)| self.agent_part(index)).collect(),
             agents_recovered: recovered.map(|admission| admission.info.clone()).collect(),
-            agents_unreachable: agents.unreachable().iter().map(unreachable_part).collect(),
-            agents_gone: agents.gone().iter().map(gone_part).collect(),
+            agents_unreachable: agents
+                .unreachable()
+                .iter()
+                .map(|(id, lost)| unreachable_part(id, lost))
+                .collect(),
+            agents_gone: agents
+                .gone()
+                .iter()
+                .map(|(id, since)| gone_part(id, *since))
+                .collect(),
             frameworks: Vec::new(),
             frameworks_ended: Vec::new(),
         }
@@ -393,7 +401,7 @@ impl Leading {
     }
 }
 
-fn unreachable_part((id, lost): (&AgentId, &Unreachable)) -> LostPart {
+fn unreachable_part(id: &AgentId, lost: &Unreachable) -> LostPart {
     LostPart {
         id: id.clone(),
         since: lost.since,
@@ -401,10 +409,10 @@ fn unreachable_part((id, lost): (&AgentId, &Unreachable)) -> LostPart {
     }
 }
 
-fn gone_part((id, since): (&AgentId, &Wall)) -> LostPart {
+fn gone_part(id: &AgentId, since: Wall) -> LostPart {
     LostPart {
         id: id.clone(),
-        since: *since,
+        since,
         info: None,
     }
 }

@@ -69,7 +69,7 @@ impl Leading {
     pub fn tasks_on_missing_agents(
         &self,
     ) -> impl Iterator<Item = (&AgentId, &FrameworkId, &TaskId)> {
-        let asked = self.tasks.in_doubt().iter();
+        let asked = self.tasks.pending_queries().iter();
         let missing = asked.filter(|(id, _)| self.agents.recovered().contains_key(*id));
         missing.flat_map(|(id, tasks)| {
             let tasks = tasks.iter();

@@ -98,7 +98,11 @@ impl Leading {
             }
             return;
         }
-        let only = tasks.first().filter(|_| tasks.len() == 1);
+        let only = if tasks.len() == 1 {
+            tasks.first()
+        } else {
+            None
+        };
         let ends = Ends::of(&self.tasks, framework, |id| {
             only.is_none_or(|(only, _)| only == id)
         });
@@ -120,13 +124,17 @@ impl Leading {
             self.answer(framework, task, out);
         }
         let agent_id = self.agents[agent].id.clone();
-        self.end_doubts(&agent_id, out);
+        self.answer_pending_queries(&agent_id, out);
     }
 
     /// Answers for the tasks without a record that were reported as unreachable, or not at all,
     /// because this agent was away. Call this when it is back, unreachable, or lost for good.
-    pub(in super::super) fn end_doubts(&mut self, agent_id: &AgentId, out: &mut Out<'_>) {
-        for (framework, task) in self.tasks.take_in_doubt(agent_id) {
+    pub(in super::super) fn answer_pending_queries(
+        &mut self,
+        agent_id: &AgentId,
+        out: &mut Out<'_>,
+    ) {
+        for (framework, task) in self.tasks.take_pending_queries(agent_id) {
             let framework = self.frameworks.find(&framework);
             let unknown = framework.filter(|at| self.tasks.find(*at, &task).is_none());
             if let Some(framework) = unknown {
@@ -141,7 +149,8 @@ impl Leading {
     pub(super) fn answer_kill(
         &mut self,
         framework: FrameworkIndex,
-        (task_id, agent_id): (&TaskId, Option<&AgentId>),
+        task_id: &TaskId,
+        agent_id: Option<&AgentId>,
         kill: Kill,
         out: &mut Out<'_>,
     ) {
@@ -208,10 +217,10 @@ impl Leading {
         self.agents.is_in_transition(agent_id) || self.agents.unreachable().contains_key(agent_id)
     }
 
-    /// Makes [`Self::end_doubts`] answer for this task, if the question has named its agent.
-    fn keep_in_doubt(&mut self, asker: FrameworkIndex, task: &TaskId, agent: Option<&AgentId>) {
+    /// Makes [`Self::answer_pending_queries`] answer for this task, if the question has named its agent.
+    fn add_pending_query(&mut self, asker: FrameworkIndex, task: &TaskId, agent: Option<&AgentId>) {
         if let Some(agent) = agent {
-            (self.tasks).keep_in_doubt(agent, &self.frameworks[asker].id, task);
+            (self.tasks).add_pending_query(agent, &self.frameworks[asker].id, task);
         }
     }
 
@@ -254,7 +263,7 @@ impl Leading {
         }
         if self.is_silent_about(agent_id) {
             // Schedulers ask ever more rarely, and a lost launch holds up its work meanwhile.
-            self.keep_in_doubt(framework, task_id, agent_id);
+            self.add_pending_query(framework, task_id, agent_id);
             return out.probe(Probe::ReconcileSilent);
         }
         let (state, message) = match agent_id {
@@ -273,7 +282,7 @@ impl Leading {
         status.agent_id = agent_id.cloned();
         if state == TaskState::Unreachable {
             status.unreachable_at = agent_id.and_then(|id| self.agents.unreachable_since(id));
-            self.keep_in_doubt(framework, task_id, agent_id);
+            self.add_pending_query(framework, task_id, agent_id);
         }
         let told = self.tell(framework, Arc::new(status), out);
         if told && state == TaskState::Gone {

@@ -19,8 +19,8 @@ use serde::{Deserialize, Serialize};
 /// The most [`Refused`] tasks that are kept for each framework.
 const REFUSED_MAX: usize = 1_000;
 
-/// The maximum number of agents in `in_doubt`, and of tasks for each of them.
-const IN_DOUBT_MAX: usize = 1_000;
+/// The maximum number of agents in `pending_queries`, and of tasks for each of them.
+const PENDING_QUERIES_MAX: usize = 1_000;
 
 /// How many kills may wait for agents to return. Beyond that they are dropped, as if they were
 /// lost.
@@ -54,7 +54,8 @@ pub struct Tasks {
     early_kills: BTreeMap<(FrameworkId, TaskId), Kill>,
     /// Tasks without a record that schedulers have asked about while their agents were away. If
     /// such an agent returns without the task, the scheduler is told that the task is gone.
-    in_doubt: BTreeMap<AgentId, BTreeSet<(FrameworkId, TaskId)>>,
+    #[serde(rename = "in_doubt")]
+    pending_queries: BTreeMap<AgentId, BTreeSet<(FrameworkId, TaskId)>>,
     /// How many ended tasks of each framework are kept.
     ended_max: usize,
     /// How many tasks of each framework are kept whose agents are unreachable.
@@ -72,7 +73,7 @@ impl Tasks {
             out_of_sight: BTreeMap::new(),
             out_of_sight_next: 0,
             early_kills: BTreeMap::new(),
-            in_doubt: BTreeMap::new(),
+            pending_queries: BTreeMap::new(),
             ended_max: config.max_completed_tasks_per_framework,
             out_of_sight_max: config.max_unreachable_tasks_per_framework,
         }
@@ -283,24 +284,24 @@ impl Tasks {
     }
 
     /// Remembers that a framework has asked about a task without a record, whose agent is away.
-    pub fn keep_in_doubt(&mut self, agent: &AgentId, framework: &FrameworkId, task: &TaskId) {
-        let there = self.in_doubt.entry(agent.clone()).or_default();
+    pub fn add_pending_query(&mut self, agent: &AgentId, framework: &FrameworkId, task: &TaskId) {
+        let there = self.pending_queries.entry(agent.clone()).or_default();
         there.insert((framework.clone(), task.clone()));
-        if there.len() > IN_DOUBT_MAX {
+        if there.len() > PENDING_QUERIES_MAX {
             there.pop_first();
         }
-        if self.in_doubt.len() > IN_DOUBT_MAX {
-            self.in_doubt.pop_first();
+        if self.pending_queries.len() > PENDING_QUERIES_MAX {
+            self.pending_queries.pop_first();
         }
     }
 
-    pub fn in_doubt(&self) -> &BTreeMap<AgentId, BTreeSet<(FrameworkId, TaskId)>> {
-        &self.in_doubt
+    pub fn pending_queries(&self) -> &BTreeMap<AgentId, BTreeSet<(FrameworkId, TaskId)>> {
+        &self.pending_queries
     }
 
-    /// Removes and returns the tasks in `in_doubt` of this agent.
-    pub fn take_in_doubt(&mut self, agent: &AgentId) -> BTreeSet<(FrameworkId, TaskId)> {
-        self.in_doubt.remove(agent).unwrap_or_default()
+    /// Removes and returns the tasks in `pending_queries` of this agent.
+    pub fn take_pending_queries(&mut self, agent: &AgentId) -> BTreeSet<(FrameworkId, TaskId)> {
+        self.pending_queries.remove(agent).unwrap_or_default()
     }
 
     /// Takes a task from its agent, which is unreachable or being removed. Returns the agent.

@@ -78,7 +78,12 @@ impl Leading {
         let latest = newest(status.state, update.latest_state);
         let from = self.tasks[task].state;
         if from.may_become_at_master(latest) {
-            let reason = status.reason.filter(|_| status.state == latest);
+            let reason = if status.state == latest {
+                status.reason
+            } else {
+                // The reason describes an earlier state.
+                None
+            };
             self.set_state(task, latest, reason, out);
         } else if from != latest {
             out.probe(Probe::UpdateNotLegal);
@@ -191,7 +196,7 @@ impl Leading {
         let agent = known.and_then(|task| self.tasks[task].agent);
         let (Some(task), Some(agent)) = (known, agent) else {
             let kill = Kill { grace };
-            return self.answer_kill(framework, (task_id, agent_id), kill, out);
+            return self.answer_kill(framework, task_id, agent_id, kill, out);
         };
         let record = &self.tasks[task];
         if agent_id.is_some_and(|id| *id != record.info.agent_id) {

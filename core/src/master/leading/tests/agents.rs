@@ -467,7 +467,7 @@ fn what_the_registrar_does_not_take_is_asked_for_again() {
 }
 
 #[test]
-fn an_agent_that_describes_itself_anew_is_stored_first() {
+fn an_agent_that_describes_itself_again_is_stored_first() {
     let mut harness = Harness::new(&Config::default());
     let id = harness.register(1);
     harness.prompt = false;

@@ -401,7 +401,7 @@ fn who_suppresses_gets_nothing_until_he_revives() {
 }
 
 #[test]
-fn offers_end_with_their_agent_and_are_made_anew_when_it_returns() {
+fn offers_end_with_their_agent_and_are_made_again_when_it_returns() {
     let mut harness = Harness::new(&Config::default());
     let agent = harness.register(1);
     harness.subscribe(2, framework_info(None));

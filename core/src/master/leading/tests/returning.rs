@@ -415,7 +415,7 @@ fn executors_are_what_the_agent_says_unless_their_launch_is_on_its_way() {
 }
 
 #[test]
-fn a_framework_described_anew_meanwhile_is_told_to_the_agent() {
+fn a_framework_described_again_meanwhile_is_told_to_the_agent() {
     let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
     harness.disconnect(1);
     let mut info = framework_info(Some(framework.as_str()));

@@ -230,11 +230,11 @@ impl Election {
         voter: Voter,
     ) -> PreVoteStep {
         self.meet(voter.highest);
-        let open = self
-            .pre_vote
-            .as_mut()
-            .filter(|_| voter.attempt == self.attempt);
-        let Some(pre_vote) = open else {
+        if voter.attempt != self.attempt {
+            // The vote belongs to another attempt.
+            return PreVoteStep::Ignored;
+        }
+        let Some(pre_vote) = self.pre_vote.as_mut() else {
             return PreVoteStep::Ignored;
         };
         membership.vote(&mut pre_vote.votes, voter.from);

@@ -281,8 +281,11 @@ impl Node {
             }
             return;
         }
-        let former = core::mem::replace(&mut coordinator.under, membership.clone());
-        let Some(leading) = coordinator.leading_mut().filter(|_| own) else {
+        let previous = core::mem::replace(&mut coordinator.under, membership.clone());
+        if !own {
+            return;
+        }
+        let Some(leading) = coordinator.leading_mut() else {
             return;
         };
         leading.changing = None;
@@ -293,7 +296,10 @@ impl Node {
         // removal later, from the answers to its own requests.
         let through = self.replica.learned_through;
         let digest = self.replica.history.last();
-        for gone in former.others(out.me).filter(|id| !membership.contains(*id)) {
+        for gone in previous
+            .others(out.me)
+            .filter(|id| !membership.contains(*id))
+        {
             out.send(
                 gone,
                 Message::Learned {

@@ -42,7 +42,8 @@ impl Node {
     pub(super) fn agrees(
         &mut self,
         from: MasterId,
-        (position, digest): (Position, u64),
+        position: Position,
+        digest: u64,
         out: &mut Out<'_>,
     ) -> bool {
         let own = self.replica.history.at(position);
@@ -59,14 +60,15 @@ impl Node {
         &mut self,
         from: MasterId,
         ballot: Ballot,
-        (through, digest): (Position, u64),
+        through: Position,
+        digest: u64,
         out: &mut Out<'_>,
     ) -> bool {
         if self.comparison.matched == ballot {
             return true;
         }
         if through <= self.replica.learned_through {
-            let same = self.agrees(from, (through, digest), out);
+            let same = self.agrees(from, through, digest, out);
             if same && self.replica.history.at(through).is_some() {
                 self.comparison.matched = ballot;
             }
@@ -123,7 +125,8 @@ impl Node {
         &mut self,
         from: MasterId,
         number: u64,
-        (through, digests): (Position, &Arc<[u64]>),
+        through: Position,
+        digests: &Arc<[u64]>,
         out: &mut Out<'_>,
     ) {
         if self.comparison.asked != Some((from, number)) {

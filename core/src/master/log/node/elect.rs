@@ -67,9 +67,8 @@ impl Node {
 
     pub(super) fn on_promise(&mut self, from: MasterId, promise: Promise, out: &mut Out<'_>) {
         let has = promise.learned_through;
-        let reported = (promise.incarnation, promise.written);
-        self.see(from, promise.ballot, reported);
-        if !self.agrees(from, (has, promise.digest), out) {
+        self.record_progress(from, promise.ballot, promise.incarnation, promise.written);
+        if !self.agrees(from, has, promise.digest, out) {
             return;
         }
         let Some(Coordinator { ballot, phase, .. }) = &mut self.coordinator else {
@@ -271,7 +270,9 @@ impl Node {
         };
         campaign.retry_at = out.now + self.config.resend_min;
         for to in self.replica.membership.others(out.me) {
-            if let Some(first) = campaign.awaited(to).filter(|_| campaign.may_ask(to)) {
+            if let Some(first) = campaign.awaited(to)
+                && campaign.may_ask(to)
+            {
                 out.send(to, Message::Prepare { ballot, first });
             }
         }

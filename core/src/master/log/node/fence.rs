@@ -98,8 +98,7 @@ impl Node {
     }
 
     pub(super) fn on_fenced(&mut self, from: MasterId, fenced: &Fenced, out: &mut Out<'_>) {
-        let reported = (fenced.incarnation, fenced.written);
-        self.see(from, fenced.ballot, reported);
+        self.record_progress(from, fenced.ballot, fenced.incarnation, fenced.written);
         let Some(coordinator) = &mut self.coordinator else {
             return;
         };

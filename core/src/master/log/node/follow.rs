@@ -109,8 +109,8 @@ impl Node {
         learned: (Position, u64),
         out: &mut Out<'_>,
     ) {
-        let (through, _) = learned;
-        if !self.shares_history(from, ballot, learned, out) {
+        let (through, digest) = learned;
+        if !self.shares_history(from, ballot, through, digest, out) {
             return;
         }
         if through <= self.replica.learned_through {
@@ -426,13 +426,14 @@ impl Node {
     pub(super) fn on_fetched(
         &mut self,
         from: MasterId,
-        (first, digest): (Position, u64),
+        first: Position,
+        digest: u64,
         learned_through: Position,
         actions: &Arc<[Action]>,
         out: &mut Out<'_>,
     ) {
-        let before = (first.previous(), digest);
-        if self.replica.diverged || (digest != 0 && !self.agrees(from, before, out)) {
+        let before = first.previous();
+        if self.replica.diverged || (digest != 0 && !self.agrees(from, before, digest, out)) {
             return;
         }
         let awaited = self.fetch.on_answer(from, learned_through);

@@ -306,6 +306,6 @@ impl Node {
         let why = String::from(why);
         out.notice(Notice::Joining { incarnation, why });
         self.joiner = Joiner::new(out.now, false, 0);
-        self.replica.begin_anew(incarnation, out);
+        self.replica.start_from_scratch(incarnation, out);
     }
 }

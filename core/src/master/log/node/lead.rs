@@ -83,7 +83,7 @@ impl Node {
         else {
             return;
         };
-        self.see(from, ballot, (incarnation, written));
+        self.record_progress(from, ballot, incarnation, written);
         let Some(coordinator) = &mut self.coordinator else {
             return;
         };
@@ -203,7 +203,7 @@ impl Node {
             let latest = leading.latest.entry(from).or_insert((sent, incarnation));
             *latest = (*latest).max((sent, incarnation));
         }
-        if !self.agrees(from, (learned_through, digest), out) {
+        if !self.agrees(from, learned_through, digest, out) {
             return;
         }
         let Some(coordinator) = &mut self.coordinator else {

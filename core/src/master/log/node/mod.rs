@@ -349,7 +349,7 @@ impl Node {
                 digest,
                 learned_through,
                 actions,
-            } => self.on_fetched(from, (first, digest), learned_through, &actions, out),
+            } => self.on_fetched(from, first, digest, learned_through, &actions, out),
             Message::Truncated {
                 through,
                 learned_through,
@@ -367,7 +367,7 @@ impl Node {
                 number,
                 through,
                 digests,
-            } => self.on_compared(from, number, (through, &digests), out),
+            } => self.on_compared(from, number, through, &digests, out),
             Message::StatusReply { .. } => self.on_status_reply(from, &message, out),
             Message::Join { incarnation } => self.on_join(from, incarnation, out),
             Message::Fence {

@@ -15,11 +15,12 @@ impl Node {
     /// Stores how many durable records `from` has reported together with a vote for `ballot`. Only
     /// if the vote counts for this master's own ballot, it is certain to come from the latest
     /// incarnation of `from`.
-    pub(super) fn see(
+    pub(super) fn record_progress(
         &mut self,
         from: MasterId,
         ballot: Ballot,
-        (incarnation, written): (Incarnation, u64),
+        incarnation: Incarnation,
+        written: u64,
     ) {
         let own = self.coordinator.as_ref().filter(|c| c.ballot == ballot);
         let counts = own.is_some_and(|coordinator| {

@@ -56,7 +56,7 @@ fn a_life_is_granted_once_a_quorum_of_others_has_recorded_it() {
 }
 
 #[test]
-fn another_life_of_the_same_master_begins_anew_with_a_later_stamp() {
+fn another_life_of_the_same_master_begins_again_with_a_later_stamp() {
     let masters = membership(5);
     let joiner = MasterId(5);
     let mut fences = Fences::default();

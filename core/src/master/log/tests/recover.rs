@@ -145,7 +145,7 @@ fn a_snapshot_beyond_the_journal_replaces_what_it_covers() {
     assert_eq!(effects.len(), 1);
 }
 
-fn joins_anew(node: &Node, effects: &[Effect]) {
+fn joins_from_scratch(node: &Node, effects: &[Effect]) {
     assert_eq!(node.status(), Status::Recovering);
     assert_ne!(node.incarnation(), Incarnation(5));
     assert_eq!(node.promised(), Ballot::NONE);
@@ -169,7 +169,7 @@ fn damage_costs_the_votes_and_nothing_that_is_learned() {
         ..Recovered::default()
     };
     let (node, effects) = restart(3, recovered.clone());
-    joins_anew(&node, &effects);
+    joins_from_scratch(&node, &effects);
     assert_eq!(
         (node.learned_through(), node.end()),
         (Position(1), Position(1))
@@ -191,7 +191,7 @@ fn a_journal_that_contradicts_itself_is_damage() {
             ..Recovered::default()
         },
     );
-    joins_anew(&node, &effects);
+    joins_from_scratch(&node, &effects);
     let strange = voting(alloc::vec![Write::Snapshot(Box::new(snapshot(3)))]);
     let (node, effects) = restart(
         3,
@@ -200,7 +200,7 @@ fn a_journal_that_contradicts_itself_is_damage() {
             ..Recovered::default()
         },
     );
-    joins_anew(&node, &effects);
+    joins_from_scratch(&node, &effects);
 }
 
 #[test]
@@ -316,11 +316,11 @@ fn a_lost_record_that_may_have_held_a_vote_costs_the_life() {
             recovered.damage = Some(Damage { at_bytes: 9, why });
         }
         let (node, effects) = restart(3, recovered);
-        joins_anew(&node, &effects);
+        joins_from_scratch(&node, &effects);
     }
     // The summary shows another incarnation of a replica: the lost record contained it.
     let (node, effects) = restart(3, damaged(&[3], 12));
-    joins_anew(&node, &effects);
+    joins_from_scratch(&node, &effects);
     // A single master has no peer that could have the value.
     let (node, _) = restart(1, damaged(&[3], 0));
     assert!(node.is_halted());

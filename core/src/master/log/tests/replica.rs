@@ -181,7 +181,7 @@ fn a_new_life_keeps_what_is_learned_and_none_of_the_votes() {
     let accepted = replica.on_accept(PEER, two, Position(1), &actions, &config, &mut out);
     assert_eq!(accepted, Ok(true));
     assert!(replica.learn(two, Position(1), &mut out));
-    replica.begin_anew(Incarnation(8), &mut out);
+    replica.start_from_scratch(Incarnation(8), &mut out);
     assert_eq!(replica.status, Status::Recovering);
     assert_eq!(replica.promised, Ballot::NONE);
     assert_eq!(replica.end(), Position(1));
@@ -212,7 +212,7 @@ fn a_new_life_does_not_vouch_for_what_the_old_one_was_writing() {
     let mut out = around.out();
     let accepted = replica.on_accept(PEER, two, Position(1), &actions, &config, &mut out);
     assert_eq!(accepted, Ok(true));
-    replica.begin_anew(Incarnation(8), &mut out);
+    replica.start_from_scratch(Incarnation(8), &mut out);
     sync(&mut replica, &mut around);
     assert_eq!(replica.status, Status::Recovering);
     assert_eq!(around.sent(), []);

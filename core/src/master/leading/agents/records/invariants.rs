@@ -10,7 +10,7 @@ use alloc::string::String;
 impl Agents {
     /// Checks that no agent is in two of the sets missing, registered, unreachable, gone and
     /// removed.
-    pub fn are_in_one_set(&self) -> Result<(), String> {
+    pub(crate) fn are_in_one_set(&self) -> Result<(), String> {
         let ids = self.by_id.len();
         let count = self.arena.len();
         if ids != count {
@@ -34,7 +34,7 @@ impl Agents {
     }
 
     /// Checks that the same agents are admitted, unreachable, gone and removed as in the registry.
-    pub fn matches(&self, registry: &Registry) -> Result<(), String> {
+    pub(crate) fn matches(&self, registry: &Registry) -> Result<(), String> {
         if self.unreachable != *registry.unreachable() {
             let ours = self.unreachable.len();
             let stored = registry.unreachable().len();
@@ -69,7 +69,7 @@ impl Agents {
 
     /// Checks that operations did not change amounts: an agent still has as much as its `AgentInfo`
     /// lists.
-    pub fn keep_quantities(&self) -> Result<(), String> {
+    pub(crate) fn keep_quantities(&self) -> Result<(), String> {
         for (_, agent) in self.arena.iter() {
             let base = &agent.info.resources;
             if agent.total == *base {

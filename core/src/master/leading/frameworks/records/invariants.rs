@@ -7,7 +7,7 @@ use alloc::string::String;
 
 impl Frameworks {
     /// Checks that no ended framework is present, and that each framework is found under its id.
-    pub fn ends_are_final(&self) -> Result<(), String> {
+    pub(crate) fn ends_are_final(&self) -> Result<(), String> {
         for (index, framework) in self.arena.iter() {
             let named = self.find(&framework.id) == Some(index);
             if !named || self.is_removed(&framework.id) {
@@ -23,7 +23,7 @@ impl Frameworks {
     }
 
     /// Checks that no more ended frameworks are kept than configured.
-    pub fn history_is_bounded(&self) -> Result<(), String> {
+    pub(crate) fn history_is_bounded(&self) -> Result<(), String> {
         let ended = self.ended.len();
         if ended <= self.ended_max {
             return Ok(());
@@ -32,7 +32,7 @@ impl Frameworks {
     }
 
     /// Checks that the same frameworks have ended or are absent as in the registry.
-    pub fn matches(&self, registry: &Registry) -> Result<(), String> {
+    pub(crate) fn matches(&self, registry: &Registry) -> Result<(), String> {
         let records = registry.frameworks();
         if self.owners != *records.owners() {
             return Err(String::from("frameworks have other owners in the registry"));

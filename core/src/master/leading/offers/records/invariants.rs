@@ -6,7 +6,7 @@ use alloc::string::String;
 
 impl Offers {
     /// Checks that the sets of offers by agent and by framework contain exactly the valid offers.
-    pub fn are_found_everywhere(&self) -> Result<(), String> {
+    pub(crate) fn are_found_everywhere(&self) -> Result<(), String> {
         for (number, offered) in &self.by_number {
             let at_agent = self.of_agent[offered.agent].contains(number);
             let at_framework = self.of_framework[offered.framework].contains(number);

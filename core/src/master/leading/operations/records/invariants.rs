@@ -7,7 +7,7 @@ use alloc::string::String;
 impl Operations {
     /// Checks that every operation is listed under its agent and, if it has an id, under its
     /// framework.
-    pub fn are_found_everywhere(&self) -> Result<(), String> {
+    pub(crate) fn are_found_everywhere(&self) -> Result<(), String> {
         for (uuid, record) in &self.by_uuid {
             if !self.on_agent[record.agent].contains(uuid) {
                 return Err(format!("operation {uuid} is on no agent"));

@@ -7,7 +7,7 @@ use alloc::string::String;
 
 impl Tasks {
     /// Checks that only live tasks on registered agents count as using resources.
-    pub fn only_live_ones_are_charged(&self) -> Result<(), String> {
+    pub(crate) fn only_live_ones_are_charged(&self) -> Result<(), String> {
         let mut tasks = self.arena.iter();
         match tasks.find(|(_, task)| task.charged && !task.occupies()) {
             Some((_, task)) => {
@@ -20,7 +20,7 @@ impl Tasks {
     }
 
     /// Checks that every task is listed exactly once, under its framework and id.
-    pub fn ids_are_unique(&self) -> Result<(), String> {
+    pub(crate) fn ids_are_unique(&self) -> Result<(), String> {
         let mut found = 0;
         for (framework, own) in self.of_framework.iter() {
             for (id, task) in &own.by_id {
@@ -40,7 +40,7 @@ impl Tasks {
 
     /// Checks that every task is listed either under a registered agent or under an unreachable
     /// one.
-    pub fn each_is_in_one_place(&self) -> Result<(), String> {
+    pub(crate) fn each_is_in_one_place(&self) -> Result<(), String> {
         for (index, task) in self.arena.iter() {
             let id = &task.info.agent_id;
             let lost = self.out_of_sight.get(id);
@@ -65,7 +65,7 @@ impl Tasks {
 
     /// Checks that the numbers of ended tasks, and of tasks on unreachable agents, are within the
     /// configured limits.
-    pub fn history_is_bounded(&self) -> Result<(), String> {
+    pub(crate) fn history_is_bounded(&self) -> Result<(), String> {
         for (framework, own) in self.of_framework.iter() {
             let ended = own.ended.len();
             let lost = own.out_of_sight.len();

@@ -132,7 +132,7 @@ fn a_shared_volume_is_used_by_many_and_destroyed_when_nobody_does() {
 }
 
 #[test]
-fn a_resized_volume_is_offered_anew() {
+fn a_resized_volume_is_offered_again() {
     let (mut harness, agent, _, offer) = begun();
     let own = volume(40, "v", false);
     let grow = ResourceOperation::Grow {

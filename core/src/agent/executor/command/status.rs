@@ -10,10 +10,12 @@ use alloc::sync::Arc;
 
 impl CommandExecutor {
     /// Sends a task's status update with its state, its reason, and a message for operators.
-    pub(super) fn tell(
+    pub(super) fn send_status(
         &mut self,
         task_id: &TaskId,
-        (state, reason, message): (TaskState, Option<Reason>, String),
+        state: TaskState,
+        reason: Option<Reason>,
+        message: String,
         cx: &mut Context<'_>,
     ) {
         let update_id = UpdateId::draw(&mut self.rng);

@@ -3,7 +3,7 @@
 use super::text::{ALL, Kind, Schema};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The encoding of one place in a type. A place is identified by its index in [`Found::shapes`].
+/// The encoding of one place in a type. A place is identified by its index in [`TypeTable::shapes`].
 #[derive(Clone, Debug)]
 enum Shape {
     Unknown,
@@ -33,7 +33,7 @@ struct Type {
 
 /// What was found so far.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct TypeTable {
     shapes: Vec<Shape>,
     types: Vec<Type>,
     /// Places whose types are completely known.
@@ -44,7 +44,7 @@ pub(super) struct Found {
     pub(super) news: usize,
 }
 
-impl Found {
+impl TypeTable {
     pub(super) fn place(&mut self) -> usize {
         self.shapes.push(Shape::Unknown);
         self.shapes.len() - 1
