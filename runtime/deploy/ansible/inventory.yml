@@ -13,6 +13,6 @@ all:
         10.0.0.4: {}
         10.0.0.5:
           tepui_agent: {attributes: "rack:r2"}
-    # These are drained and revoked for ever, also if they are down or in another group.
+    # These hosts are drained and permanently revoked, even if they are down or in another group.
     tepui_removed:
       hosts: {}

@@ -1,5 +1,5 @@
 # Makes the cluster match the inventory: ansible-playbook -i inventory.yml site.yml
-- name: Found the cluster and add new hosts
+- name: Create the cluster and add new hosts
   hosts: tepui_masters:tepui_agents:!tepui_removed
   become: true
   gather_facts: false
@@ -15,8 +15,8 @@
       ansible.builtin.import_role: {name: tepui, tasks_from: remove}
       when: not ansible_check_mode
 
-# The first play has sorted the outdated hosts into these groups. A master that is down comes
-# first, because no other one may restart before it is back.
+# The first play sorted the outdated hosts into these groups. A master that is down is upgraded
+# first, because no other master may restart until it is back.
 - name: Upgrade the masters, the leader last
   hosts: tepui_outdated_silent:tepui_outdated_follower:tepui_outdated_leader
   become: true

@@ -1,14 +1,14 @@
-# What both modules share. Each has a link to this file, and defines `local.store`.
+# Shared by the AWS and Google modules. Each has a symlink to this file, and defines `local.store`.
 variable "name" { default = "tepui" }    # the prefix of all names
-variable "network" { default = "10.77" } # the first half of all addresses
+variable "network" { default = "10.77" } # the first two octets of all addresses
 variable "disk_gb" { default = 100 }
 
 variable "package_url" {
-  description = "Where hosts download the .deb. It is in the user data, so it must not be secret."
+  description = "The URL of the .deb. It appears in the user data, so it must not contain secrets."
   type        = string
   validation {
     condition     = can(regex("^https?://[\\w.~:/%+-]+$", var.package_url))
-    error_message = "Give an http or https URL without a login or a query."
+    error_message = "Must be an http or https URL without credentials or a query string."
   }
 }
 
@@ -16,12 +16,12 @@ variable "package_sha256" {
   type = string
   validation {
     condition     = can(regex("^[0-9a-f]{64}$", var.package_sha256))
-    error_message = "Give the 64 digits from SHA256SUMS."
+    error_message = "Must be the 64 hexadecimal digits from SHA256SUMS."
   }
 }
 
 variable "agents" {
-  description = "The group grows above min while its CPUs are more than 60 % busy."
+  description = "The size of the agent group. It grows above min while CPU usage exceeds 60 %."
   default     = { min = 2, max = 10 }
 }
 

@@ -1,4 +1,4 @@
-# An open cluster on one host, to try things: every user of the host can start tasks.
+# An insecure cluster on one host, for experiments. Every user of the host can start tasks.
 #   docker load -i tepui-VERSION.oci.tar
 #   TEPUI_IMAGE=tepui:VERSION docker compose up -d    # then open http://127.0.0.1:5050
 name: tepui

@@ -1,9 +1,9 @@
 #!/bin/sh
-# The steps of the maintainer scripts of all packages. `release` adds the line that calls them.
-# Each can be repeated. None touches /var/lib/tepui, or deletes the user that owns files there.
+# The functions that all packages' maintainer scripts use. `release` appends the line that calls
+# them. They are idempotent, and never modify /var/lib/tepui or delete the user that owns its files.
 : "${package:?}"
 
-# systemd does not run while an image of a host is built.
+# systemd is not running while a machine image is being built.
 has_systemd() { [ -d /run/systemd/system ]; }
 
 # A failure here would leave the package neither installed nor removable.
@@ -18,15 +18,15 @@ set_up() {
   reload
 }
 
-# The units of both packages run the binary of `tepui`, so only its upgrade restarts them. Tasks are
-# outside of the units. A restart of the target would also start units that were stopped,
-# and one of a unit that is no daemon would repeat its action.
+# The units of `tepui` and `tepui-mesos` all run the same binary, so only an upgrade of `tepui`
+# restarts them. Tasks run outside the units, and are not affected. Restart only running daemons:
+# restarting the target would start stopped units, and restarting a one-shot unit would rerun it.
 restart() {
   [ "$package" = tepui ] || return 0
   units=$(cd /usr/lib/systemd/system && cat /usr/share/tepui/*.units | xargs grep -lx Type=notify)
-  # shellcheck disable=SC2086 # Names of units have no spaces.
+  # shellcheck disable=SC2086 # Unit names contain no spaces.
   invoke try-restart $units ||
-    echo "tepui: a unit did not start again: see 'systemctl --failed' and its journal" >&2
+    echo "tepui: a unit failed to restart: see 'systemctl --failed' and its journal" >&2
 }
 
 stop() {
@@ -35,6 +35,6 @@ stop() {
   # shellcheck disable=SC2086 # As above.
   set -- $units
   reload
-  invoke stop "$@" || echo "tepui: a unit did not stop: see 'systemctl --failed'" >&2
+  invoke stop "$@" || echo "tepui: a unit failed to stop: see 'systemctl --failed'" >&2
   systemctl --quiet --no-reload disable "$@" || true
 }

@@ -1,10 +1,10 @@
-# `release` has staged the files and written the scripts. Nothing may change them here.
+# `release` has already staged the files and written the scripts, so rpmbuild must not modify them.
 %global __os_install_post %{nil}
 %global debug_package %{nil}
 %global _build_id_links none
-# Only hosts in clouds run the one script in Python.
+# The only Python script runs just on cloud hosts, so the package must not require Python.
 %global __requires_exclude python|/usr/bin/env
-# What was linked with the library of Mesos cannot use ours.
+# Programs that were linked against Mesos' library cannot use ours, so do not claim to provide it.
 %global __provides_exclude libmesos
 %global _buildhost localhost
 %global use_source_date_epoch_as_buildtime 1
@@ -14,7 +14,7 @@ Name: tepui
 Version: @VERSION@
 Release: 1
 Summary: Cluster manager for services, jobs and Mesos frameworks
-# With those of the crates and of the font, which are in notices.xz.
+# This includes the licences of the crates and the font, which are in notices.xz.
 License: Apache-2.0 AND BSD-2-Clause AND BSD-3-Clause AND Bitstream-Vera AND ISC AND MIT AND Unicode-3.0 AND Zlib
 Group: System/Daemons
 Packager: @MAINTAINER@
@@ -27,7 +27,7 @@ Suggests: haproxy
 %description
 Tepui runs services and scheduled jobs in containers on a cluster of Linux
 hosts. The package starts nothing: "tepui init" sets up the first host, and
-"tepui join" each further one.
+"tepui join" adds further hosts.
 
 %package mesos
 Summary: Commands, units and configuration files of Mesos for Tepui
@@ -49,8 +49,8 @@ Group: System/Libraries
 Requires: glibc >= @LIBRARY_GLIBC@
 
 %description libmesos
-Spark and other frameworks load /usr/lib/tepui/libmesos.so in place of the
-library of Mesos. Agents name it to their tasks. On other hosts, set
+Spark and other frameworks load /usr/lib/tepui/libmesos.so instead of the
+Mesos library. Agents pass it to their tasks. On other hosts, set
 MESOS_NATIVE_JAVA_LIBRARY to that path.
 
 %files libmesos -f %{_topdir}/tepui-libmesos.files

@@ -1,6 +1,6 @@
-"""Reads and writes through clients that know all MASTERS, until SIGTERM. `ansible` runs it.
+"""Reads and writes through clients that have all MASTERS, until SIGTERM. `ansible` runs it.
 
-Prints `ok` or `failed` for each request, and `skipped` when a client goes on to the next master.
+Prints `ok` or `failed` for each request, and `skipped` when a client tries the next master.
 """
 
 import collections.abc

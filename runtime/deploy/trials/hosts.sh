@@ -1,8 +1,9 @@
 # shellcheck shell=sh
-# Test hosts with a real systemd, for the trials in this folder. Needs root, and sh or bash.
+# Provides test hosts with a real systemd to the tests in this directory. Requires root and sh or
+# bash.
 #
 #   hosts_root PACKAGE..      gives the hosts further Debian packages; call it before hosts_up
-#   hosts_up N                boots host1..hostN at 10.77.0.1..N; the trial is at 10.77.0.254
+#   hosts_up N                boots host1..hostN at 10.77.0.1..N; the test script is at 10.77.0.254
 #   host_up N                 boots one more host, or boots it again from its disk $HOSTS_DIR/hostN
 #   host_off N                cuts a host's power: kills all its processes, and keeps its disk
 #   hosts_ssh                 starts sshd on all hosts, for `ssh -F "$HOSTS_DIR/ssh_config"`
@@ -11,12 +12,12 @@
 #   until_ok SECONDS COMMAND..  repeats a command until it succeeds, or fails with its last output
 #   checked TEXT, fail TEXT   print a result with the seconds since the last one; `fail` exits
 #
-# A shell cannot change its own namespaces, so `hosts_up` starts the trial again in new ones. The
+# A shell cannot change its own namespaces, so `hosts_up` restarts the test script in new ones. The
 # lines before it therefore run twice, the second time without a network. `ip link set hostN down`
-# cuts a host off. All processes, and the scratch folder $HOSTS_DIR, end with the trial.
+# disconnects a host. When the test exits, all its processes are killed, and $HOSTS_DIR is deleted.
 
 hosts_start_folder=$PWD
-# shellcheck disable=SC3028,SC2128 # Only bash has this variable, and sh falls back to the trial.
+# shellcheck disable=SC3028,SC2128 # Only bash has this variable, and sh falls back to the test script.
 hosts_top=$(realpath "$(dirname "${BASH_SOURCE:-$0}")/../../..")
 hosts_scripts=$hosts_top/runtime/testkit/src/systemd
 export TEPUI_TOOLS="${TEPUI_TOOLS:-${CARGO_TARGET_DIR:-$hosts_top/target}/tools}"
@@ -52,7 +53,7 @@ until_ok() {
   done
 }
 
-# Puts a layer with these packages on top of $hosts_layers. Its name depends on all layers below.
+# Adds a layer with these packages on top of $hosts_layers. Its name depends on all lower layers.
 hosts_layer() {
   hosts_new=$({ echo "$hosts_layers $*" && cat "${hosts_layers##*:}/var/lib/dpkg/status"; } | cksum)
   hosts_new=$(realpath "$TEPUI_TOOLS")/host-layers/${hosts_new%% *}
@@ -68,7 +69,7 @@ hosts_layer() {
     mount -t proc proc root/proc && mount --rbind /dev root/dev
     for path in run var/lib/apt/lists var/cache/apt; do mount -t tmpfs none root/$path; done
     printf "#!/bin/sh\nexit 101\n" | install /dev/stdin root/usr/sbin/policy-rc.d
-    # The root has no manual pages, and the packages of Java fail without this folder.
+    # The root file system has no manual pages, and the Java packages fail without this directory.
     mkdir -p root/usr/share/man/man1
     export DEBIAN_FRONTEND=noninteractive LC_ALL=C
     { chroot root apt-get update && chroot root apt-get install -y --no-install-recommends "$@"; } \
@@ -80,11 +81,11 @@ hosts_layer() {
   hosts_layers=$hosts_new:$hosts_layers
 }
 
-# shellcheck disable=SC2120 # The trials pass arguments.
+# shellcheck disable=SC2120 # The tests pass arguments.
 hosts_root() {
-  [ "$(id -u)" = 0 ] || fail 'test hosts need root'
+  [ "$(id -u)" = 0 ] || fail 'test hosts require root'
   if [ -z "$hosts_layers" ]; then
-    "$hosts_scripts/root.sh" "$TEPUI_TOOLS/systemd-root" || fail 'cannot make the root of the hosts'
+    "$hosts_scripts/root.sh" "$TEPUI_TOOLS/systemd-root" || fail 'cannot build the root file system of the hosts'
     hosts_layers=$(realpath "$TEPUI_TOOLS/systemd-root")
     hosts_layer openssh-server python3 python3-apt sudo ca-certificates \
       containernetworking-plugins iptables bzip2 unzip xz-utils zstd
@@ -92,8 +93,8 @@ hosts_root() {
   [ $# = 0 ] || hosts_layer "$@"
 }
 
-# Process 1 of the trial's namespaces. The hosts end when descriptor 9 is closed, and hold the lock
-# until they have removed their control groups. The kernel then ends all other processes.
+# Runs as process 1 of the test's namespaces. The hosts shut down when descriptor 9 is closed, and
+# hold the lock until they have removed their cgroups. The kernel then kills all other processes.
 # shellcheck disable=SC2016 # The inner shell expands them.
 hosts_supervisor='
   trap "exec 9>&-; flock -w 60 \$HOSTS_DIR/lock true; rm -rf --one-file-system \$HOSTS_DIR" EXIT
@@ -110,17 +111,17 @@ hosts_up() {
   hosts_root
   if [ -z "${HOSTS_DIR:-}" ]; then
     HOSTS_DIR=$(mktemp -d) && cat "/proc/$$/cmdline" >"$HOSTS_DIR/command"
-    # The two signals pass the death of this shell on to the supervisor.
+    # These two signals notify the supervisor when this shell dies.
     env -C "$hosts_start_folder" HOSTS_DIR="$HOSTS_DIR" setpriv --pdeathsig KILL \
       unshare --net --pid --mount-proc --kill-child=TERM sh -c "$hosts_supervisor"
     exit
   fi
-  # A proxy of this machine cannot be reached from here.
+  # This machine's proxy is not reachable from the new network namespace.
   unset http_proxy https_proxy all_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY
   mkdir -p /run/netns /run/tepui-hosts && mount -t tmpfs none /run/netns
   mount -t overlay -o "ro,lowerdir=$hosts_layers" none /run/tepui-hosts
   ip link set lo up && ip link add hosts type bridge
-  # Without an address of its own, a bridge changes it when hosts are added.
+  # Set the bridge's MAC address explicitly. Otherwise it changes when hosts are added.
   ip link set hosts address 02:00:0a:4d:00:fe up && ip address add 10.77.0.254/24 dev hosts
   for hosts_n in $(seq "$1"); do host_up "$hosts_n"; done
   checked "booted $1 hosts"
@@ -135,8 +136,9 @@ host_up() {
   printf '%s\n' 'link set lo up' 'link set eth0 up' "address add 10.77.0.$1/24 dev eth0" \
     'route add default via 10.77.0.254' | ip -netns "host$1" -batch -
   mkdir -p "$HOSTS_DIR/host$1"
-  # `ip netns exec` would hide the control groups. The subshell keeps the host from a plain `wait`.
-  # A host runs until its input ends, so `host_off` only has to kill the `cat`.
+  # `ip netns exec` would hide the cgroups. The subshell keeps a plain `wait` from waiting for the
+  # host.
+  # A host runs until its standard input is closed, so `host_off` only has to kill the `cat`.
   # shellcheck disable=SC2016 # The inner shell expands them.
   (setsid sh -c 'echo $$ >"$0" && exec cat' "$HOSTS_DIR/host$1.power" <"$HOSTS_DIR/alive" |
     setsid flock --shared --close "$HOSTS_DIR/lock" flock --close "$HOSTS_DIR/host$1.lock" \
@@ -152,7 +154,7 @@ host_up() {
 }
 
 host_off() {
-  # The link goes first. Otherwise the kernel would tell the peers that the connections are closed.
+  # Take the link down first. Otherwise the kernel would notify peers that the connections closed.
   ip link delete "host$1"
   kill "$(cat "$HOSTS_DIR/host$1.power")"
   flock -w 60 "$HOSTS_DIR/host$1.lock" true || fail "host$1 still runs 60 s after its power cut"

@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# The checks that the trials of Puppet, Salt and Vagrant share. Each of them defines:
+# The checks that the Puppet, Salt and Vagrant tests share. Each of those tests defines:
 #
 #   converge N    applies the recipe to a host, with the output of `parameters`, and logs verbosely
 #   unchanged     succeeds if the output of that run, in the file $output, shows no change
@@ -27,7 +27,8 @@ choose() { package=$1 sha256=$(sha256sum <"$2" | cut -d ' ' -f 1); }
 new_token() { on 1 tepui token create --join agent --ttl "$1" 2>&1 | grep -oE "$any_token"; }
 tasks() { for n in 1 2; do on $n pgrep -f '^sleep 7777' || return; done; }
 
-# Like a new machine, host $1 must fetch apt's lists to find a package. Here that is an empty one.
+# Makes host $1 behave like a new machine, which must fetch apt's lists to find a package. The
+# package here is an empty one.
 lacks_package() (
   cd "$HOSTS_DIR/web" && mkdir -p empty/DEBIAN
   printf '%s\n' 'Package: containernetworking-plugins' 'Version: 1' 'Architecture: all' \
@@ -39,7 +40,7 @@ lacks_package() (
     echo "deb [trusted=yes] http://10.77.0.254/ ./" >/etc/apt/sources.list'
 )
 
-# $1 lists the folders in which the tool keeps its logs and state.
+# $1 lists the directories in which the tool keeps its logs and state.
 check_recipe() {
   mkdir "$HOSTS_DIR/web" && cp "$older" "$HOSTS_DIR/web/a.deb" && cp "$newer" "$HOSTS_DIR/web/b.deb"
   python3 -m http.server -b 10.77.0.254 -d "$HOSTS_DIR/web" 80 >/dev/null 2>&1 &
@@ -56,7 +57,7 @@ check_recipe() {
   choose /srv/a.deb "$older"
   run 1 || must 'the first host failed'
   until_ok 60 on 1 tepui status
-  checked 'the first host begins a cluster'
+  checked 'the first host creates a cluster'
 
   expired=$(new_token 1s) && token=$expired && expiry=$(($(date +%s) + 2))
   until_ok 10 sh -c "[ \$(date +%s) -ge $expiry ]"

@@ -1,5 +1,5 @@
-# Alerting rules for Prometheus. They need one scrape job with all masters and agents, at /metrics.
-# The bounds are a beginning: adapt them to your cluster.
+# Alerting rules for Prometheus. They require one job that scrapes /metrics on all masters and
+# agents. The thresholds are starting points: adjust them for your cluster.
 groups:
   - name: tepui
     rules:
@@ -9,9 +9,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: No master leads
+          summary: The cluster has no leader
           description: >-
-            Running tasks go on, but nothing new starts. 'tepui masters' shows which masters answer.
+            Tasks keep running, but no new ones can start. 'tepui masters' shows which masters
+            are reachable.
       - alert: TepuiFault
         expr: tepui_faults{severity="critical"} > 0
         for: 1m
@@ -19,7 +20,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.condition }}: {{ $value }} affected"
-          description: "'tepui status' and the page /ui of any master say more."
+          description: "For details, run 'tepui status' or open the web UI on any master."
       - alert: TepuiWarning
         expr: tepui_faults{severity="warning"} > 0
         for: 10m
@@ -27,7 +28,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.condition }}: {{ $value }} affected"
-          description: "'tepui status' and the page /ui of any master say more."
+          description: "For details, run 'tepui status' or open the web UI on any master."
       - alert: TepuiJournalSlow
         expr: >-
           histogram_quantile(0.99,
@@ -36,10 +37,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The disk of {{ $labels.instance }} needs {{ $value | humanizeDuration }} per sync"
+          summary: "The disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} per sync"
           description: >-
-            Every change of the cluster waits for the masters' disks. Move the work folder to a disk
-            of its own.
+            Every change to the cluster waits for the masters' disks. Move the work directory to a
+            dedicated disk.
       - alert: TepuiMasterBusy
         expr: >-
           histogram_quantile(0.99,
@@ -48,7 +49,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Messages make {{ $labels.instance }} busy for {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.instance }} takes {{ $value | humanizeDuration }} per message (p99)"
       - alert: TepuiLaunchesSlow
         expr: >-
           histogram_quantile(0.9, sum by (le) (rate(tepui_task_launch_seconds_bucket[15m]))) > 60
@@ -56,10 +57,10 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: "One of ten tasks takes over {{ $value | humanizeDuration }} to start"
-          description: Large images are the usual cause. Agents can pull them ahead.
+          summary: "10% of tasks take over {{ $value | humanizeDuration }} to start"
+          description: Large images are the usual cause. Agents can pull them in advance.
 
-  # Warn before launches fail although the totals say that there is room.
+  # Warn when tasks are about to stop fitting, even though the cluster's totals show free capacity.
   - name: tepui-placement
     rules:
       - alert: TepuiShapeFitsNowhere
@@ -68,18 +69,18 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} of the commonest task shapes fit on no agent any more"
+          summary: "{{ $value }} of the most common task shapes no longer fit on any agent"
           description: >-
-            tepui_allocator_headroom_fits says which. 'tepui plan fit --from MASTER --shape ...'
-            says which resource runs out, and on how many agents.
+            tepui_allocator_headroom_fits shows the shapes. 'tepui plan fit --from MASTER --shape ...'
+            shows which resource runs out, and on how many agents.
       - alert: TepuiReserveShort
         expr: tepui_reserve{check!="unchecked"} > 0
         for: 30m
         labels:
           severity: info
         annotations:
-          summary: "No room in reserve for {{ $value }} of the {{ $labels.check }}s"
-          description: "'tepui status' names the worst case, and the command that rehearses it."
+          summary: "Not enough spare capacity for {{ $value }} of the {{ $labels.check }}s"
+          description: "'tepui status' shows the worst case, and the command that simulates it."
       - alert: TepuiHeadroomLow
         expr: tepui_allocator_headroom_least_fits < 10 and tepui_allocator_headroom_shapes > 0
         for: 30m
@@ -95,7 +96,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the idle GPUs are of no use to usual tasks"
+          summary: "{{ $value | humanizePercentage }} of the idle GPUs are unusable by typical tasks"
           description: >-
             Offer agents in the order of a placement policy (--agent_order=bestfit), and see
             'tepui plan compact' for the moves that would free the most.
@@ -105,4 +106,4 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the idle CPUs are on agents without room"
+          summary: "{{ $value | humanizePercentage }} of the idle CPUs are on agents where no common task fits"

@@ -18,10 +18,10 @@ tests:
           - exp_labels:
               severity: critical
             exp_annotations:
-              summary: No master leads
+              summary: The cluster has no leader
               description: >-
-                Running tasks go on, but nothing new starts. 'tepui masters' shows which masters
-                answer.
+                Tasks keep running, but no new ones can start. 'tepui masters' shows which masters
+                are reachable.
       - eval_time: 5m
         alertname: TepuiNoLeader
 
@@ -44,7 +44,7 @@ tests:
               severity: critical
             exp_annotations:
               summary: "agents_away: 3 affected"
-              description: "'tepui status' and the page /ui of any master say more."
+              description: "For details, run 'tepui status' or open the web UI on any master."
       - eval_time: 5m
         alertname: TepuiFault
       - eval_time: 2m
@@ -71,10 +71,10 @@ tests:
               instance: a
               severity: warning
             exp_annotations:
-              summary: "The disk of a needs 247ms per sync"
+              summary: "The disk of a takes 247ms per sync"
               description: >-
-                Every change of the cluster waits for the masters' disks. Move the work folder to a
-                disk of its own.
+                Every change to the cluster waits for the masters' disks. Move the work directory to
+                a dedicated disk.
 
   - name: a common shape fits nowhere
     interval: 1m
@@ -94,10 +94,10 @@ tests:
           - exp_labels:
               severity: warning
             exp_annotations:
-              summary: "2 of the commonest task shapes fit on no agent any more"
+              summary: "2 of the most common task shapes no longer fit on any agent"
               description: >-
-                tepui_allocator_headroom_fits says which. 'tepui plan fit --from MASTER --shape ...'
-                says which resource runs out, and on how many agents.
+                tepui_allocator_headroom_fits shows the shapes.
+                'tepui plan fit --from MASTER --shape ...' shows which resource runs out, and on how many agents.
       - eval_time: 31m
         alertname: TepuiHeadroomLow
 
@@ -118,5 +118,5 @@ tests:
               check: host
               severity: info
             exp_annotations:
-              summary: No room in reserve for 2 of the hosts
-              description: "'tepui status' names the worst case, and the command that rehearses it."
+              summary: Not enough spare capacity for 2 of the hosts
+              description: "'tepui status' shows the worst case, and the command that simulates it."

@@ -1,5 +1,5 @@
 name 'tepui'
-description 'Installs Tepui, and begins a cluster or joins one'
+description 'Installs Tepui, and creates or joins a cluster'
 version '1.0.0'
 chef_version '>= 16'
 %w(debian ubuntu redhat rocky almalinux).each { |platform| supports platform }

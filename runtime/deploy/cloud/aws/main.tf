@@ -1,4 +1,4 @@
-# Three masters in three zones, and a group of agents, in a VPC of their own.
+# Three masters in three zones and an autoscaling group of agents, in a dedicated VPC.
 terraform {
   required_providers {
     aws = { source = "hashicorp/aws", version = "~> 6.0" }
@@ -6,16 +6,16 @@ terraform {
 }
 
 variable "admin_cidr" {
-  description = "The only network that reaches the hosts, and only by SSH."
+  description = "The network that may connect to the hosts by SSH. No other access is allowed."
   type        = string
   validation {
     condition     = can(regex("^[0-9.]+/(1[6-9]|2[0-9]|3[0-2])$", var.admin_cidr))
-    error_message = "Give a network of /16 or smaller, such as 203.0.113.7/32."
+    error_message = "Must be a network of /16 or smaller, such as 203.0.113.7/32."
   }
 }
 
 variable "image" { type = string }               # an AMI of Debian 12 or later, for amd64
-variable "key_name" { type = string }            # a key pair of EC2, for SSH
+variable "key_name" { type = string }            # an EC2 key pair, for SSH
 variable "root_device" { default = "/dev/xvda" } # for Ubuntu, /dev/sda1
 variable "instance_type" { default = "m6i.large" }
 
@@ -28,10 +28,10 @@ data "aws_availability_zones" "all" {
 }
 
 locals {
-  # Agents have subnets of their own, so that none takes the address of a lost master.
+  # Agents use separate subnets, so that an agent cannot take the address of a lost master.
   subnets = ["1.0/24", "2.0/24", "3.0/24", "64.0/18", "128.0/18", "192.0/18"]
-  # The masters create the parameters, so no token is in the state. They outlast the VPC, and
-  # its id keeps a later cluster from finding them.
+  # The masters create the parameters, so Terraform's state contains no tokens. The parameters
+  # outlive the VPC, so their path includes its ID to keep a later cluster from using them.
   path  = "/tepui/${aws_vpc.this.id}/"
   arn   = "${replace(split(":vpc/", aws_vpc.this.arn)[0], ":ec2:", ":ssm:")}:parameter${local.path}"
   store = "aws:${data.aws_region.this.region}:${local.path}"
@@ -39,7 +39,7 @@ locals {
     master = [{ Effect = "Allow", Action = ["ssm:GetParameter", "ssm:PutParameter"], Resource = "${local.arn}*" }]
     agent = [
       { Effect = "Allow", Action = "ssm:GetParameter", Resource = "${local.arn}agent" },
-      # The usual policy for Session Manager, if it is added, allows reading all parameters.
+      # The standard policy for Session Manager, if attached, would allow reading all parameters.
       { Effect = "Deny", Action = "ssm:*", Resource = "${local.arn}master" },
     ]
   }
@@ -126,7 +126,7 @@ resource "aws_instance" "master" {
     volume_size = var.disk_gb
     encrypted   = true
   }
-  # A change of these would replace or stop all masters at once. Use -replace for one at a time.
+  # Changing these would replace or stop all masters at once. Use -replace on one at a time.
   lifecycle { ignore_changes = [ami, user_data, key_name, instance_type] }
 }
 

@@ -1,20 +1,20 @@
 AWSTemplateFormatVersion: "2010-09-09"
-Description: Tepui with three masters in three zones, and a group of agents, in a VPC of their own.
+Description: Tepui with three masters in three zones, and a group of agents, in a dedicated VPC.
 
 Parameters:
-  PackageUrl: {Type: String, AllowedPattern: 'https?://[\w.~:/%+-]+', Description: The .deb. It must not be secret.}
+  PackageUrl: {Type: String, AllowedPattern: 'https?://[\w.~:/%+-]+', Description: The public URL of the .deb.}
   PackageSha256: {Type: String, AllowedPattern: "[0-9a-f]{64}"}
   AdminCidr: {Type: String, AllowedPattern: "[0-9.]+/(1[6-9]|2[0-9]|3[0-2])",
-    Description: The only network that reaches the hosts by SSH. It is /16 or smaller.}
+    Description: The network that may connect to the hosts by SSH. It must be /16 or smaller.}
   KeyName: {Type: "AWS::EC2::KeyPair::KeyName"}
   MasterImage: {Type: "AWS::EC2::Image::Id", Description: Debian 12 or later for amd64. Do not change it later.}
-  AgentImage: {Type: "AWS::EC2::Image::Id", Description: The same at first.}
+  AgentImage: {Type: "AWS::EC2::Image::Id", Description: Initially the same as MasterImage.}
   RootDevice: {Type: String, Default: /dev/xvda, Description: For Ubuntu it is /dev/sda1.}
   InstanceType: {Type: String, Default: m6i.large}
   DiskGb: {Type: Number, Default: 100}
   AgentsMin: {Type: Number, Default: 2}
   AgentsMax: {Type: Number, Default: 10}
-  Network: {Type: String, Default: "10.77", Description: The first half of all addresses.}
+  Network: {Type: String, Default: "10.77", Description: The first two octets of all addresses.}
 
 Resources:
   Vpc: {Type: "AWS::EC2::VPC", Properties: {CidrBlock: !Sub "${Network}.0.0/16"}}
@@ -25,7 +25,7 @@ Resources:
     Type: AWS::EC2::Route
     DependsOn: Attachment
     Properties: {RouteTableId: !Ref Routes, DestinationCidrBlock: 0.0.0.0/0, GatewayId: !Ref Gateway}
-  # Agents have subnets of their own, so that none takes the address of a lost master.
+  # Agents use separate subnets, so that an agent cannot take the address of a lost master.
   Master1Net: {Type: "AWS::EC2::Subnet", Properties: {VpcId: !Ref Vpc, CidrBlock: !Sub "${Network}.1.0/24",
     MapPublicIpOnLaunch: true, AvailabilityZone: !Select [0, !GetAZs ""]}}
   Master1Routes: {Type: "AWS::EC2::SubnetRouteTableAssociation",
@@ -86,7 +86,8 @@ Resources:
               - Effect: Allow
                 Action: ssm:GetParameter
                 Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/tepui/${Vpc}/agent
-              # The usual policy for Session Manager, if it is added, allows reading all parameters.
+              # The standard policy for Session Manager, if attached, would allow reading all
+              # parameters.
               - Effect: Deny
                 Action: ssm:*
                 Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/tepui/${Vpc}/master
@@ -104,7 +105,7 @@ Resources:
         MetadataOptions: {HttpTokens: required}
         BlockDeviceMappings: [{DeviceName: !Ref RootDevice, Ebs: {VolumeSize: !Ref DiskGb, Encrypted: true}}]
         UserData:
-          # A copy of cloud-init/user-data.yaml, which `lint` compares.
+          # A copy of cloud-init/user-data.yaml. `lint` checks that the two are identical.
           Fn::Base64: !Sub
             - |
               #cloud-config
@@ -139,7 +140,8 @@ Resources:
               package_url: !Ref PackageUrl
               package_sha256: !Ref PackageSha256
 
-  # Masters keep the first version of the template: another one would replace all of them at once.
+  # Masters pin the launch template's first version, because a new version would replace all at
+  # once.
   Master1:
     Type: AWS::EC2::Instance
     DependsOn: [Out, Master1Routes]

@@ -1,12 +1,12 @@
-# Three masters in three zones, and a group of agents, in a network of their own. The provider
-# gives the project and the region. The APIs compute, iam, iap and secretmanager must be enabled.
+# Three masters in three zones and an autoscaling group of agents, in a dedicated network. The
+# project and region come from the provider. Enable the APIs compute, iam, iap and secretmanager.
 terraform {
   required_providers {
     google = { source = "hashicorp/google", version = "~> 7.0" }
   }
 }
 
-# The image must have cloud-init, which Google's images of Debian lack.
+# The image must include cloud-init, which Google's Debian images do not.
 variable "image" { default = "ubuntu-os-cloud/ubuntu-2404-lts-amd64" }
 variable "machine_type" { default = "e2-standard-2" }
 
@@ -26,10 +26,10 @@ locals {
 resource "google_compute_network" "this" {
   name                    = var.name
   auto_create_subnetworks = false
-  mtu                     = 1500 # as the bridges of containers have; the default is 1460
+  mtu                     = 1500 # matches the containers' bridges; the default is 1460
 }
 
-# Agents have a subnet of their own, so that none takes the address of a lost master.
+# Agents use a separate subnet, so that an agent cannot take the address of a lost master.
 resource "google_compute_subnetwork" "this" {
   for_each      = { master = "0.0/22", agent = "128.0/17" }
   name          = "${var.name}-${each.key}"
@@ -76,7 +76,7 @@ resource "google_service_account" "this" {
   account_id = "${var.name}-${each.key}"
 }
 
-# The masters add the versions, so no token is in the state.
+# The masters add the secret versions, so Terraform's state contains no tokens.
 resource "google_secret_manager_secret" "this" {
   for_each  = toset(["master", "agent", "founded"])
   secret_id = "${var.name}-${each.key}"
@@ -113,7 +113,7 @@ resource "google_compute_instance" "master" {
     email  = google_service_account.this["master"].email
     scopes = ["cloud-platform"]
   }
-  # A change of these would replace or stop all masters at once. Use -replace for one at a time.
+  # Changing these would replace or stop all masters at once. Use -replace on one at a time.
   lifecycle { ignore_changes = [boot_disk, zone, machine_type, metadata] }
 }
 

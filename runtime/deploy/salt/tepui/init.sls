@@ -1,15 +1,16 @@
-# Installs Tepui, and begins a cluster or joins one. The pillar `tepui` has these keys:
+# Installs Tepui, and creates or joins a cluster. The pillar `tepui` has these keys:
 #
-#   package     The .deb or .rpm, as a path or a URL. Another version upgrades the host.
+#   package     The .deb or .rpm, as a path or a URL. Changing the version upgrades the host.
 #   sha256      The checksum of that file.
-#   first       Begins the cluster. Set it on exactly one host, and only until that is set up.
+#   first       Creates the cluster. Set it on exactly one host, and remove it afterwards.
 #   join        The address of a master, for all other hosts.
 #   token       From `tepui token create --join agent`, or `--join master`.
-#   token_file  In place of `token`: a file on the host that contains it. Salt never reads it.
-#   ip          The address at which other hosts reach this one. The first host needs it.
-#   settings    Flags of the parts, such as `agent.attributes: rack:r1`.
+#   token_file  Instead of `token`: a file on the host that contains it. Salt never reads it.
+#   ip          The address at which other hosts reach this one. Required on the first host.
+#   settings    Flags of the components, such as `agent.attributes: rack:r1`.
 #
-# The flags of a host that is set up are in node.toml. A run fails if `ip` or `settings` differ.
+# Once a host is set up, its flags are in node.toml. A run fails if `ip` or `settings` differ from
+# it.
 {% set tepui = pillar['tepui'] %}
 {% for key in tepui if key not in ['package', 'sha256', 'first', 'join', 'token', 'token_file', 'ip', 'settings'] %}
 {{ raise('the pillar tepui has the unknown key ' ~ key ~ ': the top of tepui/init.sls lists the keys') }}
@@ -35,14 +36,14 @@ tepui-package:
     - sources: [tepui: {{ file }}]
     - require: [file: tepui-package, pkg: tepui-recommended]
 
-# dpkg does not fetch what a package recommends.
+# dpkg does not install recommended packages.
 tepui-recommended:
   pkg.installed:
     - pkgs: [ca-certificates, containernetworking-plugins, iptables]
     - resolve_capabilities: true
 
 {% if salt['file.file_exists'](config) %}
-# This only compares. It runs a second time, as the command, to report a difference.
+# This only compares the flags. If they differ, it runs again as the command to report the error.
 tepui-settings:
   cmd.run:
     - name: {{ ('tepui join ' ~ flags) | json }}
@@ -55,7 +56,7 @@ tepui-settings:
 {{ raise('this host is not set up: set tepui:join and tepui:token_file or tepui:token, or on one host tepui:first') }}
 {% endif %}
 {% if not (tepui.get('first') or tepui.get('token_file')) %}
-# With contents_pillar the token is not in the rendered state, which Salt can log.
+# contents_pillar keeps the token out of the rendered state, which Salt may log.
 tepui-token:
   file.managed:
     - name: {{ token_file }}
@@ -66,7 +67,8 @@ tepui-token:
     - require_in: [cmd: tepui-setup]
 {% endif %}
 
-# Without --no_start, init prints a token. A bare `join` starts the host and waits for it.
+# Without --no_start, init prints a token. `join` without arguments starts the host and waits for
+# it.
 tepui-setup:
   cmd.run:
     - name: >-

@@ -1,15 +1,16 @@
-# The .deb or .rpm, as a path or a URL, and its checksum. Another version upgrades the host.
+# The .deb or .rpm, as a path or a URL, and its checksum. Changing the version upgrades the host.
 default['tepui']['package'] = nil
 default['tepui']['sha256'] = nil
 
-# Begins the cluster. Set it on exactly one host, and only until that is set up.
+# Creates the cluster. Set it on exactly one host, and remove it once that host is set up.
 default['tepui']['first'] = false
 # The address of a master, for all other hosts.
 default['tepui']['join'] = nil
-# The encrypted data bag and item whose key `token` is from `tepui token create --join ..`.
+# The encrypted data bag and item. Its key `token` holds a token from `tepui token create --join
+# ..`.
 default['tepui']['token_item'] = %w(tepui join)
-# The address at which other hosts reach this one. The first host needs it.
+# The address at which other hosts reach this one. Required on the first host.
 default['tepui']['ip'] = nil
-# Flags of the parts, such as { 'agent.attributes' => 'rack:r1' }.
-# Those of a host that is set up are in node.toml. A run fails if these or `ip` differ.
+# Flags of the components, such as { 'agent.attributes' => 'rack:r1' }. Once a host is set up, its
+# flags are in node.toml, and a run fails if these settings or `ip` differ from that file.
 default['tepui']['settings'] = {}

@@ -8,7 +8,7 @@ raise 'tepui supports the families debian and rhel' unless platform_family?('deb
 debian = platform_family?('debian')
 cached = "#{Chef::Config[:file_cache_path]}/tepui.#{debian ? 'deb' : 'rpm'}"
 
-# dpkg and rpm do not fetch what a package recommends. A new machine has no lists of packages.
+# dpkg and rpm do not install recommended packages, and a new machine has no package lists yet.
 apt_update 'tepui' if debian
 package %w(ca-certificates containernetworking-plugins iptables)
 
@@ -20,7 +20,7 @@ remote_file cached do
   backup false
 end
 
-# With :install, dpkg_package keeps any version that is installed.
+# With :install, dpkg_package would keep whichever version is already installed.
 declare_resource(debian ? :dpkg_package : :rpm_package, 'tepui') do
   source cached
   action :upgrade
@@ -30,7 +30,7 @@ flags = tepui['settings'].map { |flag, value| "--set=#{flag}=#{value}" }
 flags << "--ip=#{tepui['ip']}" if tepui['ip']
 
 if ::File.exist?('/var/lib/tepui/node/node.toml')
-  # This only compares. It runs a second time, as the command, to report a difference.
+  # This only compares the flags. If they differ, it runs again as the command to report the error.
   compare = "tepui join --no_start #{flags.shelljoin}"
   execute 'compare the settings of tepui' do
     command compare
@@ -43,7 +43,8 @@ else
   token_file = '/run/tepui-join-token'
   arguments = tepui['first'] ? ['init'] : ['join', tepui['join'], "--token_file=#{token_file}"]
 
-  # The token is no attribute, since the server stores those. A sensitive `execute` hides errors.
+  # The token is not an attribute, because the Chef server stores attributes. A sensitive `execute`
+  # would hide errors.
   file token_file do
     content lazy { data_bag_item(*tepui['token_item'])['token'] }
     mode '0600'
@@ -54,7 +55,8 @@ else
     notifies :delete, "file[#{token_file}]", :delayed
   end
 
-  # Without --no_start, init prints a token. A bare `join` starts the host and waits for it.
+  # Without --no_start, init prints a token. `join` without arguments starts the host and waits for
+  # it.
   execute 'set up tepui' do
     command "tepui #{(arguments + flags).shelljoin} --no_start && tepui join"
     environment 'HOME' => '/root'

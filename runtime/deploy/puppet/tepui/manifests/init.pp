@@ -1,16 +1,17 @@
-# @summary Installs Tepui, and begins a cluster or joins one.
+# @summary Installs Tepui, and creates or joins a cluster.
 #
-# The flags of a host that is set up are in node.toml. A run fails if `ip` or `settings` differ.
+# Once a host is set up, its flags are in node.toml. A run fails if `ip` or `settings` differ from
+# it.
 #
-# @param package The .deb or .rpm, as a path or a URL. Another version upgrades the host.
+# @param package The .deb or .rpm, as a path or a URL. Changing the version upgrades the host.
 # @param sha256 The checksum of that file.
-# @param first Begins the cluster. Set it on exactly one host, and only until that is set up.
+# @param first Creates the cluster. Set it on exactly one host, and remove it afterwards.
 # @param join The address of a master, for all other hosts.
 # @param token From `tepui token create --join agent`, or `--join master`. Hiera prints it with --debug.
-# @param token_file In place of `token`: a file on the host that contains it. Puppet never reads it.
-# @param ip The address at which other hosts reach this one. The first host needs it.
-# @param settings Flags of the parts, such as `{ 'agent.attributes' => 'rack:r1' }`.
-# @param recommended Installed too, since dpkg and rpm fetch nothing. Omit those of other classes.
+# @param token_file Instead of `token`: a file on the host that contains it. Puppet never reads it.
+# @param ip The address at which other hosts reach this one. Required on the first host.
+# @param settings Flags of the components, such as `{ 'agent.attributes' => 'rack:r1' }`.
+# @param recommended Extra packages, which dpkg and rpm do not fetch. Omit any that other classes manage.
 class tepui (
   String[1]                      $package,
   Pattern[/\A[0-9a-f]{64}\z/]    $sha256,
@@ -32,7 +33,7 @@ class tepui (
   $flags = $address + $settings.map |$flag, $value| { "--set=${flag}=${value}" }
   Exec { provider => shell, path => ['/usr/bin', '/bin'], environment => ['HOME=/root'] }
 
-  # A new machine has no lists of packages, and Puppet does not fetch them.
+  # A new machine has no package lists yet, and Puppet does not fetch them.
   if $provider == 'dpkg' {
     exec { 'update the lists of apt for tepui':
       command => 'apt-get update',
@@ -60,9 +61,11 @@ class tepui (
     provider => systemd,
   }
 
-  # With a fact instead of `creates`, the catalog of a host that has joined contains no token.
+  # Use a fact instead of `creates`, so that the catalog of a host that has joined contains no
+  # token.
   if $facts['tepui_set_up'] {
-    # This only compares. It runs a second time, as the command, to report a difference.
+    # This only compares the flags. If they differ, it runs again as the command to report the
+    # error.
     $compare = "tepui join --no_start ${shellquote($flags)}"
     exec { 'compare the settings of tepui':
       command => $compare,
@@ -88,7 +91,8 @@ class tepui (
       fail('this host is not set up: set tepui::join and tepui::token_file or tepui::token, or on one host tepui::first')
     }
 
-    # Without --no_start, init prints a token. A bare `join` starts the host and waits for it.
+    # Without --no_start, init prints a token. `join` without arguments starts the host and waits
+    # for it.
     exec { 'set up tepui':
       command => "trap 'rm -f ${own_file}' EXIT; tepui ${shellquote($action, $flags)} --no_start && tepui join",
       require => Package['tepui'],

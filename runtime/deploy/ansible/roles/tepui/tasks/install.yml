@@ -25,7 +25,7 @@
       register: tepui_pending
       changed_when: tepui_pending.stdout | length > 0
       failed_when: false
-    - name: Install what containers need (apt)
+    - name: Install the dependencies of containers (apt)
       ansible.builtin.apt: {name: "{{ tepui_extra_packages }}", cache_valid_time: 3600}
       when: tepui_is_new and tepui_extra_packages | length > 0
     - name: Install the .deb
@@ -35,7 +35,7 @@
   ansible.builtin.dnf:
     name: "{{ item }}"
     allow_downgrade: true
-    # The package has no signature, but its sum was verified.
+    # The package is unsigned, but its checksum was verified above.
     disable_gpg_check: "{{ item == tepui_file }}"
   loop: "{{ tepui_extra_packages + [tepui_file] }}"
   when: ansible_facts.pkg_mgr == 'dnf'

@@ -1,10 +1,10 @@
-# A host with a key continues an interrupted join.
+# A host that already has a key is resuming an interrupted join, so it is allowed.
 - name: Refuse a host that has lost its disk
   ansible.builtin.assert:
     that: "'key' in tepui_found.stdout_lines or not tepui_known | selectattr('names', 'contains', tepui_ip) | list"
     fail_msg: >-
       The cluster has a host at {{ tepui_ip }}, but {{ tepui_folder }} is empty. Mount its disk. If
-      that is lost, run once with this host in tepui_removed, and then without.
+      the disk is lost, run once with this host in tepui_removed, and then again without it.
     quiet: true
 
 - name: Create a token for this host
@@ -28,7 +28,7 @@
   no_log: true
   when: tepui_token.rc == 0
 
-# no_log hides errors too. Those of tepui contain no token.
+# no_log also hides errors. Tepui's errors never contain a token, so it is safe to print them.
 - name: Report why the join failed
   ansible.builtin.fail:
     msg: "{{ tepui_token.stderr }} {{ tepui_joining.stderr | default('') }}"

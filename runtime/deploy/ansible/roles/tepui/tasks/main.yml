@@ -21,7 +21,7 @@
 - name: Read the host's settings
   ansible.builtin.import_tasks: settings.yml
 
-- name: Compare it with the inventory
+- name: Compare the host with the inventory
   ansible.builtin.set_fact:
     tepui_is_new: "{{ 'joined' not in tepui_found.stdout_lines }}"
     tepui_is_active: "{{ 'active' in tepui_found.stdout_lines }}"
@@ -36,15 +36,15 @@
       - tepui_ip is match('([0-9.]+|[0-9a-f]*:[0-9a-f:]+)$')
       - tepui_is_new or tepui_is_master == ('master' in tepui_found.stdout_lines)
     fail_msg: >-
-      A host needs apt or dnf, tepui_package, tepui_package_sha256, and an IP address in tepui_ip.
-      To move it into or out of tepui_masters, first remove it with the group tepui_removed.
+      Each host requires apt or dnf, tepui_package, tepui_package_sha256, and an IP address in tepui_ip.
+      To move a host into or out of tepui_masters, first remove it with the group tepui_removed.
     quiet: true
 
-- name: End a run with --check
+- name: Stop here in check mode
   ansible.builtin.meta: end_play
   when: ansible_check_mode
 
-# Hosts that do not run need not take turns.
+# Hosts that are not running can be installed in parallel.
 - name: Install a new or stopped host
   ansible.builtin.include_tasks: install.yml
   when: not tepui_is_active
@@ -53,13 +53,14 @@
   ansible.builtin.include_tasks: start.yml
   when: not tepui_is_active and not tepui_is_new
 
-# A host that is unreachable, or outside of --limit, has no tepui_is_new: it may have the cluster.
-- name: Found a cluster if all hosts are known to have none
+# A host that is unreachable or excluded by --limit has no tepui_is_new. It may already be in a
+# cluster, so it must not count as new.
+- name: Create a cluster if no host belongs to one
   when:
     - inventory_hostname == tepui_master_hosts[0] and not tepui_leaving
     - tepui_hosts | map('extract', hostvars, 'tepui_is_new') | map('default', false) is all
   block:
-    - name: Found the cluster
+    - name: Create the cluster
       ansible.builtin.command:
         cmd: tepui init {{ tepui_setup_flags }}
         creates: "{{ tepui_folder }}/node.toml"
@@ -75,7 +76,7 @@
   ansible.builtin.include_tasks: join.yml
   when: tepui_is_new and tepui_founding is skipped
 
-- name: Ask which master leads
+- name: Find the leader
   ansible.builtin.command: tepui masters list --json
   environment: "{{ tepui_environment }}"
   delegate_to: "{{ tepui_helper }}"
@@ -83,11 +84,11 @@
   changed_when: false
   when: tepui_is_master and tepui_is_active and not tepui_is_current
 
-# Ansible goes on without a host that has failed, so agents would become newer than that master.
-- name: Refuse an upgrade that would leave a master out
+# Ansible skips a host that has failed, so the agents would end up newer than that master.
+- name: Refuse an upgrade that would skip a master
   ansible.builtin.assert:
     that: lost | length == 0
-    fail_msg: No host is upgraded, since {{ lost | join(', ') }} failed. Repair it, or list it in tepui_removed.
+    fail_msg: No host is upgraded, because {{ lost | join(', ') }} failed. Fix it, or list it in tepui_removed.
     quiet: true
   vars:
     lost: "{{ tepui_master_hosts | intersect(ansible_play_hosts_all) | difference(ansible_play_hosts) }}"

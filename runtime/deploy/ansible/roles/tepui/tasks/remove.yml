@@ -2,21 +2,21 @@
   ansible.builtin.assert:
     that: tepui_ip not in (tepui_hosts | map('extract', hostvars, 'tepui_ip') | select('defined') | list
       + tepui_hosts | map('extract', hostvars, 'ansible_host') | select('defined') | list + tepui_hosts)
-    fail_msg: Another host has {{ tepui_ip }} too. Take that one out of the inventory for this run.
+    fail_msg: Another host also uses {{ tepui_ip }}. Remove that host from the inventory for this run.
     quiet: true
 
 - name: Find the cluster
   ansible.builtin.import_tasks: find.yml
 
-- name: Ask whether the host's agent runs
+- name: Check whether the host's agent is running
   ansible.builtin.command: systemctl is-active tepui-agent  # noqa: command-instead-of-module
   register: tepui_running
   ignore_unreachable: true
   changed_when: false
   failed_when: false
 
-# The revocation comes last, so an interrupted removal is repeated. Exit code 3 is for a host
-# without an agent, and 2 for a master that never became a member.
+# Revoke last, so that the next run repeats an interrupted removal. Exit code 3 means that the host
+# has no agent, and 2 that its master never became a member.
 - name: Drain the host, remove its master and revoke it
   ansible.builtin.shell: |
     set -e
@@ -31,7 +31,7 @@
   register: tepui_removal
   changed_when: true
 
-# Before the revocation, the agent would restart and register with a new id.
+# This must follow the revocation. Otherwise the agent would restart and register with a new ID.
 - name: Mark its agent gone
   ansible.builtin.command: tepui mark-gone {{ tepui_ip | quote }} --yes
   environment: "{{ tepui_environment }}"
@@ -40,8 +40,8 @@
   changed_when: tepui_gone.rc == 0
   failed_when: tepui_gone.rc not in [0, 3]
 
-# The data is kept. Under its old name, the host could not join again.
-- name: Stop the host and set its data aside
+# Keep the data, but rename its directory, because the host could not join again with it in place.
+- name: Stop the host and move its data aside
   ansible.builtin.shell:
     cmd: systemctl disable --now tepui.target && systemctl stop tepui-master tepui-agent tepui-service tepui-cron
       && mv {{ tepui_folder }} {{ tepui_folder }}.removed-$(date +%Y%m%d-%H%M%S)  # noqa: command-instead-of-module

@@ -1,4 +1,4 @@
-# This decides which of tepui_init_settings the host keeps.
+# The result determines which of tepui_init_settings the host keeps.
 - name: List the flags in node.toml
   ansible.builtin.shell: |
     [ -e {{ tepui_folder }}/node.toml ] || exit 0

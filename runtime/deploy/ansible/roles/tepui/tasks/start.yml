@@ -6,12 +6,13 @@
   ansible.builtin.template:
     src: node.toml.j2
     dest: "{{ tepui_folder }}/node.toml"
-    # On a host that has the file, `join --no_start` only reads it.
+    # If the host already has node.toml, `join --no_start` only validates it.
     validate: >-
       sh -c 'trap "rm -r $0.d" EXIT; mkdir $0.d && cp $0 $0.d/node.toml && tepui join --no_start --work_dir=$0.d' %s
   diff: false
 
-# A handler would be lost when a run is interrupted. The file ansible.done is written last.
+# This is a task rather than a handler, because an interrupted run would lose the handler. The file
+# ansible.done is written last, so the next run repeats the restart.
 - name: Restart with the new settings
   ansible.builtin.systemd: {name: tepui.target, state: restarted, enabled: true}
   when: not tepui_is_active or tepui_config_sum not in tepui_found.stdout_lines

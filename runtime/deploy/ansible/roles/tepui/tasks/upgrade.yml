@@ -10,8 +10,9 @@
   changed_when: false
   when: tepui_is_master
 
-# Going back saves it too, so the newest file alone would not do.
-- name: Save the registry, and keep the last three files  # noqa: risky-shell-pipe (dash has no pipefail)
+# A downgrade also takes a backup, which would replace the one from before the upgrade if we kept
+# only the newest.
+- name: Take a backup, and keep the last three  # noqa: risky-shell-pipe (dash has no pipefail)
   ansible.builtin.shell: |
     set -e
     install -d -m 700 /var/backups/tepui-ansible
@@ -22,8 +23,8 @@
   changed_when: true
   when: tepui_is_master and tepui_package_sha256 not in tepui_found.stdout_lines
 
-# An app that is short already must not hold up the upgrade.
-- name: Ask whether the apps are healthy
+# An app that is already unhealthy must not block the upgrade.
+- name: Check whether the apps are healthy
   ansible.builtin.command: tepui check app_short
   environment: "{{ tepui_environment }}"
   delegate_to: "{{ tepui_helper }}"
@@ -31,7 +32,7 @@
   changed_when: false
   failed_when: false
 
-# The package restarts the units that run.
+# Installing the package restarts the running units.
 - name: Install the new package
   ansible.builtin.include_tasks: install.yml
   when: tepui_package_sha256 not in tepui_found.stdout_lines

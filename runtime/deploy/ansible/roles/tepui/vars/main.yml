@@ -5,14 +5,14 @@ tepui_leaving: "{{ groups.tepui_removed | default([]) }}"
 tepui_master_hosts: "{{ groups.tepui_masters | reject('in', tepui_leaving) | list }}"
 tepui_hosts: "{{ (groups.tepui_masters + groups.tepui_agents | default([])) | unique | reject('in', tepui_leaving) | list }}"
 
-# Other hosts' variables lack the role's defaults.
+# The role's defaults are not visible in other hosts' variables.
 tepui_addresses: >-
   {% for host in tepui_master_hosts | map('extract', hostvars) -%}
   {{ host.tepui_ip | default(host.ansible_host) | default(host.inventory_hostname) | regex_replace('^(.*:.*)$', '[\\1]') -}}
   :{{ host.tepui_master.port | default(5050) }}{{ '' if loop.last else ',' }}{% endfor %}
 
-# What `tepui init` and `tepui join` write into node.toml. A host keeps such a setting only if its
-# file has the flag, so a new default does not change a host that was set up earlier.
+# The settings that `tepui init` and `tepui join` write to node.toml. A host keeps one of them only
+# if its file already has that flag, so a new default does not change existing hosts.
 tepui_init_settings:
   - {part: master, key: agent_ping_timeout, value: 3secs}
   - {part: master, key: mass_failure_timeout, value: 10mins}
@@ -34,7 +34,7 @@ tepui_tables:
 tepui_parts: "{{ ['master', 'service', 'cron'] * (tepui_is_master | int) + ['agent'] * ('tepui_agents' in group_names) | int }}"
 tepui_config_sum: "{{ lookup('ansible.builtin.template', 'node.toml.j2') | hash('sha256') }}"
 
-# Only flags that shape the host's identity go on a command line, since others can be passwords.
+# Pass only the flags that define the host's identity on the command line. Others may be passwords.
 tepui_setup_flags: >-
   --no_start --ip={{ tepui_ip | quote }}
   {% for part in tepui_parts %}{% for key, value in tepui_tables[part].items()
