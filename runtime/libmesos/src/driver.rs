@@ -132,7 +132,7 @@ impl Driver {
     }
 
     /// Runs a session on a thread of its own. Its error aborts the driver.
-    pub fn run(
+    pub(crate) fn run(
         self: &Arc<Self>,
         session: impl AsyncFnOnce(&Driver) -> Result<(), String> + Send + 'static,
     ) {

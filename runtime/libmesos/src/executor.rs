@@ -97,7 +97,7 @@ pub struct Session {
 
 impl Session {
     /// Reads the variables that the agent has set.
-    pub fn new() -> Result<Session, String> {
+    pub(crate) fn new() -> Result<Session, String> {
         let needed = |name| {
             variable(name).ok_or(format!(
                 "{name} is not set: only an agent can start an executor"
@@ -141,7 +141,7 @@ impl Session {
     }
 
     /// Runs until the driver stops, or the agent refuses the executor.
-    pub async fn run(self, driver: &Driver) -> Result<(), String> {
+    pub(crate) async fn run(self, driver: &Driver) -> Result<(), String> {
         let mut has_registered = false;
         // Without a subscription, the calls wait in the driver's queue.
         while let Some(mut events) = self.subscribe(driver).await {

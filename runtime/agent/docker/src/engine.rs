@@ -73,7 +73,7 @@ struct Shared {
     health: watch::Receiver<Health>,
     idle_connection: PresentConnection,
     /// Requests a health check before it is due.
-    doubt: Arc<Notify>,
+    recheck: Arc<Notify>,
     /// Checks the engine's health, and keeps an idle connection to it open.
     watcher: OnceLock<AbortHandle>,
 }
@@ -105,7 +105,7 @@ impl Engine {
     #[must_use]
     pub fn connect_with(socket: &Path, owner: &str, timeouts: Timeouts) -> Engine {
         let (report, health) = watch::channel(Err(String::from("Docker Engine was not asked yet")));
-        let doubt = Arc::new(Notify::new());
+        let recheck = Arc::new(Notify::new());
         let (report_connection, idle_connection) = watch::channel(None);
         let keeping = keep_connected(socket.to_owned(), health.clone(), report_connection);
         let shared = Arc::new(Shared {
@@ -118,13 +118,13 @@ impl Engine {
             pulls: Semaphore::new(PULLS_MAX),
             health,
             idle_connection,
-            doubt: Arc::clone(&doubt),
+            recheck: Arc::clone(&recheck),
             watcher: OnceLock::new(),
         });
         let weak = Arc::downgrade(&shared);
         let upgrade = move || weak.upgrade().map(|shared| Engine { shared });
         let watching = tokio::spawn(async move {
-            tokio::join!(health::watch(upgrade, report, doubt), keeping);
+            tokio::join!(health::watch(upgrade, report, recheck), keeping);
         });
         let _ = shared.watcher.set(watching.abort_handle());
         Engine { shared }
@@ -219,7 +219,7 @@ impl Engine {
             Err(_) => Err(Error::Timeout { action, limit }),
         };
         if let Err(Error::Timeout { .. } | Error::Unavailable { .. }) = answer {
-            self.shared.doubt.notify_one();
+            self.shared.recheck.notify_one();
         }
         answer
     }

@@ -18,7 +18,7 @@ pub type Health = Result<(), String>;
 pub(crate) async fn watch(
     upgrade: impl Fn() -> Option<Engine>,
     report: watch::Sender<Health>,
-    doubt: Arc<Notify>,
+    recheck: Arc<Notify>,
 ) {
     while let Some(engine) = upgrade() {
         let health = check(&engine).await;
@@ -37,7 +37,7 @@ pub(crate) async fn watch(
         });
         tokio::select! {
             () = sleep(interval) => {}
-            () = doubt.notified() => {}
+            () = recheck.notified() => {}
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use bollard::auth::DockerCredentials;
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use tepui_images::{Credentials, Login, Reference};
 
@@ -15,13 +16,35 @@ pub struct Logins {
     of_task: Option<Credentials>,
 }
 
+/// Why the operator's registry credentials cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum LoginError {
+    /// The file cannot be read.
+    #[error("{}: {error}", path.display())]
+    Read {
+        /// The path of the file.
+        path: PathBuf,
+        /// The operating system's error.
+        error: io::Error,
+    },
+    /// The contents are not a Docker configuration, or a login cannot be decoded.
+    #[error(transparent)]
+    Invalid(#[from] tepui_images::Error),
+    /// The `auth` field of a `.dockercfg` entry is not a string.
+    #[error("invalid .dockercfg: an entry has the wrong type")]
+    WrongType,
+}
+
 impl Logins {
     /// Reads the operator's `config.json` or `.dockercfg`, now and for each pull.
     ///
     /// # Errors
     /// When it cannot be read, and as for [`Logins::parse`].
-    pub fn read(path: &Path) -> Result<Logins, String> {
-        let text = fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    pub fn read(path: &Path) -> Result<Logins, LoginError> {
+        let text = fs::read(path).map_err(|error| LoginError::Read {
+            path: path.to_owned(),
+            error,
+        })?;
         Ok(Logins {
             file: Some(path.to_owned()),
             ..Logins::parse(&text)?
@@ -33,13 +56,13 @@ impl Logins {
     ///
     /// # Errors
     /// When the text is no such file, or has a login that cannot be decoded.
-    pub fn parse(text: &[u8]) -> Result<Logins, String> {
-        let of_agent = Credentials::parse_trusted(text).map_err(|error| error.to_string())?;
+    pub fn parse(text: &[u8]) -> Result<Logins, LoginError> {
+        let of_agent = Credentials::parse_trusted(text)?;
         // `Credentials` takes an unreadable `.dockercfg` for a config.json without logins.
         let value: serde_json::Value = serde_json::from_slice(text).unwrap_or_default();
         let mut entries = value.as_object().into_iter().flat_map(|all| all.values());
         if entries.any(|entry| entry.get("auth").is_some_and(|auth| !auth.is_string())) {
-            return Err("invalid .dockercfg: an entry has the wrong type".to_owned());
+            return Err(LoginError::WrongType);
         }
         Ok(Logins {
             of_agent,
@@ -153,10 +176,12 @@ mod tests {
             Some("a")
         );
         let mistyped = Logins::parse(br#"{"quay.io": {"auth": 5}}"#);
-        assert!(mistyped.unwrap_err().contains("wrong type"));
+        assert!(mistyped.unwrap_err().to_string().contains("wrong type"));
         let damaged = Logins::parse(br#"{"auths": {"quay.io": {"auth": "!"}}}"#);
-        assert!(damaged.unwrap_err().contains("quay.io"));
-        let error = Logins::parse(br#"{"auths": {"x": "dTpQ"}}"#).unwrap_err();
+        assert!(damaged.unwrap_err().to_string().contains("quay.io"));
+        let error = Logins::parse(br#"{"auths": {"x": "dTpQ"}}"#)
+            .unwrap_err()
+            .to_string();
         assert!(
             error.contains("wrong type") && !error.contains("dTpQ"),
             "{error}"

@@ -10,7 +10,7 @@ use std::collections::{BTreeSet, HashMap};
 
 /// A container that this agent started at some time.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct ListedContainer {
     /// The container's id.
     pub container_id: String,
     /// The id of its framework.
@@ -27,7 +27,7 @@ impl Engine {
     ///
     /// # Errors
     /// When the engine does not answer.
-    pub async fn recover(&self) -> Result<Vec<Found>, Error> {
+    pub async fn recover(&self) -> Result<Vec<ListedContainer>, Error> {
         let label = format!("{LABEL_AGENT}={}", self.owner());
         let options = ListContainersOptions {
             all: true,
@@ -59,7 +59,7 @@ impl Engine {
         let found = self.recover().await?;
         let known = known();
         let mut removed = Vec::new();
-        let is_orphan = |container: &Found| !known.contains(&container.container_id);
+        let is_orphan = |container: &ListedContainer| !known.contains(&container.container_id);
         for container in found.into_iter().filter(is_orphan) {
             let result = match name_of(&container.container_id) {
                 Ok(name) => self
@@ -77,14 +77,14 @@ impl Engine {
     }
 }
 
-fn found(summary: &ContainerSummary, owner: &str) -> Option<Found> {
+fn found(summary: &ContainerSummary, owner: &str) -> Option<ListedContainer> {
     let labels = summary.labels.as_ref()?;
     let label = |name: &str| labels.get(name).cloned();
     // Do not rely on the engine's filter: containers of others must never be touched.
     if label(LABEL_AGENT)? != owner {
         return None;
     }
-    Some(Found {
+    Some(ListedContainer {
         container_id: label(LABEL_CONTAINER)?,
         framework_id: label(LABEL_FRAMEWORK)?,
         task_id: label(LABEL_TASK)?,

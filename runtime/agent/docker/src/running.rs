@@ -260,7 +260,7 @@ impl State {
         let pid = pid.filter(|pid| *pid > 0);
         let process = pid.and_then(|pid| Process::of_container(pid, &id));
         // For an agent in a container, the number may be that of another process.
-        let pid = pid.filter(|_| process.is_some());
+        let pid = if process.is_some() { pid } else { None };
         let written = written::directories(&inspected, pid);
         let config = inspected.config.unwrap_or_default();
         let host = inspected.host_config.unwrap_or_default();
@@ -273,7 +273,7 @@ impl State {
             .ports
             .unwrap_or_default()
             .iter()
-            .flat_map(ports)
+            .flat_map(|(container, bindings)| ports(container, bindings.as_deref()))
             .collect();
         // The engine reports a port once for IPv4 and once for IPv6.
         ports.sort_unstable();
@@ -324,9 +324,7 @@ pub(crate) fn is_running(inspected: &ContainerInspectResponse) -> bool {
     state.is_some_and(|state| state.running == Some(true))
 }
 
-fn ports(
-    (container, bindings): (&String, &Option<Vec<bollard::models::PortBinding>>),
-) -> Vec<Port> {
+fn ports(container: &str, bindings: Option<&[bollard::models::PortBinding]>) -> Vec<Port> {
     let (port, protocol) = container.split_once('/').unwrap_or((container, "tcp"));
     let port_of = |host_port: &str| {
         Some(Port {
@@ -335,7 +333,7 @@ fn ports(
             protocol: protocol.to_owned(),
         })
     };
-    let bindings = bindings.iter().flatten();
+    let bindings = bindings.unwrap_or_default().iter();
     bindings
         .filter_map(|binding| port_of(binding.host_port.as_deref()?))
         .collect()

@@ -22,7 +22,7 @@ impl Engine {
     /// Starts a container, whose image must be on this host. Its output is written to the sandbox
     /// from the first byte on.
     ///
-    /// If a former agent has started this container, it is taken over as by [`Engine::resume`].
+    /// If a previous agent has started this container, it is taken over as by [`Engine::resume`].
     ///
     /// If the caller stops waiting, or if the start fails, the container is removed.
     ///
@@ -201,7 +201,7 @@ impl Engine {
     }
 
     /// Takes over a container that [`Engine::recover`] has found, whether it still runs or not. Its
-    /// output continues where the former agent has left off.
+    /// output continues where the previous agent has left off.
     ///
     /// # Errors
     /// When the engine has no such container or does not answer. The container stays as it is.

@@ -70,9 +70,10 @@ impl Running {
             engine: self.engine.clone(),
             id,
             // Without the process, the number may be another one here.
-            pid: pid
-                .filter(|_| process.is_some())
-                .and_then(|pid| pid.try_into().ok()),
+            pid: match pid {
+                Some(pid) if process.is_some() => pid.try_into().ok(),
+                _ => None,
+            },
             process: process.map(Arc::new),
         };
         if let Some(size) = terminal {

@@ -44,22 +44,31 @@ impl Digest {
     }
 }
 
-impl FromStr for Digest {
-    type Err = String;
+/// A string that is not a SHA-256 digest.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("'{text}' is not a digest: use sha256: and 64 lowercase hexadecimal digits")]
+pub struct InvalidDigest {
+    /// The string, possibly shortened.
+    pub text: String,
+}
 
-    fn from_str(text: &str) -> Result<Digest, String> {
+impl FromStr for Digest {
+    type Err = InvalidDigest;
+
+    fn from_str(text: &str) -> Result<Digest, InvalidDigest> {
         let digits = text.strip_prefix("sha256:");
-        digits.and_then(Digest::from_hex).ok_or_else(|| {
-            let text = crate::error::excerpt(text);
-            format!("'{text}' is no digest: use sha256: and 64 lowercase hexadecimal digits")
-        })
+        digits
+            .and_then(Digest::from_hex)
+            .ok_or_else(|| InvalidDigest {
+                text: crate::error::excerpt(text),
+            })
     }
 }
 
 impl TryFrom<String> for Digest {
-    type Error = String;
+    type Error = InvalidDigest;
 
-    fn try_from(text: String) -> Result<Digest, String> {
+    fn try_from(text: String) -> Result<Digest, InvalidDigest> {
         text.parse()
     }
 }

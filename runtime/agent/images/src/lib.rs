@@ -38,7 +38,7 @@ mod store;
 
 pub use config::{Command, Config, command};
 pub use credentials::{Credentials, Login};
-pub use digest::Digest;
+pub use digest::{Digest, InvalidDigest};
 pub use error::Error;
 pub use image::{ID_COUNT, Image};
 pub use images::Images;

@@ -81,7 +81,12 @@ fn parse(text: &str, default_host: &str) -> Result<Reference, String> {
         return Err(format!("it is longer than {TEXT_LENGTH_MAX} bytes"));
     }
     let (name, digest) = match text.split_once('@') {
-        Some((name, digest)) => (name, Some(digest.parse()?)),
+        Some((name, digest)) => {
+            let digest = digest
+                .parse::<Digest>()
+                .map_err(|error| error.to_string())?;
+            (name, Some(digest))
+        }
         None => (text, None),
     };
     let (host, path) = split_host(name).unwrap_or((default_host, name));

@@ -24,11 +24,11 @@ struct Beneath {
 /// Whether [`write_only_in`] has an effect on this kernel.
 #[must_use]
 pub fn is_available() -> bool {
-    rights().is_some()
+    handled_access().is_some()
 }
 
 /// The rights that this kernel can take away.
-fn rights() -> Option<u64> {
+fn handled_access() -> Option<u64> {
     let call = libc::SYS_landlock_create_ruleset;
     // SAFETY: with this flag, the call only returns a number.
     #[allow(unsafe_code)]
@@ -47,7 +47,7 @@ fn rights() -> Option<u64> {
 /// # Errors
 /// When the kernel has Landlock, but refuses the rule.
 pub fn write_only_in(directory: BorrowedFd<'_>) -> io::Result<()> {
-    let Some(allowed) = rights() else {
+    let Some(allowed) = handled_access() else {
         return Ok(());
     };
     set_no_new_privs(true)?;

@@ -9,7 +9,11 @@ pub(crate) fn unescape(text: &str) -> PathBuf {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let [first, after @ ..] = rest {
-        let digits = after.first_chunk::<3>().filter(|_| *first == b'\\');
+        let digits = if *first == b'\\' {
+            after.first_chunk::<3>()
+        } else {
+            None
+        };
         let code = digits.and_then(|digits| str::from_utf8(digits).ok());
         match code.and_then(|code| u8::from_str_radix(code, 8).ok()) {
             Some(byte) => {

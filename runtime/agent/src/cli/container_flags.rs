@@ -221,8 +221,12 @@ impl ContainerFlags {
         }
         let logins = match &self.docker_config {
             None => Logins::default(),
-            Some(DockerConfig::Json(text)) => Logins::parse(text.as_bytes())?,
-            Some(DockerConfig::File(path)) => Logins::read(path)?,
+            Some(DockerConfig::Json(text)) => {
+                Logins::parse(text.as_bytes()).map_err(|error| error.to_string())?
+            }
+            Some(DockerConfig::File(path)) => {
+                Logins::read(path).map_err(|error| error.to_string())?
+            }
         };
         let records = work_dir.root().join("meta/docker");
         let made = fs::create_dir_all(&records).and_then(|()| work_dir.root().canonicalize());

@@ -39,7 +39,8 @@ pub(super) fn text(resources: &Resources) -> String {
 pub fn resources(
     text: &str,
     default_role: &Role,
-    (work_dir, gpus): (&Path, usize),
+    work_dir: &Path,
+    gpus: usize,
 ) -> Result<Resources, Failure> {
     let (mut resources, listed) = read(text, default_role)
         .and_then(|(resources, listed)| Ok((check(resources)?, listed)))
@@ -169,7 +170,7 @@ mod tests {
 
     fn detected(text: &str, role: &str) -> Result<String, String> {
         let role = Role::new(role).unwrap();
-        let found = resources(text, &role, (Path::new("/tmp"), 0));
+        let found = resources(text, &role, Path::new("/tmp"), 0);
         let text = found.map_err(|failure| failure.message)?.to_string();
         Ok(format!(";{text};"))
     }

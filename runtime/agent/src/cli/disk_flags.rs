@@ -96,25 +96,39 @@ struct DurationInfo {
     nanoseconds: u64,
 }
 
-impl FromStr for ImageGc {
-    type Err = String;
+/// Why the value of `--image_gc_config` is invalid.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidImageGc {
+    #[error("{path}: {error}")]
+    Read { path: String, error: std::io::Error },
+    #[error(
+        "{0}; expected for example {{\"image_disk_headroom\":0.1,\
+         \"image_disk_watch_interval\":{{\"nanoseconds\":3600000000000}}}}"
+    )]
+    Json(serde_json::Error),
+    #[error("image_disk_headroom is a number from 0.0 to 1.0")]
+    Headroom,
+    #[error("{0}")]
+    Image(String),
+}
 
-    fn from_str(text: &str) -> Result<ImageGc, String> {
-        let read = |path| fs::read_to_string(path).map_err(|error| format!("{path}: {error}"));
+impl FromStr for ImageGc {
+    type Err = InvalidImageGc;
+
+    fn from_str(text: &str) -> Result<ImageGc, InvalidImageGc> {
+        let read = |path: &str| {
+            fs::read_to_string(path).map_err(|error| InvalidImageGc::Read {
+                path: path.to_owned(),
+                error,
+            })
+        };
         let path = text
             .strip_prefix("file://")
             .or(Some(text).filter(|text| text.starts_with('/')));
         let text = path.map_or_else(|| Ok(text.to_owned()), read)?;
-        let config: ImageGcConfig = serde_json::from_str(&text).map_err(|error| {
-            format!(
-                "{error}; expected for example {{\"image_disk_headroom\":0.1,\
-                 \"image_disk_watch_interval\":{{\"nanoseconds\":3600000000000}}}}"
-            )
-        })?;
+        let config: ImageGcConfig = serde_json::from_str(&text).map_err(InvalidImageGc::Json)?;
         if !(0.0..=1.0).contains(&config.image_disk_headroom) {
-            return Err(String::from(
-                "image_disk_headroom is a number from 0.0 to 1.0",
-            ));
+            return Err(InvalidImageGc::Headroom);
         }
         let images = config.excluded_images.iter().map(|image| {
             let image: v1::Image = json::decode(image.to_string().as_bytes())
@@ -126,7 +140,9 @@ impl FromStr for ImageGc {
                 headroom: config.image_disk_headroom,
                 interval: Duration::from_nanos(config.image_disk_watch_interval.nanoseconds),
             },
-            kept: images.collect::<Result<_, _>>()?,
+            kept: images
+                .collect::<Result<_, _>>()
+                .map_err(InvalidImageGc::Image)?,
         })
     }
 }
@@ -181,7 +197,9 @@ impl DiskFlags {
 }
 
 fn size(text: &str) -> Result<u64, String> {
-    text.parse().or_else(|_| bytes::parse(text))
+    text.parse()
+        .or_else(|_| bytes::parse(text))
+        .map_err(|error| error.to_string())
 }
 
 fn share(text: &str) -> Result<f64, String> {

@@ -27,7 +27,7 @@ pub(crate) enum TaskUsers {
 const WATCH_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 fn watch_interval(text: &str) -> Result<Duration, String> {
-    let interval = duration::parse(text)?;
+    let interval = duration::parse(text).map_err(|error| error.to_string())?;
     Ok(interval.max(WATCH_INTERVAL_MIN))
 }
 

@@ -8,7 +8,7 @@ use tepui_core::durable::WriteSequence;
 use tepui_core::resources::Resources;
 use tepui_core::wire::DecodeError;
 use tepui_node::cli::Failure;
-use tepui_node::disk::{DiskError, Found, Wal, version_1};
+use tepui_node::disk::{DiskError, Wal, WalContents, version_1};
 use tokio::sync::Notify;
 
 /// The size in bytes of an agent's new journal file. The file grows when it is full.
@@ -47,7 +47,7 @@ pub(super) fn open_journal(
     Ok((open()?.0, writes))
 }
 
-fn records(work_dir: &WorkDir, found: &Found) -> Result<Vec<Write>, Failure> {
+fn records(work_dir: &WorkDir, found: &WalContents) -> Result<Vec<Write>, Failure> {
     let directory = work_dir.checkpoints();
     let remedy = format!(
         "to start as a new agent, end its tasks and move {} elsewhere. The new agent has no \

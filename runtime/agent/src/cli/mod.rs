@@ -25,7 +25,7 @@ use crate::container::sandbox::WorkDir;
 use crate::container::settings::Settings;
 use crate::container::token::ExecutorKey;
 use crate::container::volumes::Directories;
-use crate::container::{Containers, Reaper, environment, keeper, oversubscription};
+use crate::container::{Containers, Reaper, environment, oversubscription, watchdog};
 use crate::http;
 use crate::http::executor::{ExecutorApi, Streams};
 use crate::node::agent::{AgentPorts, Host};
@@ -206,6 +206,14 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     process::block_on(2, serve::serve(flags, info))
 }
 
+/// What keeps an agent's files and its executors' identities private from tasks.
+struct Privacy {
+    /// The paths that are hidden from containers.
+    hidden: Vec<PathBuf>,
+    /// Signs the tokens of executors.
+    executor_key: ExecutorKey,
+}
+
 impl Flags {
     /// The `AgentInfo` that the agent registers with.
     fn info(&self) -> Result<AgentInfo, Failure> {
@@ -227,7 +235,7 @@ impl Flags {
         let gpus = self.isolation.gpus().len();
         let text = &self.resources;
         let role = &self.default_role;
-        let resources = detect::resources(text, role, (&self.work_dir, gpus))?;
+        let resources = detect::resources(text, role, &self.work_dir, gpus)?;
         let offered = resources.scalar("gpus").to_f64();
         match gpus > 0 && offered > gpus as f64 {
             true => Err(Failure::usage(format!(
@@ -290,15 +298,15 @@ impl Flags {
     fn settings(
         &self,
         work_dir: &WorkDir,
-        (run_dir, reaper): (RunDir, Reaper),
+        run_dir: RunDir,
+        reaper: Reaper,
         gate: Gate,
-        history: &SharedHistory,
         ended: mpsc::Sender<PathBuf>,
-        (hidden, executor_key): (Vec<PathBuf>, ExecutorKey),
+        privacy: Privacy,
     ) -> Result<Settings, Failure> {
         let config = self.config();
         let flags = &self.isolation;
-        let isolation = flags.isolation(&self.containers, work_dir, &run_dir, hidden);
+        let isolation = flags.isolation(&self.containers, work_dir, &run_dir, privacy.hidden);
         let roots = self.containers.roots(&isolation, work_dir, &self.disk);
         let (roots, missing) = roots.map_err(Failure::usage)?;
         let docker = self.containers.docker(work_dir);
@@ -313,7 +321,7 @@ impl Flags {
             masters: self.master.clone(),
             variables: environment::of_all(&self.executor_environment_variables.0),
             libmesos: Libmesos::new(self.libmesos.as_deref()).map_err(Failure::usage)?,
-            executor_key,
+            executor_key: privacy.executor_key,
             isolation: Arc::new(isolation),
             missing,
             fetcher: Arc::new(fetcher),
@@ -330,7 +338,7 @@ impl Flags {
             shutdown_grace: config.executor_shutdown_grace,
             recovery_timeout: self.recovery_timeout,
             reregistration_timeout: config.executor_reregistration_timeout,
-            history: history.clone(),
+            history: SharedHistory::default(),
         })
     }
 
@@ -400,9 +408,13 @@ impl Flags {
     fn watch(&self, containers: &Containers, node: &Handle<AgentNode>) {
         tokio::spawn(containers.clone().remove_docker_orphans());
         // Executors that do not find the agent end by themselves within this time. If one has not,
-        // the keeper ends it.
-        let patience = self.recovery_timeout + self.config().executor_shutdown_grace;
-        tokio::spawn(keeper::keep(containers.clone(), patience, node.clone()));
+        // the watchdog ends it.
+        let timeout = self.recovery_timeout + self.config().executor_shutdown_grace;
+        tokio::spawn(watchdog::supervise(
+            containers.clone(),
+            timeout,
+            node.clone(),
+        ));
         if containers.settings().isolation.has(Isolator::Disk) {
             let interval = self.isolation.container_disk_watch_interval;
             tokio::spawn(quota::enforce(interval, containers.clone(), node.clone()));

@@ -1,4 +1,4 @@
-//! Flags about what a restarted agent does with the tasks of its former process.
+//! Flags about what a restarted agent does with the tasks of its previous process.
 
 use clap::{Args, ValueEnum};
 use std::time::Duration;
@@ -34,7 +34,7 @@ pub(crate) enum Policy {
 #[derive(Clone, Debug, Args)]
 #[command(rename_all = "snake_case")]
 pub(crate) struct RecoveryFlags {
-    /// What to do with the tasks of a former agent process: reconnect continues with them; cleanup
+    /// What to do with the tasks of a previous agent process: reconnect continues with them; cleanup
     /// ends them, removes the agent from the cluster, and exits.
     #[arg(long, env = "TEPUI_RECOVER", default_value = "reconnect")]
     pub(super) recover: Recover,
@@ -61,15 +61,15 @@ impl RecoveryFlags {
         })
     }
 
-    /// The description with which the agent starts. To end the tasks of a former process, it must
-    /// be the former one. `None` if there is nothing to end.
+    /// The description with which the agent starts. To end the tasks of a previous process, it must
+    /// be the previous one. `None` if there is nothing to end.
     pub(super) fn describe(&self, info: AgentInfo, writes: &[Write]) -> Option<AgentInfo> {
         if self.recover == Recover::Reconnect {
             return Some(info);
         }
-        let former = Checkpoint::replay(writes);
-        let Some(before) = former.info.filter(|_| former.agent_id.is_some()) else {
-            tracing::info!("there is no former agent to clean up after");
+        let previous = Checkpoint::replay(writes);
+        let (Some(before), Some(_)) = (previous.info, previous.agent_id) else {
+            tracing::info!("there is no previous agent to clean up after");
             return None;
         };
         Some(AgentInfo {
@@ -85,19 +85,19 @@ impl RecoveryFlags {
         if !self.join_with_cloned_volumes {
             return writes;
         }
-        let former = Checkpoint::replay(&writes);
+        let previous = Checkpoint::replay(&writes);
         // With the original's id, it would take that agent's place, and apps would start on it.
-        if former.agent_id.is_none() {
+        if previous.agent_id.is_none() {
             writes.push(Write::OfCluster {
-                cluster: former.cluster,
-                used_at: former.used_at,
+                cluster: previous.cluster,
+                used_at: previous.used_at,
                 is_duplicate: false,
             });
         }
         writes
     }
 
-    /// The resources with which the agent starts; `None` if they are the former ones.
+    /// The resources with which the agent starts; `None` if they are the previous ones.
     pub(super) fn resources<'a>(&self, info: &'a AgentInfo) -> Option<&'a Resources> {
         (self.recover == Recover::Reconnect).then_some(&info.resources)
     }

@@ -42,8 +42,9 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let (run_dir, _run_lock) = RunDir::take(work_dir.root(), given).map_err(failed)?;
     let began = Instant::now();
     let (released, ended) = mpsc::channel();
-    let places = (&work_dir, run_dir);
-    let (containers, reports) = flags.open_containers(places, &security, &info, released)?;
+
+    let (containers, reports) =
+        flags.open_containers(&work_dir, run_dir, &security, &info, released)?;
     let progress = Arc::new(Notify::new());
     let (journal, writes) = open_journal(&work_dir, flags.recovery.resources(&info), &progress)?;
     let history = replay(&containers, &writes).map_err(failed)?;
@@ -67,9 +68,9 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let ports = Tapped::new(ports, flags.recording.of("agent", name, &flags.work_dir));
     let rng = fresh_rng("agent").map_err(failed)?;
     let mut machine = AgentNode::recover(flags.config(), rng, info, clock.now(), recovered);
-    let mut former = containers.find_former().await.map_err(failed)?;
-    let resumed = Resumed::all(&mut machine, &mut former, &containers, &executors);
-    for container_id in containers.adopt(former).await {
+    let mut previous = containers.find_recovered().await.map_err(failed)?;
+    let resumed = Resumed::all(&mut machine, &mut previous, &containers, &executors);
+    for container_id in containers.adopt(previous).await {
         machine.add_live_container(container_id);
     }
     tokio::spawn(resume_all(resumed, node.clone()));
@@ -139,7 +140,8 @@ impl Flags {
     /// `released` receives the sandboxes of ended containers.
     fn open_containers(
         &self,
-        (work_dir, run_dir): (&WorkDir, RunDir),
+        work_dir: &WorkDir,
+        run_dir: RunDir,
         security: &Security,
         info: &AgentInfo,
         released: mpsc::Sender<PathBuf>,
@@ -148,27 +150,26 @@ impl Flags {
         secrets::start(&run_dir.key_file(), secrets_dir).map_err(failed)?;
         let reaper = Reaper::start().map_err(failed)?;
         volumes::finish_wiping(work_dir.root(), &info.resources);
-        let private = self.private(security, (work_dir, &run_dir), info);
-        let places = (run_dir, reaper.clone());
-        let history = SharedHistory::default();
+        let privacy = self.privacy(security, work_dir, &run_dir, info);
         let settings = self.settings(
             work_dir,
-            places,
+            run_dir,
+            reaper.clone(),
             security.gate(),
-            &history,
             released,
-            private.map_err(failed)?,
+            privacy.map_err(failed)?,
         )?;
         Ok(Containers::new(settings, reaper))
     }
 
     /// The paths that are hidden from tasks, and the key for the tokens of executors.
-    fn private(
+    fn privacy(
         &self,
         security: &Security,
-        (work_dir, run_dir): (&WorkDir, &RunDir),
+        work_dir: &WorkDir,
+        run_dir: &RunDir,
         info: &AgentInfo,
-    ) -> io::Result<(Vec<PathBuf>, ExecutorKey)> {
+    ) -> io::Result<super::Privacy> {
         let root = work_dir.root();
         let mut hidden = vec![
             root.to_owned(),
@@ -190,7 +191,10 @@ impl Flags {
         let hidden: io::Result<_> = hidden.iter().map(std::path::absolute).collect();
         // That file lasts as long as containers do, so tokens stay valid when the agent restarts.
         let key = ExecutorKey::derive(&fs::read(run_dir.key_file())?);
-        Ok((hidden?, key))
+        Ok(super::Privacy {
+            hidden: hidden?,
+            executor_key: key,
+        })
     }
 }
 

@@ -117,9 +117,9 @@ const ISOLATORS: [Isolator; 13] = [
     },
     Isolator {
         fields: &["container.linux_info.share_pid_namespace"],
-        refuses: |missing, value| {
-            let shares = matches!(value, Read::Bool(true));
-            missing.get(&Ability::Trust).filter(|_| shares).cloned()
+        refuses: |missing, value| match value {
+            Read::Bool(true) => missing.get(&Ability::Trust).cloned(),
+            _ => None,
         },
     },
     Isolator {
@@ -143,9 +143,9 @@ const ISOLATORS: [Isolator; 13] = [
     },
     Isolator {
         fields: &["container.linux_info.seccomp.unconfined"],
-        refuses: |missing, value| {
-            let unconfined = matches!(value, Read::Bool(true));
-            missing.get(&Ability::Trust).filter(|_| unconfined).cloned()
+        refuses: |missing, value| match value {
+            Read::Bool(true) => missing.get(&Ability::Trust).cloned(),
+            _ => None,
         },
     },
     // Limits of a task's own within its group, and limits of processes.
@@ -221,7 +221,7 @@ fn treatment(path: &str) -> Option<Treatment> {
 ///
 /// # Errors
 /// Names the first field that is not supported, and why.
-pub fn check(
+pub(crate) fn check(
     missing: &Missing,
     container: Option<&v1::ContainerInfo>,
     command: Option<&v1::CommandInfo>,

@@ -17,7 +17,7 @@ use tepui_security::secrets::{FETCH, Fetch, Values};
 use tokio::time::Instant;
 
 /// For how long a container waits for a leader.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// The longest `NAME=VALUE` that Linux passes to a program.
@@ -35,25 +35,25 @@ impl Containers {
     ///
     /// # Errors
     /// If it is invalid, or the leader does not send the values.
-    pub async fn with_secrets(
+    pub(crate) async fn with_secrets(
         &self,
         launch: &ContainerLaunch,
         task: &TaskInfo,
         stop: &Stop,
     ) -> Result<v1::TaskInfo, String> {
         let mut described = kind::described(task)?;
-        let owner = (launch, Some(&task.task_id));
-        if self.resolve(owner, &mut described, stop).await? {
+        let task_id = Some(&task.task_id);
+        if self.resolve(launch, task_id, &mut described, stop).await? {
             check_variables(described.command.as_ref())?;
         }
         Ok(described)
     }
 
-    /// The description of a task that a former agent has started. Only its checks need secrets.
+    /// The description of a task that a previous agent has started. Only its checks need secrets.
     ///
     /// # Errors
     /// If it is invalid.
-    pub async fn with_secrets_of_checks(
+    pub(crate) async fn with_secrets_of_checks(
         &self,
         launch: &ContainerLaunch,
         task: &TaskInfo,
@@ -64,8 +64,8 @@ impl Containers {
         let check =
             (described.check.as_mut()).and_then(|one| one.command.as_mut()?.command.as_mut());
         for command in [health, check].into_iter().flatten() {
-            let owner = (launch, Some(&task.task_id));
-            if let Err(why) = self.resolve(owner, command, stop).await {
+            let task_id = Some(&task.task_id);
+            if let Err(why) = self.resolve(launch, task_id, command, stop).await {
                 tracing::warn!(task_id = %task.task_id, "a check runs without its secrets: {why}");
             }
             // The task must go on. Its check inherits its variables of the same names.
@@ -85,7 +85,7 @@ impl Containers {
         let Ok(mut executor) = kind::described_executor(launch) else {
             return Ok(Kind::of(launch));
         };
-        if self.resolve((launch, None), &mut executor, stop).await? {
+        if self.resolve(launch, None, &mut executor, stop).await? {
             check_variables(executor.command.as_ref())?;
         }
         Ok(Kind::of_executor(launch, Ok(executor)))
@@ -95,7 +95,8 @@ impl Containers {
     /// that needs its value reports.
     async fn resolve(
         &self,
-        (launch, task_id): (&ContainerLaunch, Option<&TaskId>),
+        launch: &ContainerLaunch,
+        task_id: Option<&TaskId>,
         info: &mut impl Secrets,
         stop: &Stop,
     ) -> Result<bool, String> {
@@ -134,7 +135,7 @@ impl Containers {
 
     async fn fetch_secrets(&self, wanted: &Fetch) -> Result<Values, String> {
         let body = serde_json::to_vec(wanted).expect("it has no maps");
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         loop {
             // The agent itself looks for the next leader.
             let answer = match self.settings().masters.called() {

@@ -70,7 +70,10 @@ impl Containers {
             },
             ..Fields::default()
         };
-        spec.pid_file = Some(PidFile::new(settings.run_dir.pid_file(order.id), &fields)?);
+        spec.pid_file = Some(
+            PidFile::new(settings.run_dir.pid_file(order.id), &fields)
+                .map_err(|error| error.to_string())?,
+        );
         spec.status_file = Some(settings.run_dir.status_file(order.id));
         Ok(spec)
     }
@@ -94,7 +97,9 @@ impl Containers {
         let variables = order.variables.clone();
         self.set_program(
             &mut spec,
-            (order.command, order.user, order.as_docker),
+            order.command,
+            order.user,
+            order.as_docker,
             variables,
             image,
         )?;
@@ -167,7 +172,9 @@ impl Containers {
     fn set_program(
         &self,
         spec: &mut ContainerSpec,
-        (info, user, as_docker): (&CommandInfo, &User, bool),
+        info: &CommandInfo,
+        user: &User,
+        as_docker: bool,
         variables: Vec<(String, String)>,
         image: Option<&Image>,
     ) -> Result<(), String> {
@@ -284,7 +291,13 @@ impl Containers {
         let is_on_host = |path: &str| Path::new(path).exists();
         // Nested containers are in the network of the outermost one.
         let (owner, network) = match (&parts.network, order.outer.network.and(order.name.first())) {
-            (None, Some(outer)) => (outer.as_str(), self.settings().networks.recover(outer)?),
+            (None, Some(outer)) => (
+                outer.as_str(),
+                self.settings()
+                    .networks
+                    .recover(outer)
+                    .map_err(|error| error.to_string())?,
+            ),
             (own, _) => (order.id, own.clone()),
         };
         let Some(network) = network else {
@@ -305,7 +318,9 @@ impl Containers {
             .filter(|name| !name.is_empty());
         let name = given.unwrap_or_else(|| owner.chars().take(HOSTNAME_BYTES_MAX).collect());
         let servers = &self.settings().name_servers;
-        let mut files = network.etc_files(&name, |network| servers.of(network))?;
+        let mut files = network
+            .etc_files(&name, |network| servers.of(network))
+            .map_err(|error| error.to_string())?;
         if !files.resolves_names() {
             name_servers::warn_of_none();
         }

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use tepui_isolation::cgroup::Device;
+use tepui_isolation::cgroup::{self, Device};
 
 /// The operator's list of devices.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,11 +39,25 @@ struct Access {
     mknod: bool,
 }
 
+/// Why the value of `--allowed_devices` is invalid.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidDevices {
+    /// The value starts like JSON, but is not in Mesos' format.
+    #[error(
+        "{0}; expected paths such as /dev/fuse,/dev/kvm or {{\"allowed_devices\":\
+         [{{\"device\":{{\"path\":\"/dev/fuse\"}},\"access\":{{\"read\":true}}}}]}}"
+    )]
+    Json(serde_json::Error),
+    /// A path is missing, or is not a device file.
+    #[error(transparent)]
+    Device(#[from] cgroup::Error),
+}
+
 impl FromStr for AllowedDevices {
-    type Err = String;
+    type Err = InvalidDevices;
 
     /// Reads paths that are separated by commas, or Mesos' JSON object.
-    fn from_str(text: &str) -> Result<AllowedDevices, String> {
+    fn from_str(text: &str) -> Result<AllowedDevices, InvalidDevices> {
         let mut allowed = AllowedDevices::default();
         if !text.trim_start().starts_with('{') {
             for path in text.split(',').filter(|path| !path.is_empty()) {
@@ -52,12 +66,7 @@ impl FromStr for AllowedDevices {
             }
             return Ok(allowed);
         }
-        let list: Whitelist = serde_json::from_str(text).map_err(|error| {
-            format!(
-                "{error}; expected paths such as /dev/fuse,/dev/kvm or {{\"allowed_devices\":\
-                 [{{\"device\":{{\"path\":\"/dev/fuse\"}},\"access\":{{\"read\":true}}}}]}}"
-            )
-        })?;
+        let list: Whitelist = serde_json::from_str(text).map_err(InvalidDevices::Json)?;
         for entry in list.allowed_devices {
             allowed.devices.push(Device {
                 read: entry.access.read,

@@ -71,7 +71,7 @@ pub fn unlock(directory: &OwnedFd) -> Result<(), Errno> {
 ///
 /// # Errors
 /// When `path` leads out of the sandbox, or the disk refuses.
-pub fn open_around<'a>(
+pub(crate) fn open_around<'a>(
     sandbox: &Path,
     path: &'a str,
     user: &User,

@@ -49,7 +49,7 @@ const RESUME_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long the end of a task is held back for its exit status and its last output, if it was
 /// stopped while the engine did not answer.
-const STOP_PATIENCE: Duration = Duration::from_secs(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A request to the engine, and the logins that the task has fetched for its image.
 type Request = (Container, Option<Credentials>);
@@ -170,7 +170,7 @@ impl Containers {
         let id = launch.container_id.as_str();
         let is_resumed = docker.may_have_started(id);
         if is_resumed {
-            // A former agent has fetched the files, and the program may be using them.
+            // A previous agent has fetched the files, and the program may be using them.
             kind.uris.clear();
         }
         let containers = self.clone();
@@ -183,7 +183,7 @@ impl Containers {
         let start = async {
             if is_resumed {
                 // The container may be running, so neither the registry nor an engine that is
-                // still starting may fail the task. The former agent has pulled the image.
+                // still starting may fail the task. The previous agent has pulled the image.
                 let mut health = docker.engine.health();
                 let is_back = async { health.wait_for(Result::is_ok).await.is_ok() };
                 let _ = tokio::time::timeout(RESUME_PAUSE * RESUME_TRIES, is_back).await;
@@ -207,10 +207,10 @@ impl Containers {
                 return Err(String::from("the container was destroyed meanwhile"));
             }
         };
-        let started = self.enter_docker(&docker, launch, task, (running, directory));
+        let started = self.enter_docker(&docker, launch, task, running, directory);
         let container = started.inspect_err(|_| self.remove_docker(id))?;
         let directory = container.sandbox.as_path();
-        self.rotate_output((id, &[]), (directory, directory), limits);
+        self.rotate_output(id, &[], directory, directory, limits);
         let pid = self.store_pid(&launch.container_id, &container.tree);
         let container_id = launch.container_id.clone();
         self.report(Report::Started { container_id, pid }).await;
@@ -277,20 +277,21 @@ impl Containers {
             resources: &resources,
             sandbox: &prepared.sandbox,
         };
-        let container = Container::new(&described, &rules)?;
+        let container = Container::new(&described, &rules).map_err(|error| error.to_string())?;
         let variables = kind.run.as_ref().map_or(&[][..], |run| &run.environment);
-        let limits = self.output_limits(variables, (&prepared.sandbox, &prepared.user));
+        let limits = self.output_limits(variables, &prepared.sandbox, &prepared.user);
         let request = (container, logins_in(&prepared, kind)?);
         Ok((request, prepared.sandbox, limits))
     }
 
-    /// Stores a container that runs, so that a restarted agent and the keeper find it.
+    /// Stores a container that runs, so that a restarted agent and the watchdog find it.
     fn enter_docker(
         &self,
         docker: &Arc<Docker>,
         launch: &ContainerLaunch,
         task: &TaskInfo,
-        (running, sandbox): (Running, PathBuf),
+        running: Running,
+        sandbox: PathBuf,
     ) -> Result<TaskContainer, String> {
         let id = launch.container_id.as_str();
         docker.running.lock().insert(id.to_owned(), running.clone());
@@ -332,7 +333,7 @@ impl Containers {
         }
     }
 
-    /// Continues with a container that a former agent has started.
+    /// Continues with a container that a previous agent has started.
     pub(super) async fn resume_docker(
         &self,
         id: &str,
@@ -367,7 +368,7 @@ impl Containers {
 
 /// Lets the volumes that name a persistent one by its path in the sandbox mount its directory. The
 /// engine would find only an empty mount point in the sandbox.
-fn lead_into(found: &volumes::Found<'_>, info: &mut v1::ContainerInfo) {
+fn lead_into(found: &volumes::VolumeMount<'_>, info: &mut v1::ContainerInfo) {
     // With a driver, a relative path is the name of one of its volumes.
     let has_driver = (info.docker.iter()).any(|docker| docker.volume_driver.is_some());
     for volume in &mut info.volumes {
@@ -376,9 +377,10 @@ fn lead_into(found: &volumes::Found<'_>, info: &mut v1::ContainerInfo) {
             .as_ref()
             .and_then(|of| of.sandbox_path.as_ref());
         let own = own.filter(|own| own.r#type != Some(volume::source::sandbox_path::Type::Parent));
-        let from = own
-            .and_then(|own| own.path.as_deref())
-            .or(volume.host_path.as_deref().filter(|_| !has_driver));
+        let from = match own.and_then(|own| own.path.as_deref()) {
+            None if !has_driver => volume.host_path.as_deref(),
+            path => path,
+        };
         let target = volume.container_path.as_deref().unwrap_or_default();
         if let Some(rest) = from.and_then(|from| found.rest_of(from))
             && target.starts_with('/')
@@ -482,7 +484,7 @@ fn follow(id: &str, file: &PidFile, running: Running) -> TaskContainer {
     tokio::spawn(async move {
         let unreported = async {
             running.stopped_without_engine().await;
-            tokio::time::sleep(STOP_PATIENCE).await;
+            tokio::time::sleep(STOP_TIMEOUT).await;
         };
         let over = tokio::select! {
             over = running.wait() => over,

@@ -27,8 +27,8 @@ const WATCH_DELAY: Duration = Duration::from_millis(100);
 pub(super) enum Watched {
     /// This process has started it.
     Child(Child),
-    /// A former agent has started it.
-    Found(Process),
+    /// A previous agent has started it.
+    Recovered(Process),
     /// Docker Engine has started it, and reports its exit status.
     Visit(oneshot::Receiver<Option<ExitStatus>>),
     /// It ended while there was no agent.
@@ -51,7 +51,8 @@ impl Containers {
     pub(super) async fn ended(
         &self,
         id: &str,
-        (tree, outer): (&Tree, Option<&Group>),
+        tree: &Tree,
+        outer: Option<&Group>,
         watched: Watched,
         within: impl FnOnce() -> Vec<Tree>,
     ) -> Ended {
@@ -99,7 +100,8 @@ impl Containers {
 /// Kills all processes in a cgroup. Other threads do it, because the kernel may take a while to
 /// stop the processes.
 async fn kill_group(group: Group) {
-    let killed = tokio::task::spawn_blocking(move || group.kill()).await;
+    let killed =
+        tokio::task::spawn_blocking(move || group.kill().map_err(|error| error.to_string())).await;
     if let Err(error) = killed.unwrap_or_else(|panic| Err(panic.to_string())) {
         tracing::warn!("{error}");
     }
@@ -116,11 +118,16 @@ pub(super) fn remove(group: &Group) {
 /// start was cancelled is killed in the background.
 pub(super) async fn remove_for_certain(group: Group) {
     /// How long these processes may take to end.
-    const PATIENCE: Duration = Duration::from_secs(30);
+    const TIMEOUT: Duration = Duration::from_secs(30);
     if group.remove().is_ok() {
         return;
     }
-    let end = move || group.end(PATIENCE).and_then(|()| group.remove());
+    let end = move || {
+        group
+            .end(TIMEOUT)
+            .and_then(|()| group.remove())
+            .map_err(|error| error.to_string())
+    };
     let removed = tokio::task::spawn_blocking(end).await;
     if let Err(error) = removed.unwrap_or_else(|panic| Err(panic.to_string())) {
         tracing::warn!("{error}");
@@ -131,7 +138,7 @@ pub(super) async fn remove_for_certain(group: Group) {
 async fn exit(watched: Watched) -> Option<ExitStatus> {
     match watched {
         Watched::Child(child) => child.exited.await.ok(),
-        Watched::Found(process) => {
+        Watched::Recovered(process) => {
             if let Err(error) = process.gone().await {
                 tracing::warn!(pid = process.pid, %error, "lost sight of a container");
             }
@@ -201,7 +208,7 @@ pub(super) async fn kill(tree: Tree) {
 fn termination(limit: &Limitation) -> Termination {
     let megabytes = limit.memory_bytes as f64 / f64::from(1 << 20);
     let reason = Reason::ContainerLimitationMemory;
-    limitation(reason, limit.message.clone(), ("mem", megabytes))
+    limitation(reason, limit.message.clone(), "mem", megabytes)
 }
 
 /// The end of a container that used too much of a resource, as Mesos reports it. `megabytes` is how
@@ -209,7 +216,8 @@ fn termination(limit: &Limitation) -> Termination {
 pub(super) fn limitation(
     reason: Reason,
     message: String,
-    (name, megabytes): (&str, f64),
+    name: &str,
+    megabytes: f64,
 ) -> Termination {
     let resource = v1::Resource {
         name: Some(name.to_owned()),

@@ -161,13 +161,15 @@ fn numbers() -> Vec<u32> {
 ///
 /// # Errors
 /// When the host has no such GPU.
-pub fn parse(text: &str) -> Result<u32, String> {
+pub(crate) fn parse(text: &str) -> Result<u32, String> {
     driver::make_devices();
     let number = text
         .trim()
         .parse()
         .map_err(|_| String::from("expected numbers, for example 0,1"))?;
-    Device::at(Path::new(&file_of(number))).map(|_| number)
+    Device::at(Path::new(&file_of(number)))
+        .map(|_| number)
+        .map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

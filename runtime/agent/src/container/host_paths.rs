@@ -15,23 +15,26 @@ pub struct HostPath {
     read_only: bool,
 }
 
-impl FromStr for HostPath {
-    type Err = String;
+/// A host path that is not a plain absolute path.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("'{0}' is not an absolute path, such as /data or /data:ro")]
+pub struct InvalidHostPath(String);
 
-    fn from_str(text: &str) -> Result<HostPath, String> {
+impl FromStr for HostPath {
+    type Err = InvalidHostPath;
+
+    fn from_str(text: &str) -> Result<HostPath, InvalidHostPath> {
         let (path, read_only) = match text.strip_suffix(":ro") {
             Some(path) => (path, true),
             None => (text, false),
         };
-        match is_plain(Path::new(path)) {
-            true => Ok(HostPath {
-                path: PathBuf::from(path),
-                read_only,
-            }),
-            false => Err(format!(
-                "'{path}' is no absolute path, such as /data or /data:ro"
-            )),
+        if !is_plain(Path::new(path)) {
+            return Err(InvalidHostPath(path.to_owned()));
         }
+        Ok(HostPath {
+            path: PathBuf::from(path),
+            read_only,
+        })
     }
 }
 

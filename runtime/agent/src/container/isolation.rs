@@ -73,15 +73,23 @@ impl fmt::Display for Isolator {
     }
 }
 
-impl FromStr for Isolator {
-    type Err = String;
+/// A name that `--no_isolation` does not accept.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("'{}' is not one of {}", .0, isolator_names())]
+pub struct UnknownIsolator(String);
 
-    fn from_str(text: &str) -> Result<Isolator, String> {
+fn isolator_names() -> String {
+    ISOLATORS.map(|(_, name, _)| name).join(", ")
+}
+
+impl FromStr for Isolator {
+    type Err = UnknownIsolator;
+
+    fn from_str(text: &str) -> Result<Isolator, UnknownIsolator> {
         let found = ISOLATORS.iter().find(|(_, name, _)| *name == text);
-        found.map(|(isolator, _, _)| *isolator).ok_or_else(|| {
-            let names = ISOLATORS.map(|(_, name, _)| name).join(", ");
-            format!("'{text}' is none of {names}")
-        })
+        found
+            .map(|(isolator, _, _)| *isolator)
+            .ok_or_else(|| UnknownIsolator(text.to_owned()))
     }
 }
 
@@ -142,12 +150,16 @@ impl Isolation {
         if options.favordynmods && geteuid().is_root() {
             speed_up(&groups);
         }
-        let seccomp = Seccomp::docker_default(None)
-            .map_err(|error| {
-                missing.entry(Isolator::Seccomp).or_insert(error);
-            })
-            .ok()
-            .filter(|_| !missing.contains_key(&Isolator::Seccomp));
+        let seccomp = match Seccomp::docker_default(None) {
+            Ok(_) if missing.contains_key(&Isolator::Seccomp) => None,
+            Ok(filter) => Some(filter),
+            Err(error) => {
+                missing
+                    .entry(Isolator::Seccomp)
+                    .or_insert(error.to_string());
+                None
+            }
+        };
         Isolation {
             helper: Helper::own(),
             support,
@@ -259,7 +271,7 @@ impl Isolation {
     ///
     /// # Errors
     /// When there is no such account, or tasks may not use it.
-    pub fn user(&self, name: Option<&str>) -> Result<User, String> {
+    pub(crate) fn user(&self, name: Option<&str>) -> Result<User, String> {
         let user = User::named(name)?;
         if user.is_root() && !self.options.root_tasks {
             return Err(String::from(
@@ -322,16 +334,16 @@ impl Isolation {
         group: Option<&Group>,
         share: &Share,
     ) -> Result<(), String> {
-        let former = self.gpus().devices(id);
+        let previous = self.gpus().devices(id);
         let limits = self.allocate_limits(id, share)?;
         let Some((groups, group)) = self.groups.as_ref().zip(group) else {
             return Ok(());
         };
-        group.update(&limits)?;
+        group.update(&limits).map_err(|error| error.to_string())?;
         match &limits.devices {
-            Some(devices) if self.gpus().devices(id) != former => {
-                groups.change_devices(group, &former, devices)
-            }
+            Some(devices) if self.gpus().devices(id) != previous => groups
+                .change_devices(group, &previous, devices)
+                .map_err(|error| error.to_string()),
             _ => Ok(()),
         }
     }
@@ -384,7 +396,11 @@ impl Isolation {
             Some(outer) => groups.create_nested(outer, id, limits.as_ref()),
             None => groups.create(id, &limits.unwrap_or_else(|| self.without_limits())),
         };
-        self.groups.as_ref().map(create).transpose()
+        self.groups
+            .as_ref()
+            .map(create)
+            .transpose()
+            .map_err(|error| error.to_string())
     }
 
     fn without_limits(&self) -> Limits {
@@ -401,11 +417,11 @@ pub(crate) fn probe(images: ImagePlaces) -> Support {
     host_support(images, IDS)
 }
 
-/// Lets the keeper `pid` outlive the agent's service.
+/// Lets the watchdog `pid` outlive the agent's service.
 pub(super) fn leave_service(pid: u32) {
     // The agent warns at its start if it is in a service that nothing can leave.
     if let Err(error) = tepui_isolation::cgroup::leave_service(pid) {
-        tracing::debug!("the keeper stays in the agent's cgroups: {error}");
+        tracing::debug!("the watchdog stays in the agent's cgroups: {error}");
     }
 }
 
@@ -442,13 +458,13 @@ fn why_missing(groups: &Groups, support: &Support) -> BTreeMap<Isolator, String>
         });
     let parts = parts
         .into_iter()
-        .filter_map(|(isolator, part)| Some((isolator, support.of(part).err()?)));
+        .filter_map(|(isolator, part)| Some((isolator, support.of(part).err()?.to_string())));
     // A host that runs no images loses nothing without this isolator.
     let id_maps = support
         .of(Part::Overlay)
         .ok()
         .and_then(|()| support.of(Part::IdMaps).err())
-        .map(|reason| (Isolator::UserNamespace, reason));
+        .map(|reason| (Isolator::UserNamespace, reason.to_string()));
     controllers.chain(parts).chain(id_maps).collect()
 }
 
@@ -465,7 +481,7 @@ mod tests {
                 (name, Ok(isolator))
             );
         }
-        let error = "all".parse::<Isolator>().unwrap_err();
+        let error = "all".parse::<Isolator>().unwrap_err().to_string();
         assert!(error.contains("memory, cpu"), "{error}");
     }
 

@@ -144,7 +144,7 @@ impl Kind {
 ///
 /// # Errors
 /// See [`decode`].
-pub fn described(task: &TaskInfo) -> Result<v1::TaskInfo, String> {
+pub(crate) fn described(task: &TaskInfo) -> Result<v1::TaskInfo, String> {
     let mut message = decode(&task.verbatim)?;
     secrets::reveal(&mut message);
     Ok(message)
@@ -165,7 +165,7 @@ pub(super) fn described_executor(launch: &ContainerLaunch) -> Result<v1::Executo
 ///
 /// # Errors
 /// If the bytes are invalid. Then nothing may run, because it could lack its image or its limits.
-pub fn decode<M: Message>(verbatim: &[u8]) -> Result<M, String> {
+pub(crate) fn decode<M: Message>(verbatim: &[u8]) -> Result<M, String> {
     if verbatim.is_empty() {
         return Ok(M::default());
     }

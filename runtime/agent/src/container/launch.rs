@@ -348,7 +348,7 @@ impl Containers {
     /// Waits for the end of a framework's own executor, and reports it.
     pub(super) async fn watch(&self, id: ContainerId, watched: Watched, tree: Tree) {
         let ended = self
-            .ended(id.as_str(), (&tree, None), watched, Vec::new)
+            .ended(id.as_str(), &tree, None, watched, Vec::new)
             .await;
         let message = match ended.status {
             Some(status) if status > 128 => format!("ended by signal {}", status - 128),

@@ -14,7 +14,7 @@ const VARIABLE: &str = "MESOS_NATIVE_JAVA_LIBRARY";
 
 /// The Java binding reads this only if [`VARIABLE`] is not set. Mesos' agent sets it too, for
 /// programs in other languages, to which our library offers nothing.
-const FORMER_VARIABLE: &str = "MESOS_NATIVE_LIBRARY";
+const LEGACY_VARIABLE: &str = "MESOS_NATIVE_LIBRARY";
 
 /// Where the agent looks for the library. It looks at each launch, so that a package that is
 /// installed later needs no restart.
@@ -33,7 +33,7 @@ impl Libmesos {
     ///
     /// # Errors
     /// When it names no file.
-    pub fn new(flag: Option<&Path>) -> Result<Libmesos, String> {
+    pub(crate) fn new(flag: Option<&Path>) -> Result<Libmesos, String> {
         let Some(path) = flag else {
             let binary = std::env::current_exe().unwrap_or_default();
             return Ok(match lstat(&binary) {
@@ -103,7 +103,7 @@ impl Libmesos {
         }
         let variables = &mut spec.program.environment;
         let mut names = variables.iter().map(|(name, _)| name);
-        if !names.any(|name| name == VARIABLE || name == FORMER_VARIABLE)
+        if !names.any(|name| name == VARIABLE || name == LEGACY_VARIABLE)
             && let Some(path) = self.find()
         {
             variables.push((String::from(VARIABLE), path.display().to_string()));

@@ -13,7 +13,7 @@
 //!   identified by a [`token`] or by `recognize`. [`ownership`] decides whom containers belong to.
 //! - [`output`] rotates what containers write.
 //! - [`run_dir`] and [`pid_file`] store what a restarted agent needs, and `recover` reads it.
-//! - [`tree`] and [`sweeper`] end all processes of a container, [`keeper`] those of an agent that
+//! - [`tree`] and [`sweeper`] end all processes of a container, [`watchdog`] those of an agent that
 //!   is gone.
 
 pub mod claims;
@@ -30,7 +30,6 @@ pub mod fetcher;
 pub mod gpus;
 pub mod host_paths;
 pub mod isolation;
-pub mod keeper;
 pub mod kind;
 pub mod launch;
 pub mod libmesos;
@@ -75,6 +74,7 @@ pub mod usage;
 pub mod user;
 pub mod version_1;
 pub mod volumes;
+pub mod watchdog;
 pub mod within;
 
 pub use end::Ended;

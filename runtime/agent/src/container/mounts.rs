@@ -57,9 +57,9 @@ impl Place<'_> {
                 "Only one of them should be set: 'host_path', 'image' and 'source'",
             )),
             (None, None) => Err(String::from("it needs a 'host_path' or a 'source'")),
-            (Some(from), None) if from.starts_with('/') => self.of_host(from, (path, volume)),
-            (Some(from), None) => self.of_own_sandbox(from, (path, volume)),
-            (None, Some(source)) => self.of_source(source, (path, volume)),
+            (Some(from), None) if from.starts_with('/') => self.of_host(from, path, volume),
+            (Some(from), None) => self.of_own_sandbox(from, path, volume),
+            (None, Some(source)) => self.of_source(source, path, volume),
         };
         let mount = mount.map_err(|error| format!("volume '{path}': {error}"))?;
         Ok(match mount {
@@ -74,7 +74,8 @@ impl Place<'_> {
     fn of_source(
         &self,
         source: &v1::volume::Source,
-        (path, volume): (&str, &v1::Volume),
+        path: &str,
+        volume: &v1::Volume,
     ) -> Result<Mount, String> {
         match source.r#type {
             Some(source::Type::HostPath) => {
@@ -82,7 +83,7 @@ impl Place<'_> {
                     .host_path
                     .as_ref()
                     .and_then(|own| own.path.as_deref());
-                self.of_host(from.unwrap_or_default(), (path, volume))
+                self.of_host(from.unwrap_or_default(), path, volume)
             }
             Some(source::Type::SandboxPath) => {
                 let own = source.sandbox_path.clone().unwrap_or_default();
@@ -91,12 +92,12 @@ impl Place<'_> {
                     Some(sandbox_path::Type::Parent) => self
                         .outer
                         .ok_or("SANDBOX_PATH volume PARENT type only works for nested container")?,
-                    _ => return self.of_own_sandbox(&from, (path, volume)),
+                    _ => return self.of_own_sandbox(&from, path, volume),
                 };
-                if let Some(mount) = self.of_volume(self.outer_volumes, &from, (path, volume))? {
+                if let Some(mount) = self.of_volume(self.outer_volumes, &from, path, volume)? {
                     return Ok(mount);
                 }
-                self.of_sandbox((around, around), &from, path)
+                self.of_sandbox(around, around, &from, path)
             }
             Some(source::Type::Secret) => {
                 let secret = source.secret.clone().unwrap_or_default();
@@ -112,7 +113,7 @@ impl Place<'_> {
         }
     }
 
-    fn of_host(&self, from: &str, (path, volume): (&str, &v1::Volume)) -> Result<Mount, String> {
+    fn of_host(&self, from: &str, path: &str, volume: &v1::Volume) -> Result<Mount, String> {
         let allowed = allow(self.host_paths, from, volume.mode != Some(VolumeMode::Ro))?;
         self.isolation.allow_path(&allowed.real())?;
         let found = std::fs::metadata(from)
@@ -134,7 +135,8 @@ impl Place<'_> {
         &self,
         resources: Option<&Resources>,
         from: &str,
-        (path, volume): (&str, &v1::Volume),
+        path: &str,
+        volume: &v1::Volume,
     ) -> Result<Option<Mount>, String> {
         let Some(resources) = resources else {
             return Ok(None);
@@ -172,19 +174,15 @@ impl Place<'_> {
         })))
     }
 
-    fn of_own_sandbox(
-        &self,
-        from: &str,
-        (path, volume): (&str, &v1::Volume),
-    ) -> Result<Mount, String> {
+    fn of_own_sandbox(&self, from: &str, path: &str, volume: &v1::Volume) -> Result<Mount, String> {
         if !path.starts_with('/') {
             return Err(String::from(
                 "'container_path' is relative for SANDBOX_PATH volume SELF type",
             ));
         }
-        match self.of_volume(self.volumes, from, (path, volume))? {
+        match self.of_volume(self.volumes, from, path, volume)? {
             Some(mount) => Ok(mount),
-            None => self.of_sandbox((self.sandbox, Path::new(OWN_SANDBOX)), from, path),
+            None => self.of_sandbox(self.sandbox, Path::new(OWN_SANDBOX), from, path),
         }
     }
 
@@ -192,7 +190,8 @@ impl Place<'_> {
     /// this process and one for the helper that mounts it.
     fn of_sandbox(
         &self,
-        (sandbox, for_helper): (&Path, &Path),
+        sandbox: &Path,
+        for_helper: &Path,
         from: &str,
         path: &str,
     ) -> Result<Mount, String> {

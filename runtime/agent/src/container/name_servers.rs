@@ -39,7 +39,7 @@ impl NameServers {
     ///
     /// # Errors
     /// When the text is none of these, or names a server that no container can reach.
-    pub fn parse(text: &str) -> Result<NameServers, String> {
+    pub(crate) fn parse(text: &str) -> Result<NameServers, String> {
         let path = text
             .strip_prefix("file://")
             .or(text.starts_with('/').then_some(text));
@@ -107,7 +107,11 @@ impl NameServers {
             _ => None,
         };
         let is_own = |one: &Parameter| one.key.as_ref().is_some_and(|key| key.starts_with("dns"));
-        let Some(dns) = dns.filter(|_| !docker.parameters.iter().any(is_own)) else {
+        if docker.parameters.iter().any(is_own) {
+            // The task's own DNS parameters take precedence.
+            return;
+        }
+        let Some(dns) = dns else {
             return;
         };
         for (key, values) in [

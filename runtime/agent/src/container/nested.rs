@@ -31,7 +31,7 @@ pub type Name = Vec<String>;
 
 /// A container to start.
 #[derive(Debug)]
-pub struct Wanted {
+pub struct LaunchRequest {
     /// The container's name.
     pub name: Name,
     /// The sandbox of the container around the new one; `None` if the new one is standalone.
@@ -109,7 +109,7 @@ impl Nested {
         self.entry(name).ok().map(|entry| entry.sandbox)
     }
 
-    /// The [`Wanted::needs`] of the container of this name, if there is one.
+    /// The [`LaunchRequest::needs`] of the container of this name, if there is one.
     #[must_use]
     pub fn needs(&self, name: &[String]) -> Option<Arc<Launch>> {
         self.entry(name).ok().map(|entry| entry.needs)
@@ -125,9 +125,9 @@ impl Nested {
     ///
     /// # Errors
     /// When the name is in use, or the container cannot be started.
-    pub fn launch(&self, wanted: &Wanted) -> Result<(), NestedError> {
-        let asked = (&wanted.stop, Arc::clone(&wanted.needs));
-        let entered = self.enter(&wanted.name, asked, || self.start(wanted));
+    pub fn launch(&self, wanted: &LaunchRequest) -> Result<(), NestedError> {
+        let needs = Arc::clone(&wanted.needs);
+        let entered = self.enter(&wanted.name, &wanted.stop, needs, || self.start(wanted));
         entered.map(drop).map_err(|error| match error {
             NestedError::Failed(why) => {
                 NestedError::Failed(format!("Failed to launch container: {why}"))
@@ -140,13 +140,14 @@ impl Nested {
     pub(super) fn enter(
         &self,
         name: &Name,
-        (stop, needs): (&Stop, Arc<Launch>),
+        stop: &Stop,
+        needs: Arc<Launch>,
         start: impl FnOnce() -> Result<Started, String>,
     ) -> Result<Entry, NestedError> {
         self.table().reserve(name, stop)?;
         // Check this only after the name is reserved: from then on, the start is cancelled when the
         // container around it ends.
-        let started = match self.has_surroundings(name) {
+        let started = match self.has_parent(name) {
             true => start(),
             false => Err(String::from("the container around it does not run")),
         };
@@ -192,8 +193,11 @@ impl Nested {
             ..
         } = started;
         let within = || self.table().end(name);
-        let processes = (&tree, outer.as_ref());
-        let ended = self.containers.ended(&id, processes, watched, within).await;
+
+        let ended = self
+            .containers
+            .ended(&id, &tree, outer.as_ref(), watched, within)
+            .await;
         tree.group.iter().for_each(remove);
         self.containers.dismantle(&id).await;
         if let Some(session) = &started.session {
@@ -213,7 +217,7 @@ impl Nested {
         ended
     }
 
-    /// Makes room for a container whose name a former one had.
+    /// Makes room for a container whose name a previous one had.
     pub(super) fn forget_ended(&self, name: &Name) {
         if self.entry(name).is_ok_and(|entry| entry.has_ended()) {
             self.table().remove(name);
@@ -222,7 +226,7 @@ impl Nested {
 
     /// Whether the container around the container `name` runs. True for a standalone container,
     /// which has none around it.
-    fn has_surroundings(&self, name: &[String]) -> bool {
+    fn has_parent(&self, name: &[String]) -> bool {
         let around = name.split_last().map_or(name, |(_, around)| around);
         let Some(outermost) = around.first() else {
             return true;
@@ -271,7 +275,7 @@ impl Nested {
     /// later.
     pub fn remove(&self, name: &[String]) -> Result<(), NestedError> {
         let entry = match (self.entry(name), name) {
-            (Err(NestedError::Unknown), [own]) => return self.remove_former(own),
+            (Err(NestedError::Unknown), [own]) => return self.remove_leftovers(own),
             (entry, _) => entry?,
         };
         if !entry.has_ended() {
@@ -285,7 +289,7 @@ impl Nested {
 
     /// Deletes the sandbox of a standalone container from before the agent's restart, if there is
     /// one.
-    fn remove_former(&self, own: &str) -> Result<(), NestedError> {
+    fn remove_leftovers(&self, own: &str) -> Result<(), NestedError> {
         let sandbox = self.containers.settings().work_dir.standalone().join(own);
         let deleted = self
             .table()

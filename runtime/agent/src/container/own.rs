@@ -10,7 +10,7 @@ use super::launch::{Containers, Report};
 use super::nested::{Entry, Name, Nested, NestedError, Started};
 use super::networks::requested;
 use super::prepare::Prepared;
-use super::recover::FormerContainer;
+use super::recover::RecoveredContainer;
 use super::sandbox::open_output;
 use super::share::Share;
 use super::start::{Begun, Order, Outer, Streams};
@@ -130,7 +130,7 @@ impl Containers {
     ///
     /// # Errors
     /// Says why it cannot be created.
-    pub async fn prepare_own(&self, launch: &Arc<ContainerLaunch>) -> Result<(), String> {
+    pub(crate) async fn prepare_own(&self, launch: &Arc<ContainerLaunch>) -> Result<(), String> {
         let containers = self.clone();
         let launch = Arc::clone(launch);
         let kind = self.kind_with_secrets(&launch, &Stop::default()).await?;
@@ -142,10 +142,11 @@ impl Containers {
     ///
     /// # Errors
     /// Says why it cannot be started.
-    pub async fn start_task(
+    pub(crate) async fn start_task(
         &self,
         launch: &Arc<ContainerLaunch>,
-        (task, described): (&Arc<TaskInfo>, &v1::TaskInfo),
+        task: &Arc<TaskInfo>,
+        described: &v1::TaskInfo,
         stop: &Stop,
         in_group: bool,
     ) -> Result<TaskContainer, String> {
@@ -190,7 +191,7 @@ impl Containers {
         let share = kind.share(&launch.resources);
         let order = Order {
             share: Some(&share),
-            ..self.order(launch, (task, kind), &prepared, stop)?
+            ..self.order(launch, task, kind, &prepared, stop)?
         };
         let Begun { child, tree, .. } = self.start(&order, self.files(&prepared)?)?;
         // The supervisor has just started, so `store_pid` need not check that it is still the same.
@@ -223,7 +224,7 @@ impl Containers {
         let nested = Nested::new(self.clone());
         nested.forget_ended(&name);
         let entered = nested.enter(&name, (stop, Arc::default()), || {
-            let prepared = self.make_inner(launch, (task, kind), stop)?;
+            let prepared = self.make_inner(launch, task, kind, stop)?;
             let (outer, network) = self.surroundings(launch)?;
             let around = self.settings().work_dir.sandbox(launch);
             let share = own_share(task, kind);
@@ -237,7 +238,7 @@ impl Containers {
                     volumes: Some(&launch.executor.resources),
                 },
                 share: share.as_ref(),
-                ..self.order(launch, (task, kind), &prepared, stop)?
+                ..self.order(launch, task, kind, &prepared, stop)?
             };
             let Begun { child, tree, .. } = self.start(&order, self.files(&prepared)?)?;
             Ok(Started {
@@ -259,26 +260,27 @@ impl Containers {
             })
     }
 
-    /// Takes over the cgroup around a task of a former agent. Call this before any other task of
+    /// Takes over the cgroup around a task of a previous agent. Call this before any other task of
     /// the executor is started, or that task would replace the group.
-    pub fn resume_surroundings(&self, launch: &ContainerLaunch, former: &FormerContainer) {
-        if let Some(outer) = &former.file.fields.outer {
+    pub fn resume_outer_cgroup(&self, launch: &ContainerLaunch, previous: &RecoveredContainer) {
+        if let Some(outer) = &previous.file.fields.outer {
             self.table().set_group(&launch.container_id, outer.clone());
         }
     }
 
-    /// Continues with the container of a task that a former agent has started.
+    /// Continues with the container of a task that a previous agent has started.
     ///
     /// # Errors
     /// When a container of this name runs already.
     pub async fn resume_task(
         &self,
         launch: &ContainerLaunch,
-        (task, described): (&TaskInfo, &v1::TaskInfo),
-        FormerContainer { id, file }: &FormerContainer,
+        task: &TaskInfo,
+        described: &v1::TaskInfo,
+        RecoveredContainer { id, file }: &RecoveredContainer,
     ) -> Result<TaskContainer, String> {
         let kind = Kind::of_task(described);
-        let watched = file.process().map_or(Watched::Gone, Watched::Found);
+        let watched = file.process().map_or(Watched::Gone, Watched::Recovered);
         self.resume_terminal(id, file);
         let tree = file.tree(id);
         let fields = &file.fields;
@@ -313,7 +315,7 @@ impl Containers {
         };
         let nested = Nested::new(self.clone());
         let entered = nested
-            .enter(&fields.name, (&Stop::default(), Arc::default()), || {
+            .enter(&fields.name, &Stop::default(), Arc::default(), || {
                 Ok(started)
             })
             .map(TaskContainer::from);
@@ -324,7 +326,8 @@ impl Containers {
     fn order<'a>(
         &self,
         launch: &'a ContainerLaunch,
-        (task, kind): (&'a TaskInfo, &'a Kind),
+        task: &'a TaskInfo,
+        kind: &'a Kind,
         prepared: &'a Prepared,
         stop: &'a Stop,
     ) -> Result<Order<'a>, String> {
@@ -381,7 +384,10 @@ impl Containers {
         let joins = requested(kind.container.as_ref(), Some(&launch.resources))?;
         let network = match self.network_of(id.as_str()) {
             None if !joins.is_empty() => {
-                let attached = settings.networks.attach(id.as_str(), &joins)?;
+                let attached = settings
+                    .networks
+                    .attach(id.as_str(), &joins)
+                    .map_err(|error| error.to_string())?;
                 self.show_networks(launch, &kind, &attached);
                 Some(attached.namespace)
             }
@@ -405,7 +411,7 @@ impl Containers {
         tokio::spawn(async move {
             let id = own_id;
             let ended = containers
-                .ended(id.as_str(), (&own, None), watched, Vec::new)
+                .ended(id.as_str(), &own, None, watched, Vec::new)
                 .await;
             containers.dismantle(id.as_str()).await;
             // The executor may have ended.

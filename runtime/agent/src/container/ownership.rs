@@ -75,7 +75,7 @@ impl Containers {
         let of_executor = self.user_name(&executor.info.command, info.map_or("", |own| &own.user));
         let ownership = |id: &str, resources: &Resources, command: Option<&CommandInfo>| {
             // A framework's own executor runs all its tasks itself.
-            let command = command.filter(|_| !executor.is_custom());
+            let command = if executor.is_custom() { None } else { command };
             let user = command.and_then(|command| command.user.as_deref());
             Ownership {
                 id: id.to_owned(),

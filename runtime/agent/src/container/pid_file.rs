@@ -57,7 +57,7 @@ impl PidFile {
     ///
     /// # Errors
     /// When the file cannot be read. Its container may run.
-    pub fn read(path: &Path) -> Result<Option<PidFile>, String> {
+    pub(crate) fn read(path: &Path) -> Result<Option<PidFile>, String> {
         // An announcement is empty while it is written. A power cut can leave only zeros, because
         // the file is not synced; no container survives that.
         let is_record = |bytes: &Vec<u8>| {
@@ -71,7 +71,7 @@ impl PidFile {
     ///
     /// # Errors
     /// When the disk refuses.
-    pub fn write(&self, path: &Path) -> Result<(), String> {
+    pub(crate) fn write(&self, path: &Path) -> Result<(), String> {
         let bytes = serde_json::to_vec(self).map_err(|error| error.to_string())?;
         let new = path.with_extension("new");
         fs::write(&new, bytes)
@@ -99,8 +99,10 @@ impl PidFile {
     /// The container's supervisor, if it still runs.
     #[must_use]
     pub fn process(&self) -> Option<Process> {
+        if !self.is_of_this_boot() {
+            return None;
+        }
         Process::read(self.pid)
-            .filter(|_| self.is_of_this_boot())
             .filter(|process| process.start_ticks == self.start_ticks && !process.zombie)
     }
 }

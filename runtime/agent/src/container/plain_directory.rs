@@ -27,7 +27,7 @@ fn is_plain(c: char) -> bool {
 /// The real directory of the executor `id`, in the directory of its framework.
 pub(super) fn of_executor(framework: &Path, id: &str) -> PathBuf {
     let usual = framework.join(EXECUTORS).join(id);
-    // Former releases have created the usual directory for any id.
+    // Previous releases have created the usual directory for any id.
     if id.chars().all(is_plain) || fs::symlink_metadata(&usual).is_ok_and(|found| found.is_dir()) {
         return usual;
     }
@@ -79,7 +79,7 @@ pub(super) fn remove(directory: &Path) -> io::Result<()> {
     // An administrator may have deleted the link.
     let _ = fs::remove_file(executors.join(&id));
     if directory.exists() {
-        // The executor was started again meanwhile, and has found the former link.
+        // The executor was started again meanwhile, and has found the previous link.
         link(directory, &id)?;
     }
     // It has other executors in most cases.

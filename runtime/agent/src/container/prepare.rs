@@ -86,8 +86,13 @@ impl Containers {
             sandbox,
             user: Arc::new(user),
         };
-        let directory = (prepared.sandbox.as_path(), &prepared.user);
-        self.fetch(directory, Some(launch), &kind.uris, stop)?;
+        self.fetch(
+            &prepared.sandbox,
+            &prepared.user,
+            Some(launch),
+            &kind.uris,
+            stop,
+        )?;
         Ok(prepared)
     }
 
@@ -135,7 +140,8 @@ impl Containers {
     pub(super) fn make_inner(
         &self,
         launch: &ContainerLaunch,
-        (task, kind): (&TaskInfo, &Kind),
+        task: &TaskInfo,
+        kind: &Kind,
         stop: &Stop,
     ) -> Result<Prepared, String> {
         self.check(kind)?;
@@ -167,15 +173,21 @@ impl Containers {
             sandbox,
             user: Arc::new(user),
         };
-        let directory = (prepared.sandbox.as_path(), &prepared.user);
-        self.fetch(directory, Some(launch), &kind.uris, stop)?;
+        self.fetch(
+            &prepared.sandbox,
+            &prepared.user,
+            Some(launch),
+            &kind.uris,
+            stop,
+        )?;
         Ok(prepared)
     }
 
     /// Fetches files into a sandbox, within the disk quota of `launch`. Blocks.
     pub(super) fn fetch(
         &self,
-        (sandbox, user): (&Path, &Arc<User>),
+        sandbox: &Path,
+        user: &Arc<User>,
         launch: Option<&ContainerLaunch>,
         uris: &[Uri],
         stop: &Stop,

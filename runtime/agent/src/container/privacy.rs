@@ -94,7 +94,7 @@ impl Containers {
         let root = settings.work_dir.root();
         for directory in resources.iter().filter_map(|item| directory_of(root, item)) {
             if let Some(target) = settings.isolation.mount_point(&directory) {
-                uncover(process, &directory, &target)?;
+                uncover(process, &directory, &target).map_err(|error| error.to_string())?;
             }
         }
         Ok(())

@@ -33,7 +33,7 @@ impl Isolation {
         ];
         let parts = parts.into_iter();
         let mut missing: Missing = parts
-            .filter_map(|(ability, part)| Some((ability, support.of(part).err()?)))
+            .filter_map(|(ability, part)| Some((ability, support.of(part).err()?.to_string())))
             .collect();
         if !self.has(Isolator::NoNewPrivileges) && !self.trusts_tasks() {
             // A volume at /etc could turn a task into root through a program such as `sudo`.
@@ -107,6 +107,8 @@ impl Isolation {
             true => fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?,
             false => return Err(format!("'{name}' is no name of a Seccomp profile")),
         };
-        DockerProfile::parse(&text)?.compile(capabilities)
+        DockerProfile::parse(&text)
+            .and_then(|profile| profile.compile(capabilities))
+            .map_err(|error| error.to_string())
     }
 }

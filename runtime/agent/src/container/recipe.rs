@@ -36,7 +36,11 @@ const EFFECTIVE_IN_IMAGES: [&str; 13] = [
 /// Names those that have none.
 pub(super) fn check_effect(spec: &ContainerSpec, info: &v1::ContainerInfo) -> Result<(), String> {
     const LOW_PORTS: &str = "NET_BIND_SERVICE";
-    let linux = info.linux_info.as_deref().filter(|_| spec.id_map.is_some());
+    let linux = if spec.id_map.is_some() {
+        info.linux_info.as_deref()
+    } else {
+        None
+    };
     // A capability that is only in the bounding set is a limit, not a request.
     let linux = linux
         .filter(|linux| linux.effective_capabilities.is_some() || linux.capability_info.is_some());
@@ -80,7 +84,7 @@ pub(super) fn restrict(
                     "container.rlimit_info: {name} could delay other tasks"
                 ));
             }
-            Rlimit::named(name, limit.soft, limit.hard)
+            Rlimit::named(name, limit.soft, limit.hard).map_err(|error| error.to_string())
         });
     spec.rlimits = limits.collect::<Result<_, _>>()?;
     let Some(linux) = &info.linux_info else {
@@ -153,7 +157,8 @@ fn capabilities(linux: &v1::LinuxInfo) -> Result<Option<(Vec<&str>, Capabilities
     let Some(effective) = effective.or_else(|| bounding.clone()) else {
         return Ok(None);
     };
-    let found = Capabilities::named(effective.iter().copied(), bounding.as_deref())?;
+    let found = Capabilities::named(effective.iter().copied(), bounding.as_deref())
+        .map_err(|error| error.to_string())?;
     Ok(Some((bounding.unwrap_or(effective), found)))
 }
 

@@ -1,4 +1,4 @@
-//! The version of the JSON files that an agent leaves to its keeper and to the next agent.
+//! The version of the JSON files that an agent leaves to its watchdog and to the next agent.
 //!
 //! Readers ignore unknown fields, and new fields have defaults. So the files of any release are
 //! read, and the version only explains a file that cannot be read.

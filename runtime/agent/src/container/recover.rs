@@ -12,11 +12,11 @@ use std::time::Duration;
 use tepui_core::ids::ContainerId;
 
 /// How long a restarted agent waits for the end of each old container that it does not keep.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A container that a former agent has started, and that may have ended since.
+/// A container that a previous agent has started, and that may have ended since.
 #[derive(Clone, Debug)]
-pub struct FormerContainer {
+pub struct RecoveredContainer {
     /// The name of its files.
     pub id: String,
     /// What its file says.
@@ -24,11 +24,11 @@ pub struct FormerContainer {
 }
 
 impl Containers {
-    /// The containers of a former agent that outlive it, by their names. All others are ended.
+    /// The containers of a previous agent that outlive it, by their names. All others are ended.
     ///
     /// # Errors
     /// When the files of containers cannot be read.
-    pub async fn find_former(&self) -> io::Result<BTreeMap<Name, FormerContainer>> {
+    pub async fn find_recovered(&self) -> io::Result<BTreeMap<Name, RecoveredContainer>> {
         let mut found = BTreeMap::new();
         let files = self.settings().run_dir.all()?;
         if !files.unreadable.is_empty() {
@@ -37,21 +37,21 @@ impl Containers {
             return Err(io::Error::other(files.unreadable.join("\n")));
         }
         for (id, file) in files.found {
-            let former = FormerContainer { id, file };
-            match former.file.fields.outlives_agent && former.file.is_of_this_boot() {
-                true => drop(found.insert(former.file.fields.name.clone(), former)),
-                false => self.bury(&former).await,
+            let previous = RecoveredContainer { id, file };
+            match previous.file.fields.outlives_agent && previous.file.is_of_this_boot() {
+                true => drop(found.insert(previous.file.fields.name.clone(), previous)),
+                false => self.clean_up(&previous).await,
             }
         }
         self.sweep(&found);
         Ok(found)
     }
 
-    /// Removes what containers have left which no former agent could remove. Only the plugins of
+    /// Removes what containers have left which no previous agent could remove. Only the plugins of
     /// networks run on in the background. All else is removed now, because tasks start soon, also
-    /// with the ids of former containers.
-    fn sweep(&self, running: &BTreeMap<Name, FormerContainer>) {
-        let ids = running.values().map(|former| former.id.clone());
+    /// with the ids of previous containers.
+    fn sweep(&self, running: &BTreeMap<Name, RecoveredContainer>) {
+        let ids = running.values().map(|previous| previous.id.clone());
         // The tasks of a group use the network of their executor, which has no processes.
         let names = running.keys().flatten().cloned();
         let running: BTreeSet<String> = ids.chain(names).collect();
@@ -76,36 +76,36 @@ impl Containers {
 
     /// Continues to watch the containers of frameworks' own executors, and returns their ids. Those
     /// that have ended meanwhile are removed.
-    pub async fn adopt(&self, former: BTreeMap<Name, FormerContainer>) -> Vec<ContainerId> {
+    pub async fn adopt(&self, previous: BTreeMap<Name, RecoveredContainer>) -> Vec<ContainerId> {
         let mut adopted = Vec::new();
         let mut over = BTreeSet::new();
-        for (name, former) in former {
-            let process = former.file.process();
-            let id = ContainerId::new(&former.id).ok();
+        for (name, previous) in previous {
+            let process = previous.file.process();
+            let id = ContainerId::new(&previous.id).ok();
             let (Some(id), Some(process), 1) = (id, process, name.len()) else {
-                self.bury(&former).await;
+                self.clean_up(&previous).await;
                 over.extend(name);
-                over.insert(former.id);
+                over.insert(previous.id);
                 continue;
             };
-            let tree = former.file.tree(&former.id);
-            let sandbox = former.file.fields.sandbox.clone();
+            let tree = previous.file.tree(&previous.id);
+            let sandbox = previous.file.fields.sandbox.clone();
             let run = Run::Running(tree.clone());
             self.table().open(&id, sandbox, run, Share::default());
             self.restore_limits(&id);
             self.store_pid(&id, &tree);
-            self.resume_terminal(&former.id, &former.file);
+            self.resume_terminal(&previous.id, &previous.file);
             let containers = self.clone();
             let watched = id.clone();
             tokio::spawn(async move {
                 containers
-                    .watch(watched, Watched::Found(process), tree)
+                    .watch(watched, Watched::Recovered(process), tree)
                     .await;
             });
             adopted.push(id);
         }
         if let Err(error) = self.settings().run_dir.remove_unused_groups() {
-            tracing::warn!("cgroups of former executors may be left: {error}");
+            tracing::warn!("cgroups of previous executors may be left: {error}");
         }
         // The tasks of an executor that was over have used its network until now.
         self.detach_later(|id| over.contains(id) && !self.is_in_use(id));
@@ -114,12 +114,12 @@ impl Containers {
 
     /// Ends the remaining processes of a container from before the agent's restart, and passes on
     /// its sandbox for deletion. The caller removes its networks.
-    async fn bury(&self, former: &FormerContainer) {
-        let FormerContainer { id, file } = former;
+    async fn clean_up(&self, previous: &RecoveredContainer) {
+        let RecoveredContainer { id, file } = previous;
         if file.is_of_this_boot() {
             let killing = kill(file.tree(id));
-            if tokio::time::timeout(PATIENCE, killing).await.is_err() {
-                tracing::warn!(%id, "a container of a former run does not end");
+            if tokio::time::timeout(TIMEOUT, killing).await.is_err() {
+                tracing::warn!(%id, "a container of a previous run does not end");
             }
             file.fields.group.iter().for_each(remove);
         }

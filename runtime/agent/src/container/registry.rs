@@ -57,10 +57,18 @@ pub struct DefaultRegistry {
     is_plain: bool,
 }
 
-impl FromStr for DefaultRegistry {
-    type Err = String;
+/// The value of `--docker_registry` is not the address of a registry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "it must be https://HOST[:PORT] or http://HOST[:PORT]; directories with archives are not \
+     supported: push their images to a registry"
+)]
+pub struct InvalidRegistry;
 
-    fn from_str(text: &str) -> Result<DefaultRegistry, String> {
+impl FromStr for DefaultRegistry {
+    type Err = InvalidRegistry;
+
+    fn from_str(text: &str) -> Result<DefaultRegistry, InvalidRegistry> {
         let plain = text.strip_prefix("http://");
         let host = plain.or(text.strip_prefix("https://")).unwrap_or(text);
         let registry = DefaultRegistry {
@@ -69,10 +77,7 @@ impl FromStr for DefaultRegistry {
         };
         match registry.reference("image") {
             Ok(_) => Ok(registry),
-            Err(_) => Err(String::from(
-                "it must be https://HOST[:PORT] or http://HOST[:PORT]; directories with archives \
-                 are not supported: push their images to a registry",
-            )),
+            Err(_) => Err(InvalidRegistry),
         }
     }
 }
@@ -82,14 +87,18 @@ impl DefaultRegistry {
     ///
     /// # Errors
     /// When the name is invalid.
-    pub fn reference(&self, name: &str) -> Result<Reference, String> {
+    pub(crate) fn reference(&self, name: &str) -> Result<Reference, String> {
         Reference::with_default_host(name, self.host.as_deref()).map_err(|error| error.to_string())
     }
 
     /// The host, if it may be used without TLS.
     #[must_use]
     pub fn plain_host(&self) -> Option<String> {
-        self.host.clone().filter(|_| self.is_plain)
+        if self.is_plain {
+            self.host.clone()
+        } else {
+            None
+        }
     }
 }
 

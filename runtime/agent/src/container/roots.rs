@@ -89,7 +89,7 @@ impl Roots {
     ///
     /// # Errors
     /// When it is no Docker image, or has an invalid name.
-    pub fn reference_of(&self, image: &v1::Image) -> Result<Reference, String> {
+    pub(crate) fn reference_of(&self, image: &v1::Image) -> Result<Reference, String> {
         self.registry.reference(image_name(image)?)
     }
 
@@ -97,7 +97,7 @@ impl Roots {
     ///
     /// # Errors
     /// Says why the agent runs no images.
-    pub fn images(&self) -> Result<&Images, String> {
+    pub(crate) fn images(&self) -> Result<&Images, String> {
         self.images.as_ref().map_err(Clone::clone)
     }
 
@@ -112,7 +112,7 @@ impl Roots {
     ///
     /// # Errors
     /// When the disk refuses.
-    pub fn prune(&self, excluded: &[Reference]) -> Result<(), String> {
+    pub(crate) fn prune(&self, excluded: &[Reference]) -> Result<(), String> {
         let Ok(images) = &self.images else {
             return Ok(());
         };
@@ -248,7 +248,7 @@ impl Roots {
         }
     }
 
-    /// Removes what containers of former agents have left, except for those that run.
+    /// Removes what containers of previous agents have left, except for those that run.
     pub fn sweep(&self, running: &BTreeSet<String>) {
         let directories = fs::read_dir(&self.directory)
             .into_iter()
@@ -268,7 +268,7 @@ impl Roots {
 ///
 /// # Errors
 /// When it is no Docker image.
-pub fn image_name(image: &v1::Image) -> Result<&str, String> {
+pub(crate) fn image_name(image: &v1::Image) -> Result<&str, String> {
     if image
         .r#type
         .is_some_and(|kind| kind != v1::image::Type::Docker)

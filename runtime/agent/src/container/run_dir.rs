@@ -49,11 +49,11 @@ const UNFINISHED: [&str; 2] = ["new", "status.new"];
 
 /// How long a supervisor may take to replace the announcement of its container, and how often to
 /// check whether it has.
-const CLAIM_PATIENCE: Duration = Duration::from_secs(60);
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(60);
 const CLAIM_POLL: Duration = Duration::from_millis(2);
 
 /// How long the processes of a container may take to end that was being started.
-const UNDO_PATIENCE: Duration = Duration::from_secs(5);
+const UNDO_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The files of the containers in a directory.
 #[derive(Debug, Default)]
@@ -89,7 +89,7 @@ impl RunDir {
     /// # Errors
     /// When a directory cannot be created.
     pub fn take(work_dir: &Path, given: Option<&Path>) -> io::Result<(RunDir, File)> {
-        /// The keeper of a former agent may delete the directory, but not this many times.
+        /// The watchdog of a previous agent may delete the directory, but not this many times.
         const TRIES: usize = 10;
         let take = || {
             let run_dir = RunDir::create(work_dir, given)?;
@@ -121,7 +121,7 @@ impl RunDir {
         });
         let root = match shared {
             Some(Ok(root)) => {
-                // There may be a former link, or the directory of an agent that was not root.
+                // There may be a previous link, or the directory of an agent that was not root.
                 let _ = fs::remove_file(&link);
                 RunDir::at(link.clone()).remove();
                 symlink(&root, &link)?;
@@ -221,7 +221,7 @@ impl RunDir {
     ///
     /// # Errors
     /// When the file cannot be written.
-    pub fn announce(&self, id: &str, cgroups_root: &str) -> Result<(), String> {
+    pub(crate) fn announce(&self, id: &str, cgroups_root: &str) -> Result<(), String> {
         let path = self.pid_file(id);
         fs::write(&path, format!("{ANNOUNCED}{cgroups_root}"))
             .map_err(|error| format!("cannot write {}: {error}", path.display()))
@@ -237,7 +237,7 @@ impl RunDir {
             match file.try_lock() {
                 Ok(()) => return Ok(file),
                 Err(TryLockError::Error(error)) => return Err(error),
-                Err(TryLockError::WouldBlock) if began.elapsed() > CLAIM_PATIENCE => {
+                Err(TryLockError::WouldBlock) if began.elapsed() > CLAIM_TIMEOUT => {
                     let why = "is locked by a container that does not start: end its process";
                     return Err(io::Error::other(format!("{} {why}", path.display())));
                 }
@@ -257,7 +257,7 @@ impl RunDir {
         };
         // A nested container has its group within that of another one, and ends with it.
         if let Some(group) = Groups::find(cgroups_root).all().get(id) {
-            let ended = group.end(UNDO_PATIENCE).and_then(|()| group.remove());
+            let ended = group.end(UNDO_TIMEOUT).and_then(|()| group.remove());
             if let Err(error) = ended {
                 tracing::warn!("{error}");
             }
@@ -274,7 +274,7 @@ impl RunDir {
         self.all().map(drop)
     }
 
-    /// The files of all containers of a former agent, by the containers' ids. Removes what is left
+    /// The files of all containers of a previous agent, by the containers' ids. Removes what is left
     /// of those that were being started, and of executors for groups that have no containers.
     ///
     /// # Errors
@@ -355,10 +355,13 @@ impl RunDir {
     }
 
     /// The directories of agents whose work directories are gone, among those beside this one.
-    /// Normally their keepers delete them.
+    /// Normally their watchdogs delete them.
     #[must_use]
     pub fn orphans(&self) -> Vec<RunDir> {
-        let all = self.root.parent().filter(|_| !self.root.ends_with(LINK));
+        if self.root.ends_with(LINK) {
+            return Vec::new();
+        }
+        let all = self.root.parent();
         let entries = all
             .map(fs::read_dir)
             .into_iter()
@@ -388,7 +391,7 @@ impl RunDir {
         // An agent that starts now must find all of the directory or nothing.
         let doomed = self.root.with_extension(std::process::id().to_string());
         if fs::rename(&self.root, &doomed).is_ok() {
-            // What is left are the lock and the keeper's own files.
+            // What is left are the lock and the watchdog's own files.
             let _ = fs::remove_dir_all(doomed);
         }
     }

@@ -233,7 +233,7 @@ pub fn seclude(sandbox: &Path) -> io::Result<()> {
 }
 
 /// Lets tasks through a directory that [`seclude`] has closed, because its executor runs again. The
-/// former sandboxes in it stay closed.
+/// previous sandboxes in it stay closed.
 fn reopen(runs: &Path) -> io::Result<()> {
     if !geteuid().is_root() || fs::metadata(runs)?.mode() & 0o001 != 0 {
         return Ok(());
@@ -303,7 +303,7 @@ pub fn make_passable(directory: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// When the disk refuses, or when something else is there.
-pub fn create_inner(sandbox: &OwnedFd, name: &str, user: &User) -> Result<OwnedFd, String> {
+pub(crate) fn create_inner(sandbox: &OwnedFd, name: &str, user: &User) -> Result<OwnedFd, String> {
     let failed = |error: rustix::io::Errno| format!("cannot create the sandbox {name}: {error}");
     let create = |around: &OwnedFd, name: &str, mode: Mode| {
         match mkdirat(around, name, mode) {
@@ -331,7 +331,7 @@ pub fn inner_path(sandbox: &Path, name: &str) -> PathBuf {
 /// # Errors
 /// When the disk refuses, or when the path is not a regular file. Anyone who may write to the
 /// sandbox could have created a link to a file of the host, or a pipe that blocks.
-pub fn open_output(path: &Path, user: &User) -> Result<File, String> {
+pub(crate) fn open_output(path: &Path, user: &User) -> Result<File, String> {
     open_for_appending(path, Some(user))
 }
 

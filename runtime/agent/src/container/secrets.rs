@@ -138,11 +138,11 @@ impl Vault {
     fn sealed(&self, task: Arc<TaskInfo>) -> Arc<TaskInfo> {
         let verbatim = self.rewritten::<v1::TaskInfo>(&task.verbatim, &Vault::seal_one);
         // The executor of a group is not in the descriptions of its tasks.
-        let former = task.executor.as_ref();
-        let executor = former.map(|info| self.executor(Arc::clone(info), &Vault::seal_one));
+        let previous = task.executor.as_ref();
+        let executor = previous.map(|info| self.executor(Arc::clone(info), &Vault::seal_one));
         let is_same = executor
             .as_ref()
-            .zip(former)
+            .zip(previous)
             .is_none_or(|(new, old)| Arc::ptr_eq(new, old));
         if verbatim.is_none() && is_same {
             return task;

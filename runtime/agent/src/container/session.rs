@@ -75,7 +75,7 @@ impl Session {
         let input = Sender::from_owned_fd(OwnedFd::from(input)).map_err(failed)?;
         let out = Receiver::from_owned_fd(OwnedFd::from(out)).map_err(failed)?;
         let err = Receiver::from_owned_fd(OwnedFd::from(err)).map_err(failed)?;
-        let session = Session::connect(input, (out, Some(err)), None);
+        let session = Session::connect(input, out, Some(err), None);
         Ok((session, streams))
     }
 
@@ -92,14 +92,15 @@ impl Session {
         let input = input.map_err(failed)?;
         let out = out.map_err(failed)?;
         let terminal = Some(Terminal::Own(Arc::new(terminal)));
-        Ok(Session::connect(input, (out, None::<Receiver>), terminal))
+        Ok(Session::connect(input, out, None::<Receiver>, terminal))
     }
 
     /// Connects the input and both outputs of a program. With a terminal there is only one output.
     /// Must be called within a runtime.
     pub(super) fn connect<I, O, E>(
         input: I,
-        (out, err): (O, Option<E>),
+        out: O,
+        err: Option<E>,
         terminal: Option<Terminal>,
     ) -> Session
     where

@@ -95,7 +95,11 @@ impl Share {
         limits.cpus_max = self.cpus_max.or(cpu_quota.then_some(limits.cpus));
         limits.cpus_max = limits.cpus_max.filter(|cpus| cpus.is_finite());
         if let Some(megabytes) = self.megabytes_max {
-            limits.memory_max_bytes = Some(bytes(megabytes)).filter(|_| megabytes.is_finite());
+            limits.memory_max_bytes = if megabytes.is_finite() {
+                Some(bytes(megabytes))
+            } else {
+                None
+            };
         }
         limits
     }

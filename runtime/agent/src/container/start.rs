@@ -173,8 +173,8 @@ impl Containers {
             .run_dir
             .announce(id, settings.isolation.cgroups_root())?;
         if !streams.for_client {
-            let limits = self.output_limits(&order.command.environment, (order.inside, order.user));
-            self.rotate_output((id, &order.name), (order.sandbox, order.inside), limits);
+            let limits = self.output_limits(&order.command.environment, order.inside, order.user);
+            self.rotate_output(id, &order.name, order.sandbox, order.inside, limits);
         }
         let mut parts = Parts::default();
         let started = (|| {
@@ -189,7 +189,12 @@ impl Containers {
                 .transpose()?;
             let joins = requested(order.container, order.volumes)?;
             if !joins.is_empty() {
-                parts.network = Some(settings.networks.attach(id, &joins)?);
+                parts.network = Some(
+                    settings
+                        .networks
+                        .attach(id, &joins)
+                        .map_err(|error| error.to_string())?,
+                );
             }
             self.launch_now(order, &parts, supervisor)
         })();
@@ -216,8 +221,9 @@ impl Containers {
         };
         let helper = self.settings().isolation.helper();
         let reaper = self.reaper();
-        let (process, waiting) =
-            helper.supervisor(inherited, |command| reaper.spawn(command).map(drop))?;
+        let (process, waiting) = helper
+            .supervisor(inherited, |command| reaper.spawn(command).map(drop))
+            .map_err(|error| error.to_string())?;
         let child = reaper.adopt(process.pid);
         Ok(Supervisor {
             child: child.ok_or("the container was killed before its program was started")?,
@@ -235,7 +241,10 @@ impl Containers {
         supervisor: Supervisor,
     ) -> Result<Begun, String> {
         let spec = self.describe(order, parts)?;
-        let report = supervisor.waiting.send(&spec, supervisor.stdin)?;
+        let report = supervisor
+            .waiting
+            .send(&spec, supervisor.stdin)
+            .map_err(|error| error.to_string())?;
         let child = supervisor.child;
         let tree = Tree {
             root: child.pid,
@@ -289,7 +298,7 @@ pub(super) fn wait(mut report: Report, stop: &Stop) -> Result<Launched, String> 
     report.set_nonblocking().map_err(failed)?;
     loop {
         if let Some(result) = report.advance() {
-            return result;
+            return result.map_err(|error| error.to_string());
         }
         if stop.is_requested() {
             return Err(String::from("the container was destroyed meanwhile"));

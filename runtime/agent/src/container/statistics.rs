@@ -55,10 +55,10 @@ impl Containers {
         let mut subjects: BTreeMap<&Name, Subject> = names
             .iter()
             .filter_map(|name| {
-                let executor = name
-                    .first()
-                    .filter(|_| name.len() == 1)
-                    .and_then(|id| self.executor_to_measure(id));
+                let executor = match &name[..] {
+                    [id] => self.executor_to_measure(id),
+                    _ => None,
+                };
                 Some((name, executor.or_else(|| self.nested_to_measure(name))?))
             })
             .collect();

@@ -36,7 +36,7 @@ struct Doomed {
 ///
 /// # Errors
 /// When the thread that kills the processes does not run.
-pub async fn kill(tree: Tree) -> Result<(), String> {
+pub(crate) async fn kill(tree: Tree) -> Result<(), String> {
     static QUEUE: OnceLock<mpsc::Sender<Doomed>> = OnceLock::new();
     let queue = QUEUE.get_or_init(|| {
         let (queue, doomed) = mpsc::channel();

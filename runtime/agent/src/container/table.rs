@@ -79,8 +79,8 @@ impl Table {
             run,
             granted,
         };
-        let former = self.containers().insert(id.clone(), container);
-        assert!(former.is_none(), "{id:?} was launched twice");
+        let previous = self.containers().insert(id.clone(), container);
+        assert!(previous.is_none(), "{id:?} was launched twice");
     }
 
     /// Stores the first process of a container. False if the container is to end or has ended: then

@@ -53,7 +53,7 @@ impl Containers {
         Ok(())
     }
 
-    /// Continues to follow the terminal of a container that a former agent has started.
+    /// Continues to follow the terminal of a container that a previous agent has started.
     pub(super) fn resume_terminal(&self, id: &str, file: &PidFile) {
         if !file.fields.common.has_terminal {
             return;

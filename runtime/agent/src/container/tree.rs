@@ -55,7 +55,7 @@ impl Tree {
     ///
     /// # Errors
     /// Says how many processes could not be killed.
-    pub fn kill(&self, adopters: &[u32]) -> Result<(), String> {
+    pub(crate) fn kill(&self, adopters: &[u32]) -> Result<(), String> {
         let mut left = 0;
         for round in 0..ROUNDS_MAX {
             left = match self.kill_group() {
@@ -108,8 +108,8 @@ impl Tree {
             root.is_some_and(|root| root.start_ticks == self.root_start_ticks)
         };
         // Look again afterwards: another process may have received the pid meanwhile.
-        let first = first_process(self.root).filter(|_| is_same());
-        first.filter(|_| is_same())
+        let first = first_process(self.root)?;
+        if is_same() { Some(first) } else { None }
     }
 
     /// Whether any process is in the container's cgroup; `None` if there is no group.
@@ -237,7 +237,7 @@ impl ProcessSnapshot<'_> {
             let still =
                 Process::read(member.pid).is_some_and(|now| now.start_ticks == member.start_ticks);
             let leader = i32::try_from(group).ok().and_then(Pid::from_raw);
-            if let Some(leader) = leader.filter(|_| still) {
+            if still && let Some(leader) = leader {
                 // The group may have ended already.
                 let _ = kill_process_group(leader, Signal::KILL);
             }

@@ -123,7 +123,7 @@ impl Containers {
         isolation.update(id.as_str(), group.as_ref(), share)
     }
 
-    /// Sets the limits of a container that a former agent has started. That agent may have ended
+    /// Sets the limits of a container that a previous agent has started. That agent may have ended
     /// before it raised them for the last task.
     pub(super) fn restore_limits(&self, id: &ContainerId) {
         let _turn = self.limits_turn();

@@ -48,7 +48,8 @@ fn look_up(name: &str) -> Result<spec::User, String> {
         return Ok(found.user.clone());
     }
     // A slow directory must not delay the tasks of other users.
-    let user = MutexGuard::unlocked(&mut recent, || spec::User::of_host(name))?;
+    let user = MutexGuard::unlocked(&mut recent, || spec::User::of_host(name))
+        .map_err(|error| error.to_string())?;
     if recent.len() < ACCOUNTS_MAX {
         let user = user.clone();
         recent.insert(name.to_owned(), Recent { user, at, files });
@@ -62,9 +63,13 @@ impl User {
     ///
     /// # Errors
     /// When there is no such account.
-    pub fn named(name: Option<&str>) -> Result<User, String> {
+    pub(crate) fn named(name: Option<&str>) -> Result<User, String> {
         let name = name.filter(|name| !name.is_empty() && *name != "root");
-        let Some(name) = name.filter(|_| geteuid().is_root()) else {
+        if !geteuid().is_root() {
+            // Only root can switch users.
+            return Ok(User::default());
+        }
+        let Some(name) = name else {
             return Ok(User::default());
         };
         Ok(User {
@@ -84,7 +89,7 @@ impl User {
             groups: Vec::new(),
         };
         User {
-            other: Some(ids).filter(|_| geteuid().is_root()),
+            other: if geteuid().is_root() { Some(ids) } else { None },
         }
     }
 
@@ -119,7 +124,7 @@ impl User {
     ///
     /// # Errors
     /// When the host refuses.
-    pub fn give(&self, path: &Path) -> Result<(), String> {
+    pub(crate) fn give(&self, path: &Path) -> Result<(), String> {
         let Some((uid, gid)) = self.ids() else {
             return Ok(());
         };
@@ -131,7 +136,7 @@ impl User {
     ///
     /// # Errors
     /// When the host refuses.
-    pub fn give_file(&self, file: &File) -> Result<(), String> {
+    pub(crate) fn give_file(&self, file: &File) -> Result<(), String> {
         let Some((uid, gid)) = self.ids() else {
             return Ok(());
         };
@@ -145,7 +150,11 @@ impl Containers {
     #[must_use]
     pub fn user_name<'a>(&self, command: &'a CommandInfo, of_framework: &'a str) -> &'a str {
         let is_refused = of_framework == "root" && !self.settings().isolation.trusts_tasks();
-        let instead = command.user_instead_of_root().filter(|_| is_refused);
+        let instead = if is_refused {
+            command.user_instead_of_root()
+        } else {
+            None
+        };
         command.user.as_deref().or(instead).unwrap_or(of_framework)
     }
 }

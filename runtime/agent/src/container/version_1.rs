@@ -26,7 +26,10 @@ struct ContainerFile {
 ///
 /// # Errors
 /// When the resources do not contain the reservations and volumes.
-pub fn checkpoint(writes: &[Write], resources: Option<&Resources>) -> Result<Checkpoint, String> {
+pub(crate) fn checkpoint(
+    writes: &[Write],
+    resources: Option<&Resources>,
+) -> Result<Checkpoint, String> {
     let mut checkpoint = Checkpoint::replay(writes);
     if let Some((info, resources)) = checkpoint.info.as_mut().zip(resources) {
         let fits = resources

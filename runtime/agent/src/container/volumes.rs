@@ -31,8 +31,10 @@ fn disk_root(root: &Path, disk: Option<&Disk>) -> Option<PathBuf> {
     let Some(source) = disk.and_then(|disk| disk.source.as_ref()) else {
         return Some(root.to_owned());
     };
-    let path = source.root.as_deref().map(PathBuf::from);
-    path.filter(|_| matches!(source.kind, DiskSourceKind::Path | DiskSourceKind::Mount))
+    match source.kind {
+        DiskSourceKind::Path | DiskSourceKind::Mount => source.root.as_deref().map(PathBuf::from),
+        _ => None,
+    }
 }
 
 /// The directory with a volume's data; `None` if `item` is no volume, or if its disk has no
@@ -101,7 +103,7 @@ pub fn are_in(resources: &Resources) -> bool {
 
 /// A persistent volume to mount.
 #[derive(Clone, Debug)]
-pub struct Found<'a> {
+pub struct VolumeMount<'a> {
     /// Its directory.
     pub directory: PathBuf,
     /// Its path in the container, which may be relative to the sandbox.
@@ -110,16 +112,18 @@ pub struct Found<'a> {
     pub read_only: bool,
 }
 
-impl Found<'_> {
+impl VolumeMount<'_> {
     /// Where `path` of the sandbox is in this volume, if it is the volume's path or below it.
     #[must_use]
     pub fn rest_of<'p>(&self, path: &'p str) -> Option<&'p Path> {
         fn plain(path: &str) -> &Path {
             Path::new(path).strip_prefix(".").unwrap_or(Path::new(path))
         }
-        // An absolute path is one of the host.
-        let rest = plain(path).strip_prefix(plain(self.path)).ok();
-        rest.filter(|_| !path.starts_with('/'))
+        if path.starts_with('/') {
+            // An absolute path refers to the host, not to the sandbox.
+            return None;
+        }
+        plain(path).strip_prefix(plain(self.path)).ok()
     }
 }
 
@@ -127,31 +131,32 @@ impl Found<'_> {
 ///
 /// # Errors
 /// When the directory of a volume is missing, or its disk has no directory or refuses.
-pub fn find<'a>(
+pub(crate) fn find<'a>(
     directories: &Directories,
     resources: &'a Resources,
     user: &User,
-) -> Result<Vec<Found<'a>>, String> {
-    let volumes = resources
-        .iter()
-        .filter_map(|item| Some((item, item.kind.volume()?)));
-    let made = volumes.map(|(item, volume)| {
+) -> Result<Vec<VolumeMount<'a>>, String> {
+    let mut mounts = Vec::new();
+    for item in resources {
+        let Some(volume) = item.kind.volume() else {
+            continue;
+        };
         let directory = required_directory(directories.root(), item, volume)?;
         directories.provide(&directory, user)?;
-        Ok(Found {
+        mounts.push(VolumeMount {
             directory,
             path: &volume.container_path,
             read_only: volume.read_only,
-        })
-    });
-    made.collect()
+        });
+    }
+    Ok(mounts)
 }
 
 /// Links the volumes among `resources` into a new sandbox, each at its own path.
 ///
 /// # Errors
 /// As [`find`], and when the path of a volume leads out of the sandbox.
-pub fn link(
+pub(crate) fn link(
     directories: &Directories,
     sandbox: &Path,
     resources: &Resources,
@@ -172,7 +177,7 @@ pub fn link(
 ///
 /// # Errors
 /// As [`link`], and when something else has the path of a volume.
-pub fn add(
+pub(crate) fn add(
     directories: &Directories,
     sandbox: &Path,
     resources: &Resources,
@@ -194,15 +199,14 @@ pub fn add(
                 same_path && directory_of(root, other).is_some_and(|directory| directory == target)
             })
         };
-        // As in Mesos, the directory passes to its next user, unless others may be using it.
-        let hand_over = || match item.kind.shared || volume.read_only || user.is_root() {
-            true => Ok(()),
-            false => user.give(&directory),
-        };
+        let failed = |error: String| format!("volume '{}': {error}", volume.id);
         directories.provide(&directory, user)?;
-        hand_over()
-            .and_then(|()| link_at(sandbox, path, &directory, is_needed, user))
-            .map_err(|error| format!("volume '{}': {error}", volume.id))?;
+        // As in Mesos, the next user takes ownership, unless other tasks may be using the volume.
+        let may_have_other_users = item.kind.shared || volume.read_only;
+        if !may_have_other_users && !user.is_root() {
+            user.give(&directory).map_err(failed)?;
+        }
+        link_at(sandbox, path, &directory, is_needed, user).map_err(failed)?;
     }
     Ok(())
 }
@@ -224,13 +228,13 @@ fn link_at(
     is_needed: impl Fn(&Path) -> bool,
     user: &User,
 ) -> Result<(), String> {
-    let (around, name) = open_around(sandbox, path, user)?;
+    let (parent, name) = open_around(sandbox, path, user)?;
     let failed = |error: Errno| format!("cannot link {}: {error}", sandbox.join(path).display());
-    match symlinkat(directory, &around, name) {
+    match symlinkat(directory, &parent, name) {
         Err(Errno::EXIST) => {}
         result => return result.map_err(failed),
     }
-    let target = readlinkat(&around, name, Vec::new()).map_err(|_| failed(Errno::EXIST))?;
+    let target = readlinkat(&parent, name, Vec::new()).map_err(|_| failed(Errno::EXIST))?;
     let target = Path::new(OsStr::from_bytes(target.as_bytes()));
     if target == directory {
         // Another task of the executor already uses this volume.
@@ -240,10 +244,12 @@ fn link_at(
         .ancestors()
         .any(|directory| directory.ends_with(VOLUMES));
     if !is_volume || is_needed(target) {
+        // Never replace a link that a task created, or one that a running task still uses.
+
         return Err(failed(Errno::EXIST));
     }
-    unlinkat(&around, name, AtFlags::empty())
-        .and_then(|()| symlinkat(directory, &around, name))
+    unlinkat(&parent, name, AtFlags::empty())
+        .and_then(|()| symlinkat(directory, &parent, name))
         .map_err(failed)
 }
 

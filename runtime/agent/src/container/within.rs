@@ -30,14 +30,14 @@ impl Containers {
     ///
     /// # Errors
     /// When it cannot be started, when it is ended by a signal, or when it takes too long.
-    pub async fn run_within(
+    pub(crate) async fn run_within(
         &self,
         container: &TaskContainer,
         command: &CommandInfo,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<i32, String> {
         if let Some(running) = &container.docker {
-            let ended = running.exec_as(program_in_docker(command), patience).await;
+            let ended = running.exec_as(program_in_docker(command), timeout).await;
             return ended
                 .map(|ended| ended.status)
                 .map_err(|error| error.to_string());
@@ -54,7 +54,10 @@ impl Containers {
             let marker = format!("{MARK}={id}");
             spec.program.environment.push((MARK.to_owned(), id));
             let isolation = &containers.settings().isolation;
-            let mut launch = isolation.helper().launch(&spec, None)?;
+            let mut launch = isolation
+                .helper()
+                .launch(&spec, None)
+                .map_err(|error| error.to_string())?;
             launch.command.stdout(Stdio::null()).stderr(Stdio::null());
             let child = containers
                 .reaper()
@@ -79,7 +82,7 @@ impl Containers {
             kills.supervisor = None;
             status
         };
-        let ended = tokio::time::timeout(patience, run).await;
+        let ended = tokio::time::timeout(timeout, run).await;
         match ended {
             Ok(Ok(status)) if (129..=128 + SIGNAL_MAX).contains(&status) => Err(format!(
                 "it ended by signal {}, or with exit code {status}",
@@ -90,7 +93,7 @@ impl Containers {
                 stop.request();
                 // Wait for the kills, so that the processes of several attempts cannot add up.
                 let _ = tokio::task::spawn_blocking(move || drop(running)).await;
-                Err(format!("it took longer than {patience:?}"))
+                Err(format!("it took longer than {timeout:?}"))
             }
         }
     }
@@ -99,7 +102,11 @@ impl Containers {
     ///
     /// # Errors
     /// When the disk refuses, or when the task has deleted or replaced the file.
-    pub async fn write_stderr(&self, container: &TaskContainer, line: &str) -> Result<(), String> {
+    pub(crate) async fn write_stderr(
+        &self,
+        container: &TaskContainer,
+        line: &str,
+    ) -> Result<(), String> {
         let work_dir = self.settings().work_dir.clone();
         let sandbox = container.sandbox.clone();
         let line = format!("{line}\n");
@@ -158,10 +165,11 @@ impl Drop for KillOnDrop {
         };
         // In a container's namespaces, the program has a session of its own, and the container's
         // first process adopts its orphans.
-        let program = self
-            .init
-            .and_then(|_| first_process(supervisor.pid))
-            .filter(|_| supervisor.exists());
+        let program = match self.init.and_then(|_| first_process(supervisor.pid)) {
+            // Check after the lookup: the supervisor's PID may have been reused.
+            Some(program) if supervisor.exists() => Some(program),
+            _ => None,
+        };
         let mut adopters = adopters(std::process::id());
         adopters.extend(self.init.map(|init| init.pid));
         // If the container's own program is process 1, it adopts them instead.

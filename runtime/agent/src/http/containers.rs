@@ -3,11 +3,11 @@
 mod call;
 mod input;
 mod output;
-mod rights;
+mod permissions;
 
 use super::answer::{encoded, refused};
 use super::{AgentHttp, model};
-use crate::container::nested::{Name, NestedError, Wanted};
+use crate::container::nested::{LaunchRequest, Name, NestedError};
 use crate::container::session::Session;
 use crate::container::stop::{Stop, StopOnDrop};
 use axum::http::StatusCode;
@@ -26,7 +26,7 @@ use call::{Part, part};
 use output::output;
 
 pub(super) use input::attach_input;
-pub(super) use rights::Sender;
+pub(super) use permissions::Sender;
 
 fn shown(name: &[String]) -> String {
     name.join(".")
@@ -52,7 +52,8 @@ fn refusal(error: NestedError, name: &[String]) -> Refusal {
 pub(super) async fn serve(
     agent: &AgentHttp,
     sender: &Sender,
-    (kind, call): (Type, Call),
+    kind: Type,
+    call: Call,
     media: Media,
     hangup: Hangup,
 ) -> Result<Response, Refusal> {
@@ -63,8 +64,8 @@ pub(super) async fn serve(
     }
     let mut part = part(kind, call)?;
     let name = part.name.clone();
-    let needs = part.launches.then(|| rights::needs_of(agent, &part));
-    sender.check(agent, (kind, &name), needs.as_ref())?;
+    let needs = part.launches.then(|| permissions::needs_of(agent, &part));
+    sender.check(agent, kind, &name, needs.as_ref())?;
     part.needs = needs.unwrap_or_default().into();
     match kind {
         Type::LaunchNestedContainer | Type::LaunchContainer => {
@@ -72,11 +73,11 @@ pub(super) async fn serve(
             Ok(empty(StatusCode::OK))
         }
         Type::LaunchNestedContainerSession => {
-            launch_session(agent, name, part, (media, hangup)).await
+            launch_session(agent, name, part, media, hangup).await
         }
         Type::AttachContainerOutput => {
             let session = session_of(agent, &name)?;
-            Ok(output(agent, &session, (media, hangup), None))
+            Ok(output(agent, &session, media, hangup, None))
         }
         Type::WaitNestedContainer | Type::WaitContainer => wait(agent, kind, &name, media).await,
         Type::KillNestedContainer | Type::KillContainer => {
@@ -108,7 +109,8 @@ async fn launch_session(
     agent: &AgentHttp,
     name: Name,
     part: Part,
-    client: (Media, Hangup),
+    media: Media,
+    hangup: Hangup,
 ) -> Result<Response, Refusal> {
     let stop = Stop::default();
     // If the client disconnects, the server drops this function's future. That drops this value,
@@ -123,7 +125,7 @@ async fn launch_session(
             .nested
             .session(&name)
             .map_err(|error| refusal(error, &name))?;
-        Ok(output(&agent, &session, client, Some(name)))
+        Ok(output(&agent, &session, media, hangup, Some(name)))
     });
     let answered = answering.await;
     answered.unwrap_or_else(|panic| Err(Refusal::bad(panic.to_string())))
@@ -146,7 +148,7 @@ async fn launch(
         }
         _ => (None, String::new()),
     };
-    let wanted = Wanted {
+    let wanted = LaunchRequest {
         name: name.clone(),
         around,
         command: part.command.unwrap_or_default(),

@@ -204,7 +204,7 @@ impl AgentHttp {
             let decided = owners.iter().try_for_each(|owner| {
                 caller.decide(Action::AccessSandboxes, &owner.work().object())
             });
-            decided.map_err(PathError::Forbidden)
+            decided.map_err(|error| PathError::Forbidden(error.to_string()))
         })
     }
 
@@ -212,7 +212,7 @@ impl AgentHttp {
     fn open(&self, caller: &Caller, path: &str) -> Result<Opened, PathError> {
         if path.trim_end_matches('/') == LOG {
             let decided = caller.decide(Action::AccessMesosLogs, &Object::CLUSTER);
-            decided.map_err(PathError::Forbidden)?;
+            decided.map_err(|error| PathError::Forbidden(error.to_string()))?;
             let log = self.log_file.as_ref().ok_or(PathError::NotFound)?;
             return Ok(Opened::File(File::open(log)?));
         }
@@ -251,7 +251,7 @@ impl AgentHttp {
             let offset = portion.offset.unwrap_or(u64::MAX);
             let ((piece, missed), size) = match agent.open(&caller, &path)? {
                 Opened::Output(mut kept) => {
-                    let read = output::read(&mut kept, (offset, portion.length), is_exact)?;
+                    let read = output::read(&mut kept, offset, portion.length, is_exact)?;
                     (read, kept.size())
                 }
                 Opened::File(file) => {

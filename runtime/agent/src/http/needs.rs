@@ -121,6 +121,7 @@ impl CallNeed {
     }
 }
 
-pub(super) fn forbidden(why: String) -> Refusal {
+pub(super) fn forbidden(why: impl std::fmt::Display) -> Refusal {
+    let why = why.to_string();
     refused(StatusCode::FORBIDDEN, why)
 }

@@ -113,7 +113,7 @@ async fn answer(
         | Type::WaitContainer
         | Type::KillContainer
         | Type::RemoveContainer => {
-            containers::serve(agent, sender, (kind, call), media, hangup).await
+            containers::serve(agent, sender, kind, call, media, hangup).await
         }
         Type::AddResourceProviderConfig
         | Type::UpdateResourceProviderConfig

@@ -31,7 +31,8 @@ fn notice(missed: u64, length: u64) -> Vec<u8> {
 /// `is_exact`, the piece is then a notice that ends where the kept output begins.
 pub(super) fn read(
     kept: &mut Kept,
-    (offset, length): (u64, u64),
+    offset: u64,
+    length: u64,
     is_exact: bool,
 ) -> io::Result<(Piece, u64)> {
     let mut piece = kept.read(offset, length)?;
@@ -53,8 +54,8 @@ struct Reader {
 
 impl Read for Reader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let wanted = (self.offset, buffer.len() as u64);
-        let (Piece { bytes, .. }, _) = read(&mut self.kept, wanted, false)?;
+        let length = buffer.len() as u64;
+        let (Piece { bytes, .. }, _) = read(&mut self.kept, self.offset, length, false)?;
         buffer[..bytes.len()].copy_from_slice(&bytes);
         self.offset += bytes.len() as u64;
         Ok(bytes.len())

@@ -29,12 +29,12 @@ const TEXT_MAX: usize = 1_000;
 const EXECUTOR_PREFIX: &str = "marathon-";
 
 /// With a framework, `name` is the whole id of a task. Without one, it is a part of an id.
-struct Sought {
+struct TaskQuery {
     name: String,
     framework_id: Option<String>,
 }
 
-impl Sought {
+impl TaskQuery {
     fn has_framework(&self, id: &str) -> bool {
         self.framework_id.as_ref().is_none_or(|own| own == id)
     }
@@ -53,7 +53,7 @@ type Recorded = BTreeMap<(String, String), BTreeMap<String, TaskEntry>>;
 /// Answers `/sandboxes?name=..[&framework_id=..]`. A task with this very id comes first, and then
 /// the newest.
 pub async fn find(State(agent): State<AgentHttp>, caller: Caller, asked: Parameters) -> Response {
-    let sought = Sought {
+    let sought = TaskQuery {
         name: asked.get("name").unwrap_or_default().to_owned(),
         framework_id: asked.get("framework_id").map(str::to_owned),
     };
@@ -82,7 +82,7 @@ pub async fn find(State(agent): State<AgentHttp>, caller: Caller, asked: Paramet
 }
 
 /// The matching tasks of which the agent still has a record.
-fn recorded(history: &AgentHistory, sought: &Sought) -> Recorded {
+fn recorded(history: &AgentHistory, sought: &TaskQuery) -> Recorded {
     let mut recorded = Recorded::new();
     let frameworks = history.completed().chain(&history.frameworks);
     for (id, framework) in frameworks.filter(|(id, _)| sought.has_framework(id.as_str())) {
@@ -113,7 +113,7 @@ fn children(directory: &Path) -> impl Iterator<Item = (String, PathBuf)> + use<>
 /// Searches the directories of all ids that this agent has had.
 fn search(
     agents: &Path,
-    sought: &Sought,
+    sought: &TaskQuery,
     recorded: &Recorded,
     is_allowed: impl Fn(&Path) -> bool,
 ) -> Vec<Value> {
@@ -173,7 +173,7 @@ fn ended_tasks(tasks: &BTreeMap<String, TaskEntry>) -> Vec<Value> {
 
 /// The matching tasks of an executor of which only the sandbox is left. A plain command has the id
 /// of its executor, and the members of a task group are listed in the directory `tasks`.
-fn unrecorded_tasks(executor_id: &str, sandbox: &Path, sought: &Sought) -> Vec<Value> {
+fn unrecorded_tasks(executor_id: &str, sandbox: &Path, sought: &TaskQuery) -> Vec<Value> {
     let own = executor_id.strip_prefix(EXECUTOR_PREFIX);
     let mut ids = vec![
         own.filter(|id| *id == sought.name)
@@ -227,7 +227,7 @@ mod tests {
         let member = "S2/frameworks/F/executors/pod/runs/latest/tasks/side";
         fs::create_dir_all(directory.path().join(member)).unwrap();
         let found = |name: &str, framework_id: Option<&str>| {
-            let sought = Sought {
+            let sought = TaskQuery {
                 name: name.to_owned(),
                 framework_id: framework_id.map(str::to_owned),
             };

@@ -7,7 +7,7 @@
 //! zero and the reason instead.
 
 use super::AgentHttp;
-use crate::container::volumes::transfer::{self, Staged, Stored};
+use crate::container::volumes::transfer::{self, Staged, VolumeLocation};
 use crate::container::volumes::{Directories, app_of};
 use crate::node::history::{ExecutorEntry, SharedHistory, TaskEntry};
 use axum::Extension;
@@ -97,7 +97,11 @@ impl Named {
     }
 
     /// Finds the volumes, and checks the caller's right to each.
-    async fn find(&self, agent: &AgentHttp, caller: &Caller) -> Result<Vec<Stored>, Response> {
+    async fn find(
+        &self,
+        agent: &AgentHttp,
+        caller: &Caller,
+    ) -> Result<Vec<VolumeLocation>, Response> {
         let named = self.clone();
         let found = agent.node.inspect(move |node| {
             let mut reports = node.checkpoint().operations.values();
@@ -117,7 +121,11 @@ impl Named {
             caller.specify(&format!("volume {id} of role {}", self.role));
         }
         let root = agent.work_dir.root();
-        let stored = Vec::from_iter(found.iter().filter_map(|item| Stored::of(root, item)));
+        let stored = Vec::from_iter(
+            found
+                .iter()
+                .filter_map(|item| VolumeLocation::of(root, item)),
+        );
         if stored.len() != self.ids.len() {
             return Err(text(StatusCode::NOT_FOUND, "it has no such volume"));
         }
@@ -140,7 +148,7 @@ pub(super) async fn list(State(agent): State<AgentHttp>, caller: Caller) -> Answ
 }
 
 /// Fails if the data of one of the volumes is missing. Blocks.
-fn check_present(directories: &Directories, stored: &[Stored]) -> io::Result<()> {
+fn check_present(directories: &Directories, stored: &[VolumeLocation]) -> io::Result<()> {
     let checked = stored
         .iter()
         .try_for_each(|one| directories.check(one.directory()));
@@ -152,7 +160,7 @@ async fn admit(
     agent: &AgentHttp,
     caller: &Caller,
     asked: &Parameters,
-) -> Result<(Named, Vec<Stored>, SemaphorePermit<'static>), Response> {
+) -> Result<(Named, Vec<VolumeLocation>, SemaphorePermit<'static>), Response> {
     let given = asked
         .get("role")
         .zip(asked.get("ids"))
@@ -241,7 +249,7 @@ impl Write for Sink {
 }
 
 /// Writes an archive, or as much of it as possible and then the reason.
-fn write_archive(directories: &Directories, stored: &[Stored], mut sink: Sink) {
+fn write_archive(directories: &Directories, stored: &[VolumeLocation], mut sink: Sink) {
     let mut buffered = BufWriter::with_capacity(CHUNK_BYTES, &mut sink);
     let saved = transfer::save(stored, &mut buffered);
     // After a failure, the rest of the buffer is of no use.
@@ -343,7 +351,7 @@ pub(super) async fn fill(
     tokio::spawn(receive(body, sender));
     let (named, stored, permit) = admit(&agent, &caller, &asked).await?;
     let watch = Watch::begin(named.clone(), &agent).ok_or_else(in_use)?;
-    if !stored.iter().all(Stored::is_empty) {
+    if !stored.iter().all(VolumeLocation::is_empty) {
         return Err(text(StatusCode::CONFLICT, "the volume is not empty"));
     }
     let failed = |error: io::Error| match error.kind() {

@@ -10,7 +10,7 @@ use crate::container::cluster_secrets::interruption;
 use crate::container::launch::Containers;
 use crate::container::nested::Name;
 use crate::container::own::{TaskContainer, is_for_groups, name_of};
-use crate::container::recover::FormerContainer;
+use crate::container::recover::RecoveredContainer;
 use crate::container::stop::Stop;
 use crate::http::executor::ExecutorApi;
 use checks::Checks;
@@ -57,12 +57,12 @@ pub fn launch(launch: Arc<ContainerLaunch>, containers: Containers, agent: Execu
     });
 }
 
-/// An executor of the agent's former process, which continues when [`Resumed::run`] is called.
+/// An executor of the agent's previous process, which continues when [`Resumed::run`] is called.
 #[derive(Debug)]
 pub struct Resumed {
     own: OwnExecutor,
     inputs: mpsc::Receiver<Event<CommandExecutor>>,
-    tasks: Vec<(ResumedTask, Option<FormerContainer>)>,
+    tasks: Vec<(ResumedTask, Option<RecoveredContainer>)>,
 }
 
 impl Resumed {
@@ -71,29 +71,32 @@ impl Resumed {
     #[must_use]
     pub fn all(
         machine: &mut AgentNode,
-        found: &mut BTreeMap<Name, FormerContainer>,
+        found: &mut BTreeMap<Name, RecoveredContainer>,
         containers: &Containers,
         agent: &ExecutorApi,
     ) -> Vec<Resumed> {
         let mut resumed = Vec::new();
-        for former in machine.former_executors() {
-            let FormerExecutor { launch, tasks } = former;
-            let Some(in_groups) = is_for_groups(&launch).filter(|_| launch.checkpoint) else {
+        for previous in machine.former_executors() {
+            let FormerExecutor { launch, tasks } = previous;
+            if !launch.checkpoint {
+                continue;
+            }
+            let Some(in_groups) = is_for_groups(&launch) else {
                 continue;
             };
             let launch = Arc::new(launch);
             let with_containers = tasks.into_iter().map(|mut task| {
-                let former = found.remove(&name_of(&launch, &task.info.task_id, in_groups));
+                let previous = found.remove(&name_of(&launch, &task.info.task_id, in_groups));
                 // The journal lacks the kills that the executor decided on, for example after
                 // failed health checks.
                 let run_dir = &containers.settings().run_dir;
-                if former
+                if previous
                     .as_ref()
                     .is_some_and(|own| run_dir.is_killed(&own.id))
                 {
                     task.kill.get_or_insert(KillRecord { grace: None });
                 }
-                (task, former)
+                (task, previous)
             });
             // The agent launches tasks again that it has not heard of.
             let known = with_containers
@@ -103,9 +106,9 @@ impl Resumed {
             let (node, inputs) = Handle::queue();
             containers.open_own(&launch, node.clone(), in_groups);
             let own = OwnExecutor::new(launch, in_groups, containers.clone(), agent.clone(), node);
-            for former in tasks.iter().filter_map(|(_, former)| former.as_ref()) {
-                containers.resume_surroundings(&own.launch, former);
-                // Only a container proves that the former agent has completed the executor's
+            for previous in tasks.iter().filter_map(|(_, previous)| previous.as_ref()) {
+                containers.resume_outer_cgroup(&own.launch, previous);
+                // Only a container proves that the previous agent has completed the executor's
                 // sandbox. `set` fails if it was called for an earlier task.
                 let _ = own.prepared.set(Ok(()));
             }
@@ -182,7 +185,7 @@ impl OwnExecutor {
     async fn run(
         self,
         inputs: mpsc::Receiver<Event<CommandExecutor>>,
-        tasks: Vec<(ResumedTask, Option<FormerContainer>)>,
+        tasks: Vec<(ResumedTask, Option<RecoveredContainer>)>,
     ) {
         let id = self.launch.container_id.clone();
         let containers = self.containers.clone();
@@ -199,7 +202,7 @@ impl OwnExecutor {
     async fn run_machine(
         self,
         inputs: mpsc::Receiver<Event<CommandExecutor>>,
-        tasks: Vec<(ResumedTask, Option<FormerContainer>)>,
+        tasks: Vec<(ResumedTask, Option<RecoveredContainer>)>,
         rng: &Rng,
     ) -> Option<i32> {
         let clock = Clock::start();
@@ -214,8 +217,8 @@ impl OwnExecutor {
         };
         let mut machine = CommandExecutor::new(self.config(), identity, mode, rng, clock.now());
         machine.resume(clock.now(), tasks.iter().map(|(task, _)| task.clone()));
-        for (task, former) in tasks {
-            self.resume(task, former);
+        for (task, previous) in tasks {
+            self.resume(task, previous);
         }
         let (said, to_say) = mpsc::unbounded_channel();
         let speaking = tokio::spawn(speak(to_say, self.agent.clone()));
@@ -261,8 +264,7 @@ impl OwnExecutor {
                 let launch = &own.launch;
                 let described = containers.with_secrets(launch, &task, &stop).await?;
                 own.prepare().await?;
-                let start =
-                    containers.start_task(launch, (&task, &described), &stop, own.in_groups);
+                let start = containers.start_task(launch, &task, &described, &stop, own.in_groups);
                 Ok((start.await?, described))
             };
             let started = starting.await;
@@ -270,9 +272,9 @@ impl OwnExecutor {
         });
     }
 
-    /// Continues with a task that a former agent has launched.
-    fn resume(&self, task: ResumedTask, former: Option<FormerContainer>) {
-        let Some(former) = former else {
+    /// Continues with a task that a previous agent has launched.
+    fn resume(&self, task: ResumedTask, previous: Option<RecoveredContainer>) {
+        let Some(previous) = previous else {
             if task.reported == TaskState::Starting {
                 // The agent ended before the task's container was started.
                 self.start(task.info);
@@ -292,13 +294,15 @@ impl OwnExecutor {
                 let described =
                     (own.containers).with_secrets_of_checks(&own.launch, &task.info, &stop);
                 let described = described.await?;
-                let both = (&*task.info, &described);
-                let resume = own.containers.resume_task(&own.launch, both, &former);
+
+                let resume =
+                    own.containers
+                        .resume_task(&own.launch, &task.info, &described, &previous);
                 Ok((resume.await?, described))
             };
             let container = resuming.await;
             // A task that has ended meanwhile is judged by its exit status.
-            let age = former.file.process().and_then(|process| process.age());
+            let age = previous.file.process().and_then(|process| process.age());
             own.follow(&task.info, container, age.unwrap_or_default())
                 .await;
         });
@@ -489,7 +493,7 @@ impl OwnPorts {
     }
 }
 
-/// Continues with the executors of the agent's former process, unless the agent cannot go on.
+/// Continues with the executors of the agent's previous process, unless the agent cannot go on.
 pub async fn resume_all(resumed: Vec<Resumed>, node: Handle<AgentNode>) {
     // The agent decides with its first input whether it can go on.
     node.input(AgentInput::Tick).await;

@@ -198,7 +198,7 @@ unsafe extern "C" {}
 
 /// The start of glibc's `struct dl_find_object`, on the 64-bit processors.
 #[repr(C)]
-struct Found {
+struct DlFindObject {
     unused: [usize; 4],
     frames: usize,
 }
@@ -207,7 +207,7 @@ struct Found {
 /// function, and theirs is preferred by the loader. Without this one, older hosts could not load
 /// the library.
 #[unsafe(no_mangle)]
-unsafe extern "C" fn _dl_find_object(address: usize, found: *mut Found) -> c_int {
+unsafe extern "C" fn _dl_find_object(address: usize, found: *mut DlFindObject) -> c_int {
     unsafe extern "C" fn visit(object: *mut dl_phdr_info, _: usize, sought: *mut c_void) -> c_int {
         // SAFETY: glibc describes a loaded object, and passes on the pointer from below.
         let (object, sought) = unsafe { (&*object, &mut *sought.cast::<usize>()) };
@@ -216,7 +216,11 @@ unsafe extern "C" fn _dl_find_object(address: usize, found: *mut Found) -> c_int
         let of = |kind| all.iter().filter(move |header| header.p_type == kind);
         let start = |header: &Elf64_Phdr| object.dlpi_addr.wrapping_add(header.p_vaddr) as usize;
         let has = |header| sought.wrapping_sub(start(header)) < header.p_memsz as usize;
-        let frames = of(PT_GNU_EH_FRAME).next().filter(|_| of(PT_LOAD).any(has));
+        let frames = if of(PT_LOAD).any(has) {
+            of(PT_GNU_EH_FRAME).next()
+        } else {
+            None
+        };
         frames
             .map(|header| *sought = start(header))
             .is_some()
@@ -230,6 +234,6 @@ unsafe extern "C" fn _dl_find_object(address: usize, found: *mut Found) -> c_int
     let unused = [0; 4];
     let frames = sought;
     // SAFETY: the unwinder passes room for the whole struct.
-    unsafe { found.write(Found { unused, frames }) };
+    unsafe { found.write(DlFindObject { unused, frames }) };
     0
 }

@@ -34,7 +34,7 @@ pub struct Framework {
 }
 
 impl Framework {
-    pub fn new(settings: Settings) -> Result<Framework, String> {
+    pub(crate) fn new(settings: Settings) -> Result<Framework, String> {
         let mut info = completed(settings.info)?;
         // Some schedulers store an empty id until they have one.
         info.id = info.id.filter(|id| id.value.as_deref() != Some(""));
@@ -105,7 +105,7 @@ impl Framework {
     }
 
     /// Remembers what the next subscription must repeat of a user's call.
-    pub fn note(&mut self, call: &Call) -> Result<(), String> {
+    pub(crate) fn note(&mut self, call: &Call) -> Result<(), String> {
         if let Some(update) = &call.update_framework {
             let info = update.framework_info.clone().unwrap_or_default();
             if self.info.id.is_none() || info.id != self.info.id {
@@ -253,7 +253,11 @@ impl Framework {
         if is_refused && let (Some(id), Some(why)) = (id, &status.message) {
             say(&format!("task {id} has not started: {why}"));
         }
-        let then = calls::acknowledge(status).filter(|_| self.acknowledges);
+        let then = if self.acknowledges {
+            calls::acknowledge(status)
+        } else {
+            None
+        };
         Callback {
             then: then.as_ref().map(encode),
             ..Callback::new(

@@ -10,7 +10,7 @@ use tepui_http::secure::{Context, Setup};
 use tepui_mesos_v1::v1::Credential;
 
 /// Names a file with the cluster's authority, as it did for libmesos.
-const AUTHORITY: &str = "LIBPROCESS_SSL_CA_FILE";
+const CA_FILE_VARIABLE: &str = "LIBPROCESS_SSL_CA_FILE";
 
 /// What all requests to masters have.
 pub struct Login {
@@ -20,7 +20,7 @@ pub struct Login {
 
 impl Login {
     /// Uses the driver's credential, or else `TEPUI_TOKEN`.
-    pub fn new(credential: Option<Credential>) -> Result<Login, String> {
+    pub(crate) fn new(credential: Option<Credential>) -> Result<Login, String> {
         let Credential { principal, secret } = credential.unwrap_or_default();
         let secret = secret.filter(|secret| !secret.trim().is_empty());
         let is_token = |secret: &String| secret.trim_start().starts_with(PREFIX);
@@ -35,7 +35,8 @@ impl Login {
         });
         let token = token.transpose()?;
         let setup = Setup {
-            authorities: variable(AUTHORITY).map_or(Ok(Vec::new()), |path| authorities(&path))?,
+            authorities: variable(CA_FILE_VARIABLE)
+                .map_or(Ok(Vec::new()), |path| authorities(&path))?,
             pin: token.as_ref().map(|token| token.pin),
             ..Setup::default()
         };
@@ -53,7 +54,9 @@ impl Login {
             let value = HeaderValue::try_from(value).expect("tokens and Base64 are plain");
             headers.insert(AUTHORIZATION, value);
         }
-        let tls = Some(Arc::new(Context::new(setup)?));
+        let tls = Some(Arc::new(
+            Context::new(setup).map_err(|error| error.to_string())?,
+        ));
         Ok(Login { tls, headers })
     }
 
@@ -62,14 +65,14 @@ impl Login {
         (!self.headers.contains_key(AUTHORIZATION)).then(|| {
             format!(
                 "this cluster is secure. Give the framework a token as its secret, or set \
-                 TEPUI_TOKEN. A password is only sent if {AUTHORITY} names the cluster's authority"
+                 TEPUI_TOKEN. A password is only sent if {CA_FILE_VARIABLE} names the cluster's authority"
             )
         })
     }
 }
 
 fn authorities(path: &str) -> Result<Vec<Vec<u8>>, String> {
-    let failed = |why: &dyn std::fmt::Display| format!("{AUTHORITY}={path}: {why}");
+    let failed = |why: &dyn std::fmt::Display| format!("{CA_FILE_VARIABLE}={path}: {why}");
     let text = std::fs::read_to_string(path).map_err(|error| failed(&error))?;
     tepui_http::secure::from_pem(&text).map_err(|why| failed(&why))
 }

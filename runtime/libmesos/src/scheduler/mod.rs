@@ -40,7 +40,7 @@ pub struct Session {
 }
 
 impl Session {
-    pub fn new(mut settings: Settings) -> Result<Session, String> {
+    pub(crate) fn new(mut settings: Settings) -> Result<Session, String> {
         let login = Login::new(settings.credential.take())?;
         Ok(Session {
             search: Search::new(&settings.master, login)?,
@@ -49,18 +49,18 @@ impl Session {
     }
 
     /// Runs until the driver stops, or a master refuses the framework.
-    pub async fn run(mut self, driver: &Driver) -> Result<(), String> {
+    pub(crate) async fn run(mut self, driver: &Driver) -> Result<(), String> {
         let framework = &self.framework;
-        // The former stream stays open until there is a new one. If the master has only been slow,
+        // The previous stream stays open until there is a new one. If the master has only been slow,
         // its end would start the failover timeout, which is often 0.
-        let mut _former: Option<Events> = None;
+        let mut _previous: Option<Events> = None;
         loop {
             let subscription = tokio::select! {
                 biased;
                 () = wait(driver, framework) => return Ok(()),
                 found = self.search.subscribe(|| framework.borrow_mut().subscription()) => found?,
             };
-            _former = None;
+            _previous = None;
             let Subscription {
                 subscribed,
                 mut events,
@@ -96,7 +96,7 @@ impl Session {
                 client.endpoint.address
             ));
             framework.borrow_mut().lost(driver);
-            _former = Some(events);
+            _previous = Some(events);
         }
     }
 }

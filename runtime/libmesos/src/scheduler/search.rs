@@ -14,8 +14,8 @@ use tepui_mesos_v1::v1::scheduler::{Event, event::Subscribed};
 const STREAM_ID: &str = "mesos-stream-id";
 
 /// Sets how long a new driver waits for the first answer of any master.
-const PATIENCE: &str = "TEPUI_LIBMESOS_PATIENCE";
-const PATIENCE_DEFAULT: Duration = Duration::from_secs(15);
+const TIMEOUT_VARIABLE: &str = "TEPUI_LIBMESOS_PATIENCE";
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(15);
 
 /// How long a master may take in the first round before the next one is asked.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -52,11 +52,11 @@ pub struct Search {
     learnt: VecDeque<String>,
     login: Login,
     /// `None` once a master has answered: then the address is right.
-    patience: Option<Duration>,
+    first_contact_timeout: Option<Duration>,
 }
 
 impl Search {
-    pub fn new(master: &str, login: Login) -> Result<Search, String> {
+    pub(crate) fn new(master: &str, login: Login) -> Result<Search, String> {
         let master = master.trim();
         // libmesos also takes the master's pid. A login for ZooKeeper has an @ too.
         let masters = master.strip_prefix("master@").unwrap_or(master).parse();
@@ -67,12 +67,15 @@ impl Search {
             masters,
             learnt: VecDeque::new(),
             login,
-            patience: Some(duration(PATIENCE)?.unwrap_or(PATIENCE_DEFAULT)),
+            first_contact_timeout: Some(duration(TIMEOUT_VARIABLE)?.unwrap_or(TIMEOUT_DEFAULT)),
         })
     }
 
     /// Sends what `call` makes to the masters until one accepts it. An error is final.
-    pub async fn subscribe(&mut self, call: impl Fn() -> Vec<u8>) -> Result<Subscription, String> {
+    pub(crate) async fn subscribe(
+        &mut self,
+        call: impl Fn() -> Vec<u8>,
+    ) -> Result<Subscription, String> {
         let start = Instant::now();
         let mut reported = None;
         loop {
@@ -86,11 +89,11 @@ impl Search {
             let is_hopeless = failures.iter().any(is_denied);
             let why: Vec<String> = failures.iter().map(io::Error::to_string).collect();
             let why = why.join("; ");
-            match self.patience {
+            match self.first_contact_timeout {
                 Some(_) if is_hopeless => return Err(format!("cannot reach a master: {why}")),
-                Some(patience) if start.elapsed() >= patience => {
+                Some(timeout) if start.elapsed() >= timeout => {
                     return Err(format!(
-                        "cannot reach a master: {why}. Check the address, or set {PATIENCE}=10mins \
+                        "cannot reach a master: {why}. Check the address, or set {TIMEOUT_VARIABLE}=10mins \
                          to wait longer"
                     ));
                 }
@@ -115,7 +118,9 @@ impl Search {
         let mut waiting: VecDeque<String> = self.learnt.iter().chain(named).cloned().collect();
         let mut asked = Vec::new();
         let asked_max = waiting.len() + LEARNT_MAX;
-        while let Some(next) = waiting.pop_front().filter(|_| asked.len() < asked_max) {
+        while asked.len() < asked_max
+            && let Some(next) = waiting.pop_front()
+        {
             let address = match self.masters.target(next).find().await {
                 Ok(address) if asked.contains(&address) => continue,
                 Ok(address) => address,
@@ -147,7 +152,7 @@ impl Search {
     }
 
     fn learn(&mut self, master: String) {
-        self.patience = None;
+        self.first_contact_timeout = None;
         self.learnt.retain(|known| *known != master);
         self.learnt.push_front(master);
         self.learnt.truncate(LEARNT_MAX);

@@ -106,22 +106,50 @@ struct Draft {
     processes_max: Option<u32>,
 }
 
+/// Why a task cannot run in Docker Engine. The messages match those of Mesos, where it has one.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidTask {
+    /// The task's container has no `docker` field.
+    #[error("No docker info found in container info")]
+    NoDockerInfo,
+    /// The container ID cannot be used in a Docker container name.
+    #[error("{0}")]
+    ContainerId(String),
+    /// The image name is invalid.
+    #[error("{0}")]
+    Image(String),
+    /// The task requests a privileged container, which this agent does not allow.
+    #[error("this agent does not allow 'privileged' containers")]
+    Privileged,
+    /// The command or an environment variable is invalid.
+    #[error("{0}")]
+    Command(String),
+    /// A volume is invalid or not allowed.
+    #[error("{0}")]
+    Volume(String),
+    /// The network, hostname or a port mapping is invalid.
+    #[error("{0}")]
+    Network(String),
+    /// A Docker parameter is invalid or not allowed.
+    #[error("{0}")]
+    Parameter(String),
+}
+
 impl Container {
     /// Converts the description of a task.
     ///
     /// # Errors
     /// When the description is invalid, or requests something that this agent does not allow. The
     /// messages are those of Mesos, where it has one.
-    pub fn new(task: &Task<'_>, rules: &Rules) -> Result<Container, String> {
+    pub fn new(task: &Task<'_>, rules: &Rules) -> Result<Container, InvalidTask> {
         let docker = task.container.docker.as_deref();
-        let docker = docker.ok_or("No docker info found in container info")?;
-        let name = name_of(task.container_id)?;
-        let image = full_image_name(docker.image.as_deref().unwrap_or_default())?;
+        let docker = docker.ok_or(InvalidTask::NoDockerInfo)?;
+        let name = name_of(task.container_id).map_err(InvalidTask::ContainerId)?;
+        let image = full_image_name(docker.image.as_deref().unwrap_or_default())
+            .map_err(InvalidTask::Image)?;
         let privileged = docker.privileged == Some(true);
         if privileged && !rules.privileged {
-            return Err(String::from(
-                "this agent does not allow 'privileged' containers",
-            ));
+            return Err(InvalidTask::Privileged);
         }
         let mut draft = Draft {
             processes_max: task.resources.processes_max,
@@ -133,11 +161,12 @@ impl Container {
         // The engine's own process 1 forwards signals and reaps orphans. Most programs ignore
         // SIGTERM as process 1.
         draft.host.init = Some(true);
-        command::apply(task, &name, &mut draft)?;
+        command::apply(task, &name, &mut draft).map_err(InvalidTask::Command)?;
         resources::apply(task.resources, &mut draft.host);
-        let sources = volumes::apply(task, docker, rules, &mut draft.host)?;
-        network::apply(task, docker, &mut draft)?;
-        parameters::apply(&docker.parameters, &mut draft)?;
+        let sources =
+            volumes::apply(task, docker, rules, &mut draft.host).map_err(InvalidTask::Volume)?;
+        network::apply(task, docker, &mut draft).map_err(InvalidTask::Network)?;
+        parameters::apply(&docker.parameters, &mut draft).map_err(InvalidTask::Parameter)?;
         if !rules.privileged {
             confine(&mut draft.host);
         }

@@ -37,7 +37,7 @@ fn build_with(
         resources,
         sandbox: Path::new("/sandboxes/c1"),
     };
-    Container::new(&task, rules)
+    Container::new(&task, rules).map_err(|error| error.to_string())
 }
 
 /// A description of type DOCKER with more fields.

@@ -117,14 +117,15 @@ fn mounted(
             driver_options: None,
         })),
         (Some(path), None) => in_sandbox(path, task).map(Mounted::Directory),
-        (None, Some(source)) => from_source(source, (container_path, is_written), task, rules),
+        (None, Some(source)) => from_source(source, container_path, is_written, task, rules),
         (None, None) => Err(String::from("Host path or volume source is required")),
     }
 }
 
 fn from_source(
     source: &volume::Source,
-    (container_path, is_written): (&str, bool),
+    container_path: &str,
+    is_written: bool,
     task: &Task<'_>,
     rules: &Rules,
 ) -> Result<Mounted, String> {
@@ -205,9 +206,12 @@ fn allowed(path: &str, is_written: bool, rules: &Rules) -> Result<Directory, Str
     };
     let directories = rules.host_paths.iter().filter_map(below);
     let directory = directories.max_by_key(|directory| directory.root.components().count());
-    directory.filter(|_| is_plain).ok_or_else(|| {
-        format!("this agent does not allow the volume '{path}': its operator must allow host paths")
-    })
+    match directory {
+        Some(directory) if is_plain => Ok(directory),
+        _ => Err(format!(
+            "this agent does not allow the volume '{path}': its operator must allow host paths"
+        )),
+    }
 }
 
 /// A volume that the engine creates if it is missing.

@@ -2,7 +2,7 @@
 
 use super::EndOfOutput;
 use super::anchor::Anchor;
-use super::position::{Found, LINE_BYTES_MAX, Position};
+use super::position::{FileState, LINE_BYTES_MAX, Position};
 use rustix::fs::{AtFlags, FileType, Gid, Mode, OFlags, Uid, fchown, fstat, openat, unlinkat};
 use rustix::io::Errno;
 use std::fs::File;
@@ -33,7 +33,8 @@ impl OutputFile {
     /// Opens or creates the file. `mark` is how much of it the engine's log does not repeat; `None`
     /// for all. `broke_off` is when the engine ended, in milliseconds since 1970, if it did.
     pub(super) fn open(
-        (directory, rotated): (&OwnedFd, Option<EndOfOutput>),
+        directory: &OwnedFd,
+        rotated: Option<EndOfOutput>,
         name: &'static str,
         mark: Option<i64>,
         broke_off: Option<i64>,
@@ -48,7 +49,7 @@ impl OutputFile {
             let end =
                 rotated.map_or_else(|| end_of(file, length), |end| end(directory, name, length));
             let (size, end) = end.ok()?;
-            Some((find(file, (size, &end), broke_off).ok()?, end))
+            Some((find(file, size, &end, broke_off).ok()?, end))
         });
         let (found, end) = found.unwrap_or_default();
         let lines = &end[..end.len() - usize::try_from(found.tail).unwrap_or(0)];
@@ -105,18 +106,18 @@ fn end_of(mut file: &File, length: u64) -> io::Result<(u64, Vec<u8>)> {
 }
 
 /// What is known of a file that the agent continues. `size` and `end` are those of [`EndOfOutput`].
-fn find(file: &File, (size, end): (u64, &[u8]), broke_off: Option<i64>) -> io::Result<Found> {
+fn find(file: &File, size: u64, end: &[u8], broke_off: Option<i64>) -> io::Result<FileState> {
     let written = i64::try_from(size).map_err(io::Error::other)?;
     if let Some(time) = broke_off {
         // The log of a new engine lacks the start of a line that the old one has sent.
-        return Ok(Found {
+        return Ok(FileState {
             written,
             tail: 0,
             old_until: time + LOG_DELAY_MS,
         });
     }
     let line = end.iter().rev().take_while(|byte| **byte != b'\n');
-    Ok(Found {
+    Ok(FileState {
         written,
         tail: i64::try_from(line.count()).unwrap_or(0),
         old_until: fstat(file)?.st_mtime * 1_000 + 999 + LOG_DELAY_MS,
@@ -175,7 +176,7 @@ mod tests {
             std::fs::write(&path, &all[..50_002]).unwrap();
             let written = std::fs::metadata(&path).unwrap().modified().unwrap();
             let opened = File::open(directory.path()).unwrap().into();
-            let mut output = OutputFile::open((&opened, None), "stdout", Some(0), None);
+            let mut output = OutputFile::open(&opened, None, "stdout", Some(0), None);
             for number in first..12_000 {
                 let time = super::super::millis(written) + pace * i64::try_from(number).unwrap();
                 output.write(line(number).as_bytes(), Some(time));
@@ -189,7 +190,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("stdout");
         let opened = File::open(directory.path()).unwrap().into();
-        let mut output = OutputFile::open((&opened, None), "stdout", None, None);
+        let mut output = OutputFile::open(&opened, None, "stdout", None, None);
         output.write(b"kept\n", None);
         let reader = File::open(&path).unwrap();
         std::fs::remove_file(path).unwrap();

@@ -28,7 +28,7 @@ impl Files {
         let mark = is_known.then(|| read_mark(&sandbox));
         let open = |name, index: usize| {
             let mark = mark.map(|mark| mark.lengths[index]);
-            OutputFile::open((&directory, sandbox.rotated), name, mark, None)
+            OutputFile::open(&directory, sandbox.rotated, name, mark, None)
         };
         let files = [open("stdout", 0), open("stderr", 1)];
         let mut opened = Files {
@@ -55,8 +55,14 @@ impl Files {
         let marks = self.mark.lengths;
         let broke_off = broke_off.map(millis);
         self.files = [0, 1].map(|index| {
-            let directory = (&self.directory, self.sandbox.rotated);
-            OutputFile::open(directory, names[index], Some(marks[index]), broke_off)
+            let rotated = self.sandbox.rotated;
+            OutputFile::open(
+                &self.directory,
+                rotated,
+                names[index],
+                Some(marks[index]),
+                broke_off,
+            )
         });
         self.mark.time
     }

@@ -22,7 +22,7 @@ pub(super) struct Mark {
 
 /// What is known of a file when the agent reads on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Found {
+pub(super) struct FileState {
     /// Its length.
     pub(super) written: i64,
     /// How much of its end is an incomplete line, which the log will repeat.
@@ -43,14 +43,14 @@ pub(super) struct Position {
     /// The end of the last complete line that was seen. The log has lines only when they are
     /// complete.
     complete: i64,
-    found: Found,
+    found: FileState,
     /// How many bytes of the file turned out to be missing in the log.
     pub(super) missing: i64,
 }
 
 impl Position {
     /// The position for reading from the log what came after a mark.
-    pub(super) fn since(mark: i64, found: Found) -> Position {
+    pub(super) fn since(mark: i64, found: FileState) -> Position {
         Position {
             written: found.written,
             seen: mark.min(found.written),
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn what_the_log_repeats_is_written_once() {
         // The file ends with `abc\nde`; the log since the mark repeats these bytes.
-        let found = Found {
+        let found = FileState {
             written: 10,
             tail: 2,
             old_until: 100,
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn new_output_is_kept_if_the_log_lacks_entries() {
-        let found = Found {
+        let found = FileState {
             written: 12,
             tail: 0,
             old_until: 100,
@@ -162,7 +162,7 @@ mod tests {
         assert_eq!(position.unwritten(b"444\n", Some(101)), b"444\n");
         assert_eq!((position.covered(), position.missing), (Some(16), 4));
         // Reading the same log again starts at a mark that is moved by what is missing.
-        let again = Found {
+        let again = FileState {
             written: 16,
             old_until: 200,
             ..found

@@ -179,7 +179,7 @@ async fn containers_can_be_killed_while_the_engine_hangs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_container_that_a_former_agent_has_started_does_not_run_again() {
+async fn a_container_that_a_previous_agent_has_started_does_not_run_again() {
     let Some(mut case) = Case::alone("again").await else {
         return;
     };

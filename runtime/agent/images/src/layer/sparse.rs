@@ -63,8 +63,10 @@ impl Sparse {
 }
 
 fn push(map: &mut Vec<u64>, text: &[u8]) -> io::Result<()> {
-    let value = number(text).filter(|_| map.len() < NUMBERS_MAX);
-    map.push(value.ok_or_else(invalid)?);
+    if map.len() >= NUMBERS_MAX {
+        return Err(invalid());
+    }
+    map.push(number(text).ok_or_else(invalid)?);
     Ok(())
 }
 

@@ -50,7 +50,7 @@ pub(super) fn parts(name: &[u8]) -> io::Result<Vec<&[u8]>> {
 
 /// What exists under a name in this layer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum EntryKind {
     Nothing,
     Directory,
     /// A whiteout, which hides the name in lower layers.
@@ -59,12 +59,12 @@ pub(super) enum Found {
 }
 
 /// Looks up a name without following a symbolic link.
-pub(super) fn look(directory: &OwnedFd, name: &[u8]) -> io::Result<Found> {
+pub(super) fn look(directory: &OwnedFd, name: &[u8]) -> io::Result<EntryKind> {
     match statat(directory, name, AtFlags::SYMLINK_NOFOLLOW) {
-        Ok(stat) if is(&stat, FileType::Directory) => Ok(Found::Directory),
-        Ok(stat) if is(&stat, FileType::CharacterDevice) => Ok(Found::Whiteout),
-        Ok(_) => Ok(Found::Other),
-        Err(Errno::NOENT) => Ok(Found::Nothing),
+        Ok(stat) if is(&stat, FileType::Directory) => Ok(EntryKind::Directory),
+        Ok(stat) if is(&stat, FileType::CharacterDevice) => Ok(EntryKind::Whiteout),
+        Ok(_) => Ok(EntryKind::Other),
+        Err(Errno::NOENT) => Ok(EntryKind::Nothing),
         Err(error) => Err(error.into()),
     }
 }
@@ -77,16 +77,16 @@ fn is(stat: &Stat, kind: FileType) -> bool {
 pub(super) fn make_directory(parent: &OwnedFd, name: &[u8]) -> io::Result<OwnedFd> {
     let found = look(parent, name)?;
     match found {
-        Found::Directory => return open_directory(parent, name),
-        Found::Other => return Err(refused("a part of its name is a file or a broken link")),
-        Found::Whiteout => unlinkat(parent, name, AtFlags::empty())?,
-        Found::Nothing => {}
+        EntryKind::Directory => return open_directory(parent, name),
+        EntryKind::Other => return Err(refused("a part of its name is a file or a broken link")),
+        EntryKind::Whiteout => unlinkat(parent, name, AtFlags::empty())?,
+        EntryKind::Nothing => {}
     }
     mkdirat(parent, name, Mode::from_raw_mode(DIRECTORY_MODE))?;
     let directory = open_directory(parent, name)?;
     fchmod(&directory, Mode::from_raw_mode(DIRECTORY_MODE))?;
     // The layer deletes the directory and creates it again: the old contents must stay hidden.
-    if found == Found::Whiteout {
+    if found == EntryKind::Whiteout {
         attributes::set(&directory, OPAQUE, b"y")?;
     }
     Ok(directory)

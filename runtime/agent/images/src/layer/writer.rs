@@ -3,7 +3,7 @@
 use super::archive::{Archive, Member};
 use super::attributes::{self, OPAQUE};
 use super::sparse::Sparse;
-use super::tree::{Found, Tree, look, make_directory, parts};
+use super::tree::{EntryKind, Tree, look, make_directory, parts};
 use super::{Guard, Unpacked, refused};
 use crate::error::Error;
 use crate::image::ID_COUNT;
@@ -113,7 +113,7 @@ impl<'a> Writer<'a> {
         match member.kind {
             EntryType::Directory => {
                 self.charge(BLOCK)?;
-                if look(&parent, name)? == Found::Other {
+                if look(&parent, name)? == EntryKind::Other {
                     self.replace(&parent, name)?;
                 }
                 let directory = make_directory(&parent, name)?;
@@ -186,7 +186,7 @@ impl<'a> Writer<'a> {
     fn replace(&mut self, parent: &OwnedFd, name: &[u8]) -> io::Result<()> {
         self.tree.forget();
         let flags = match look(parent, name)? {
-            Found::Directory => AtFlags::REMOVEDIR,
+            EntryKind::Directory => AtFlags::REMOVEDIR,
             _ => AtFlags::empty(),
         };
         match unlinkat(parent, name, flags) {
@@ -280,7 +280,7 @@ impl<'a> Writer<'a> {
         };
         let missing = |_| refused("it is a hard link to a file that the layer does not have");
         let directory = self.tree.existing_directory(directory).map_err(missing)?;
-        if look(&directory, target)? != Found::Other {
+        if look(&directory, target)? != EntryKind::Other {
             return Err(refused(
                 "it is a hard link to something that is no file of the layer",
             ));
@@ -346,12 +346,12 @@ fn hide(directory: &OwnedFd, name: &[u8]) -> io::Result<()> {
         return Err(refused("it is a whiteout without a valid name"));
     }
     match look(directory, name)? {
-        Found::Directory => {
+        EntryKind::Directory => {
             let directory = make_directory(directory, name)?;
             attributes::set(&directory, OPAQUE, b"y")
         }
-        Found::Whiteout | Found::Other => Ok(()),
-        Found::Nothing => {
+        EntryKind::Whiteout | EntryKind::Other => Ok(()),
+        EntryKind::Nothing => {
             let mode = Mode::empty();
             Ok(mknodat(
                 directory,
@@ -373,11 +373,9 @@ struct Owner {
 
 impl Owner {
     fn of(member: &Member) -> Owner {
-        let id = |id: u64| {
-            u32::try_from(id)
-                .ok()
-                .filter(|_| id < IDS)
-                .unwrap_or(NOBODY)
+        let id = |id: u64| match u32::try_from(id) {
+            Ok(small) if id < IDS => small,
+            _ => NOBODY,
         };
         let mut mode = member.mode & 0o7777;
         if member.user >= IDS || member.group >= IDS {

@@ -73,7 +73,8 @@ impl Client {
         reference: &Reference,
         credentials: Credentials,
     ) -> Result<Client, Error> {
-        let base = Url::new(true, reference.endpoint(), "").map_err(Error::Invalid)?;
+        let base = Url::new(true, reference.endpoint(), "")
+            .map_err(|error| Error::Invalid(error.to_string()))?;
         let mut client = Client {
             http: trust.http(reference.host(), &base)?,
             base,
@@ -85,7 +86,8 @@ impl Client {
             has_used_other_login: AtomicBool::new(false),
             accesses: Mutex::default(),
         };
-        let plain = Url::new(false, reference.endpoint(), "/v2/").map_err(Error::Invalid)?;
+        let plain = Url::new(false, reference.endpoint(), "/v2/")
+            .map_err(|error| Error::Invalid(error.to_string()))?;
         if trust.may_be_plain(&plain) && client.speaks_plain_http(&plain).await? {
             client.base = plain;
         }
@@ -216,8 +218,10 @@ impl Client {
         let known = {
             let all = self.accesses.lock().await;
             // The registry's token may also open the other paths that it redirects to.
-            let usual = || all.get(&self.place(&self.base)).filter(|_| is_own);
-            all.get(&self.place(url)).or_else(usual).cloned()
+            match all.get(&self.place(url)) {
+                None if is_own => all.get(&self.place(&self.base)).cloned(),
+                access => access.cloned(),
+            }
         };
         let (http, used) = match known {
             Some(Access { header, http }) => (http, Some(header)),
@@ -231,7 +235,7 @@ impl Client {
         }
         let challenges = authentication::challenges(&response.headers);
         drop(response);
-        let Access { header, http } = self.log_in(url, (http, challenges), used).await?;
+        let Access { header, http } = self.log_in(url, http, challenges, used).await?;
         Ok(http.send(url, request(Some(header))).await?)
     }
 
@@ -287,7 +291,8 @@ impl Client {
     async fn log_in(
         &self,
         url: &Url,
-        (mut http, mut challenges): (Arc<Http>, Vec<Challenge>),
+        mut http: Arc<Http>,
+        mut challenges: Vec<Challenge>,
         used: Option<HeaderValue>,
     ) -> Result<Access, Failure> {
         let mut all = self.accesses.lock().await;

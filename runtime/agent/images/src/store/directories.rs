@@ -32,7 +32,7 @@ struct Access {
 }
 
 /// The result of looking up a path in one layer.
-enum Found {
+enum Lookup {
     /// The layer has no such path: continue with the next lower layer.
     Nothing,
     /// A directory that is merged with those of lower layers.
@@ -130,9 +130,9 @@ fn described(layers: &Opened, path: &str) -> io::Result<Option<(Access, Access)>
     let mut found: Option<(Access, Access)> = None;
     for (root, implied) in layers {
         let (access, end) = match look(root, path)? {
-            Found::Nothing => continue,
-            Found::Directory(access) => (Some(access), false),
-            Found::End(access) => (access, true),
+            Lookup::Nothing => continue,
+            Lookup::Directory(access) => (Some(access), false),
+            Lookup::End(access) => (access, true),
         };
         if let Some(access) = access {
             let shown = found.map_or(access, |(shown, _)| shown);
@@ -145,7 +145,7 @@ fn described(layers: &Opened, path: &str) -> io::Result<Option<(Access, Access)>
     Ok(found)
 }
 
-fn look(root: &OwnedFd, path: &str) -> io::Result<Found> {
+fn look(root: &OwnedFd, path: &str) -> io::Result<Lookup> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let strict = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
     let is_opaque = |directory: &OwnedFd| {
@@ -160,17 +160,17 @@ fn look(root: &OwnedFd, path: &str) -> io::Result<Found> {
     for end in ends {
         let directory = match openat2(root, &path[..end], flags, Mode::empty(), strict) {
             Ok(directory) => directory,
-            Err(Errno::NOENT) if !opaque => return Ok(Found::Nothing),
+            Err(Errno::NOENT) if !opaque => return Ok(Lookup::Nothing),
             // A whiteout, a file or a link.
-            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Ok(Found::End(None)),
+            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Ok(Lookup::End(None)),
             Err(error) => return Err(error.into()),
         };
         opaque |= is_opaque(&directory);
         found = access(&directory)?;
     }
     Ok(match opaque {
-        true => Found::End(Some(found)),
-        false => Found::Directory(found),
+        true => Lookup::End(Some(found)),
+        false => Lookup::Directory(found),
     })
 }
 

@@ -1,5 +1,6 @@
 //! Which devices a container may use.
 
+use super::Error;
 use rustix::fs::{FileType, major, minor};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -58,13 +59,15 @@ impl Device {
     ///
     /// # Errors
     /// When there is no such device.
-    pub fn at(path: &Path) -> Result<Device, String> {
-        let found = rustix::fs::stat(path)
-            .map_err(|error| format!("no device {}: {error}", path.display()))?;
+    pub fn at(path: &Path) -> Result<Device, Error> {
+        let found = rustix::fs::stat(path).map_err(|errno| Error::DeviceNotFound {
+            path: path.to_owned(),
+            errno,
+        })?;
         let kind = match FileType::from_raw_mode(found.st_mode) {
             FileType::CharacterDevice => DeviceKind::Character,
             FileType::BlockDevice => DeviceKind::Block,
-            _ => return Err(format!("{} is not a device", path.display())),
+            _ => return Err(Error::NotADevice(path.to_owned())),
         };
         Ok(Device {
             kind,
@@ -98,10 +101,10 @@ impl fmt::Display for Device {
 }
 
 impl FromStr for Device {
-    type Err = String;
+    type Err = Error;
 
-    fn from_str(text: &str) -> Result<Device, String> {
-        let invalid = || format!("invalid device '{text}': it must look like 'c 1:3 rwm'");
+    fn from_str(text: &str) -> Result<Device, Error> {
+        let invalid = || Error::InvalidDevice(text.to_owned());
         let number = |part: &str| match part {
             "*" => Ok(None),
             digits => digits.parse().map(Some).map_err(|_| invalid()),
@@ -150,6 +153,6 @@ mod tests {
         let null = Device::at(Path::new("/dev/null")).unwrap();
         assert_eq!(null.to_string(), "c 1:3 rwm");
         let error = Device::at(Path::new("/etc")).unwrap_err();
-        assert_eq!(error, "/etc is not a device");
+        assert_eq!(error.to_string(), "/etc is not a device");
     }
 }

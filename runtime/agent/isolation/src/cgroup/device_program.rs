@@ -44,7 +44,7 @@ impl DevicePrograms {
     ///
     /// # Errors
     /// When the kernel has no such programs, or this process may not use them.
-    pub fn find(name: &str, mounts: &str) -> Result<DevicePrograms, String> {
+    pub(crate) fn find(name: &str, mounts: &str) -> Result<DevicePrograms, String> {
         let usual = Device::with_usual(&[]);
         let object = load(&usual)?;
         let mounted = match mounts.lines().find_map(mount_point) {
@@ -65,7 +65,7 @@ impl DevicePrograms {
     }
 
     /// Checks that the kernel accepts a program of this process. Leaves nothing behind.
-    pub fn try_to_load() -> Result<(), String> {
+    pub(crate) fn try_to_load() -> Result<(), String> {
         load(&Device::with_usual(&[])).map(drop)
     }
 
@@ -74,7 +74,7 @@ impl DevicePrograms {
     ///
     /// # Errors
     /// When the kernel refuses.
-    pub fn attach(&self, group: &Path, devices: &[Device]) -> Result<PathBuf, String> {
+    pub(crate) fn attach(&self, group: &Path, devices: &[Device]) -> Result<PathBuf, String> {
         let failed = |error: &dyn std::error::Error| {
             format!(
                 "cannot restrict the devices of {}: {error}",
@@ -136,7 +136,7 @@ impl DevicePrograms {
     ///
     /// # Errors
     /// When a program is still attached.
-    pub fn remove(&self) -> Result<(), String> {
+    pub(crate) fn remove(&self) -> Result<(), String> {
         self.sweep();
         fs::remove_dir(&self.directory)
             .map_err(|error| format!("cannot remove {}: {error}", self.directory.display()))
@@ -151,7 +151,7 @@ impl DevicePrograms {
 ///
 /// # Errors
 /// When the kernel refuses.
-pub fn detach(path: &Path) -> Result<(), String> {
+pub(crate) fn detach(path: &Path) -> Result<(), String> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             Err(format!("cannot remove {}: {error}", path.display()))

@@ -73,7 +73,7 @@ impl Directory {
     ///
     /// # Errors
     /// When the kernel refuses, or when a group with processes has the same path.
-    pub fn create(&self) -> Result<(), String> {
+    pub(crate) fn create(&self) -> Result<(), String> {
         let failed = |error| format!("cannot create {}: {error}", self.path.display());
         if let Err(error) = fs::create_dir(&self.path) {
             if error.kind() == io::ErrorKind::AlreadyExists {
@@ -122,7 +122,7 @@ impl Directory {
     ///
     /// # Errors
     /// When a process is still in it.
-    pub fn remove(&self) -> Result<(), String> {
+    pub(crate) fn remove(&self) -> Result<(), String> {
         if self.version == Version::Two {
             // Most groups have no other directory, and need not be listed. If this fails, the
             // removal below reports it.

@@ -9,7 +9,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// When the kernel refuses the value.
-pub fn write(path: &Path, value: &str) -> Result<(), String> {
+pub(crate) fn write(path: &Path, value: &str) -> Result<(), String> {
     try_write(path, value).map_err(|error| refused(path, value, &error))
 }
 
@@ -17,7 +17,7 @@ pub fn write(path: &Path, value: &str) -> Result<(), String> {
 ///
 /// # Errors
 /// When the kernel refuses the value.
-pub fn write_if_exists(path: &Path, value: &str) -> Result<(), String> {
+pub(crate) fn write_if_exists(path: &Path, value: &str) -> Result<(), String> {
     match try_write(path, value) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         written => written.map_err(|error| refused(path, value, &error)),
@@ -28,7 +28,7 @@ pub fn write_if_exists(path: &Path, value: &str) -> Result<(), String> {
 ///
 /// # Errors
 /// When the kernel refuses a value.
-pub fn write_each(path: &Path, values: impl Iterator<Item = String>) -> Result<(), String> {
+pub(crate) fn write_each(path: &Path, values: impl Iterator<Item = String>) -> Result<(), String> {
     let mut file = OpenOptions::new()
         .write(true)
         .open(path)

@@ -1,5 +1,6 @@
 //! The cgroup of one container.
 
+use super::Error;
 use super::directory::Directory;
 use super::event::{MemoryPressure, OutOfMemory};
 use super::hierarchy::{Controller, Version};
@@ -46,9 +47,11 @@ impl Group {
     ///
     /// # Errors
     /// When the kernel refuses a value.
-    pub fn update(&self, limits: &Limits) -> Result<(), String> {
+    pub fn update(&self, limits: &Limits) -> Result<(), Error> {
         let mut directories = self.directories.iter();
-        directories.try_for_each(|directory| limits.apply(directory, false))
+        directories
+            .try_for_each(|directory| limits.apply(directory, false))
+            .map_err(Error::Update)
     }
 
     /// Whether the group exists.
@@ -68,24 +71,28 @@ impl Group {
     ///
     /// # Errors
     /// When the kernel refuses.
-    pub fn kill(&self) -> Result<(), String> {
-        self.tracker().map_or(Ok(()), kill::kill)
+    pub fn kill(&self) -> Result<(), Error> {
+        self.tracker()
+            .map_or(Ok(()), kill::kill)
+            .map_err(Error::Kill)
     }
 
     /// Kills all processes and waits until they have ended.
     ///
     /// # Errors
     /// When some are left after `timeout`, for example because they hang in the kernel.
-    pub fn end(&self, timeout: Duration) -> Result<(), String> {
+    pub fn end(&self, timeout: Duration) -> Result<(), Error> {
         let tracker = self.tracker();
-        tracker.map_or(Ok(()), |directory| kill::end(directory, timeout))
+        tracker
+            .map_or(Ok(()), |directory| kill::end(directory, timeout))
+            .map_err(Error::Kill)
     }
 
     /// Removes the group and those of nested containers. A missing group is no error.
     ///
     /// # Errors
     /// When a process is still in it.
-    pub fn remove(&self) -> Result<(), String> {
+    pub fn remove(&self) -> Result<(), Error> {
         // The directory that tracks processes goes last. As long as it exists, a restarted agent
         // can find what is left.
         let removed: Vec<_> = self
@@ -94,10 +101,14 @@ impl Group {
             .rev()
             .map(Directory::remove)
             .collect();
-        removed.into_iter().collect::<Result<(), String>>()?;
+        removed
+            .into_iter()
+            .collect::<Result<(), String>>()
+            .map_err(Error::Remove)?;
         self.device_program
             .as_deref()
             .map_or(Ok(()), device_program::detach)
+            .map_err(Error::Remove)
     }
 
     /// What the container uses. `limits` are reported with it.
@@ -128,10 +139,10 @@ impl Group {
     ///
     /// # Errors
     /// When the kernel refuses.
-    pub fn out_of_memory(&self) -> Result<Option<OutOfMemory>, String> {
+    pub fn out_of_memory(&self) -> Result<Option<OutOfMemory>, Error> {
         let directory = self.with_events();
         directory
-            .map(|directory| OutOfMemory::watch(&directory.path))
+            .map(|directory| OutOfMemory::watch(&directory.path).map_err(Error::Watch))
             .transpose()
     }
 
@@ -139,10 +150,10 @@ impl Group {
     ///
     /// # Errors
     /// When the kernel refuses.
-    pub fn memory_pressure(&self) -> Result<Option<MemoryPressure>, String> {
+    pub fn memory_pressure(&self) -> Result<Option<MemoryPressure>, Error> {
         let directory = self.with_events();
         directory
-            .map(|directory| MemoryPressure::watch(&directory.path))
+            .map(|directory| MemoryPressure::watch(&directory.path).map_err(Error::Watch))
             .transpose()
     }
 

@@ -1,5 +1,6 @@
 //! What the host offers, and the groups of all containers.
 
+use super::Error;
 use super::device::Device;
 use super::device_program::DevicePrograms;
 use super::directory::{Directory, make, names};
@@ -72,7 +73,7 @@ impl Groups {
             outside: None,
         };
         if let Err(error) = check_name(name) {
-            groups.missing = WANTED.map(|wanted| (wanted, error.clone())).into();
+            groups.missing = WANTED.map(|wanted| (wanted, error.to_string())).into();
             return groups;
         }
         let unified = found.iter().find(|found| found.version == Version::Two);
@@ -197,7 +198,7 @@ impl Groups {
     /// # Errors
     /// When the kernel refuses, when a container of this id is running, or when the devices cannot
     /// be restricted. Nothing is left then.
-    pub fn create(&self, id: &str, limits: &Limits) -> Result<Group, String> {
+    pub fn create(&self, id: &str, limits: &Limits) -> Result<Group, Error> {
         check_name(id)?;
         if !self.is_usable() {
             let reason = self
@@ -205,7 +206,7 @@ impl Groups {
                 .values()
                 .next()
                 .map_or("the host has none", String::as_str);
-            return Err(format!("cannot create a cgroup: {reason}"));
+            return Err(Error::Unavailable(reason.to_owned()));
         }
         let mut group = self.named(id);
         // systemd removes groups that are empty, so this one may be gone since the last container.
@@ -227,7 +228,7 @@ impl Groups {
         outer: &Group,
         id: &str,
         limits: Option<&Limits>,
-    ) -> Result<Group, String> {
+    ) -> Result<Group, Error> {
         check_name(id)?;
         let mut controllers = self
             .directories
@@ -235,9 +236,7 @@ impl Groups {
             .flat_map(|directory| &directory.controllers);
         let shares = controllers.any(|controller| outer.with(*controller).is_none());
         if shares && limits.is_some() {
-            return Err(format!(
-                "container '{id}' cannot have its own limits: the container around it has none"
-            ));
+            return Err(Error::ParentWithoutLimits(id.to_owned()));
         }
         let mut nested = Group {
             directories: Vec::new(),
@@ -247,7 +246,7 @@ impl Groups {
         for (index, directory) in outer.directories.iter().enumerate() {
             let mut own = directory.nested(id);
             if limits.is_some() {
-                enable_nested(directory)?;
+                enable_nested(directory).map_err(Error::Create)?;
             } else if index == 0 {
                 own.controllers.clear();
             } else {
@@ -260,14 +259,14 @@ impl Groups {
     }
 
     /// Creates the directories of a group and sets its limits.
-    fn fill(&self, mut group: Group, limits: Option<&Limits>) -> Result<Group, String> {
+    fn fill(&self, mut group: Group, limits: Option<&Limits>) -> Result<Group, Error> {
         if group.is_populated() {
             let path = group
                 .directories
                 .first()
                 .map(|directory| directory.path.display());
             let path = path.map(|path| path.to_string()).unwrap_or_default();
-            return Err(format!("{path} has processes of another container"));
+            return Err(Error::InUse(path));
         }
         let created = group.directories.iter().try_for_each(|directory| {
             directory.create()?;
@@ -286,7 +285,7 @@ impl Groups {
             Err(error) => {
                 // The first error tells more than one about the removal.
                 let _ = group.remove();
-                Err(error)
+                Err(Error::Create(error))
             }
         }
     }
@@ -308,7 +307,7 @@ impl Groups {
         }
     }
 
-    /// Replaces the devices of a running container. `former` are those that it must lose unless
+    /// Replaces the devices of a running container. `previous` are those that it must lose unless
     /// they are in `devices`. Files that are open already stay so.
     ///
     /// # Errors
@@ -316,25 +315,29 @@ impl Groups {
     pub fn change_devices(
         &self,
         group: &Group,
-        former: &[Device],
+        previous: &[Device],
         devices: &[Device],
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let Some(directory) = group.with(Controller::Devices) else {
             return Ok(());
         };
         if let Some(programs) = &self.programs {
-            return programs.attach(&directory.path, devices).map(drop);
+            return programs
+                .attach(&directory.path, devices)
+                .map(drop)
+                .map_err(Error::Update);
         }
-        let denied = former.iter().filter(|device| !devices.contains(device));
+        let denied = previous.iter().filter(|device| !devices.contains(device));
         for device in denied {
-            write(&directory.path.join("devices.deny"), &device.to_string())?;
+            write(&directory.path.join("devices.deny"), &device.to_string())
+                .map_err(Error::Update)?;
         }
         // The kernel passes on to inner groups only what it denies. New nested containers get the
         // devices of the directory around them.
         let directories = [directory.path.clone(), directory.between()];
         for path in directories.iter().filter(|path| path.exists()) {
             for device in devices {
-                write(&path.join("devices.allow"), &device.to_string())?;
+                write(&path.join("devices.allow"), &device.to_string()).map_err(Error::Update)?;
             }
         }
         Ok(())
@@ -391,15 +394,18 @@ impl Groups {
     ///
     /// # Errors
     /// When a container is still running.
-    pub fn remove(&self) -> Result<(), String> {
+    pub fn remove(&self) -> Result<(), Error> {
         if let Some((id, _)) = self.all().iter().find(|(_, group)| group.is_populated()) {
-            return Err(format!("container {id} is still running"));
+            return Err(Error::StillRunning(id.clone()));
         }
         let mut directories = self.outside.iter().chain(self.directories.iter().rev());
-        directories.try_for_each(Directory::remove)?;
+        directories
+            .try_for_each(Directory::remove)
+            .map_err(Error::Remove)?;
         self.programs
             .as_ref()
             .map_or(Ok(()), |programs| programs.remove())
+            .map_err(Error::Remove)
     }
 
     /// Lets containers start several ms earlier, by an option of version 2 for the whole host
@@ -408,7 +414,7 @@ impl Groups {
     ///
     /// # Errors
     /// When the kernel is older than 6.0, or this process may not change the option.
-    pub fn speed_up_entry(&self) -> Result<bool, String> {
+    pub fn speed_up_entry(&self) -> Result<bool, Error> {
         let is_off = |found: &&Hierarchy| !found.options.iter().any(|one| one == "favordynmods");
         let Some(unified) = self.unified.as_ref().filter(is_off) else {
             return Ok(false);
@@ -427,7 +433,9 @@ impl Groups {
             fsconfig_reconfigure(&hierarchy)
         });
         let path = unified.mount_point.display();
-        changed.map_err(|error| format!("cannot set 'favordynmods' for {path}: {error}"))?;
+        changed.map_err(|error| {
+            Error::Update(format!("cannot set 'favordynmods' for {path}: {error}"))
+        })?;
         // In a container with a namespace for groups, the kernel ignores the options.
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
         Ok(mounts.contains("favordynmods"))

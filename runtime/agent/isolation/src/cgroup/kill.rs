@@ -20,7 +20,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(50);
 ///
 /// # Errors
 /// When the kernel refuses.
-pub fn kill(directory: &Directory) -> Result<(), String> {
+pub(crate) fn kill(directory: &Directory) -> Result<(), String> {
     if directory.version == Version::Two {
         let path = directory.path.join("cgroup.kill");
         match try_write(&path, "1") {
@@ -48,7 +48,7 @@ pub fn kill(directory: &Directory) -> Result<(), String> {
 ///
 /// # Errors
 /// When some are left after `timeout`, for example because they hang in the kernel.
-pub fn end(directory: &Directory, timeout: Duration) -> Result<(), String> {
+pub(crate) fn end(directory: &Directory, timeout: Duration) -> Result<(), String> {
     let began = Instant::now();
     let mut pause = PAUSE_MIN;
     while directory.is_populated() {

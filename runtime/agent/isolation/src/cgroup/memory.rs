@@ -24,7 +24,7 @@ pub struct Limitation {
 
 /// Sets the limits of a directory. Later changes only ever raise the hard limit, as in Mesos: the
 /// container may use more than the new limit already, and would end.
-pub fn apply(directory: &Directory, limits: &Limits, is_new: bool) -> Result<(), String> {
+pub(crate) fn apply(directory: &Directory, limits: &Limits, is_new: bool) -> Result<(), String> {
     let request = limits.memory_bytes.max(BYTES_MIN);
     let most = limits.memory_max_bytes.map(|most| most.max(BYTES_MIN));
     match directory.version {

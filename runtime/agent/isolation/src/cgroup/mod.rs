@@ -25,6 +25,7 @@ mod device;
 mod device_code;
 mod device_program;
 mod directory;
+mod error;
 mod event;
 mod files;
 mod foreign;
@@ -42,6 +43,7 @@ mod view;
 
 pub use bounds::Bounds;
 pub use device::{Device, DeviceKind};
+pub use error::Error;
 pub use event::{MemoryPressure, OutOfMemory};
 pub use foreign::Hierarchies;
 pub use group::Group;

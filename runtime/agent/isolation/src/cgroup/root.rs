@@ -41,7 +41,7 @@ pub enum Intent {
 ///
 /// # Errors
 /// When this process may create groups nowhere.
-pub fn root(hierarchy: &Hierarchy, name: &str, intent: Intent) -> Result<PathBuf, String> {
+pub(crate) fn root(hierarchy: &Hierarchy, name: &str, intent: Intent) -> Result<PathBuf, String> {
     let own = hierarchy.own.as_deref().unwrap_or(&hierarchy.mount_point);
     let visible = own
         .ancestors()
@@ -139,7 +139,7 @@ fn vacate(directory: &Path) -> Result<(), String> {
 ///
 /// # Errors
 /// When the kernel refuses.
-pub fn enable_nested(outer: &Directory) -> Result<(), String> {
+pub(crate) fn enable_nested(outer: &Directory) -> Result<(), String> {
     if outer.version == Version::One {
         return Ok(());
     }
@@ -200,10 +200,10 @@ fn not_enabled(directory: &Path, controller: Controller, error: &dyn Display) ->
 ///
 /// # Errors
 /// When it is not.
-pub fn check_name(name: &str) -> Result<(), String> {
+pub fn check_name(name: &str) -> Result<(), super::Error> {
     let is_path = matches!(name, "" | "." | "..") || name.contains(['/', '\0', '\n']);
     if is_path || name.len() > NAME_BYTES_MAX {
-        return Err(format!("'{name}' is no name for a cgroup"));
+        return Err(super::Error::InvalidName(name.to_owned()));
     }
     Ok(())
 }

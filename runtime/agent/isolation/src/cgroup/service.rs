@@ -1,15 +1,16 @@
 //! Keeps what must outlive the agent out of the groups of the agent's service. systemd kills all
 //! processes in them when the service stops or restarts.
 
+use super::Error;
 use super::files::write;
 use super::hierarchy::{Hierarchy, of_services};
 use super::root::{Intent, root};
 use std::fs;
 use std::path::Path;
 
-/// The group of the keepers of all agents. It is beside the directories for containers, because
+/// The group of the watchdogs of all agents. It is beside the directories for containers, because
 /// every group within those is taken for a container.
-const KEEPERS: &str = "tepui-keepers";
+const WATCHDOG_CGROUP: &str = "tepui-keepers";
 
 /// The hierarchies by which a service manager can find this process.
 pub(super) fn tracking() -> Vec<Hierarchy> {
@@ -24,14 +25,16 @@ pub(super) fn tracking() -> Vec<Hierarchy> {
 ///
 /// # Errors
 /// When this process may create no group, or the child has ended.
-pub fn leave_service(pid: u32) -> Result<(), String> {
+pub fn leave_service(pid: u32) -> Result<(), Error> {
     let leave = |hierarchy: &Hierarchy| {
-        let group = root(hierarchy, KEEPERS, Intent::Prepare)?;
+        let group = root(hierarchy, WATCHDOG_CGROUP, Intent::Prepare)?;
         write(&group.join("cgroup.procs"), &pid.to_string())
     };
     // Try all: only one of them may matter to the service manager.
     let left: Vec<_> = tracking().iter().map(leave).collect();
-    left.into_iter().collect()
+    left.into_iter()
+        .collect::<Result<(), String>>()
+        .map_err(Error::Move)
 }
 
 /// The service of this process, if containers in the directory `name` cannot leave it. Changes

@@ -2,7 +2,7 @@
 
 use super::report::Report;
 use super::stage::send;
-use super::{Explain, HELPER};
+use super::{Error, HELPER};
 use crate::spec::ContainerSpec;
 use rustix::fs::{MemfdFlags, Mode, OFlags, SealFlags, fcntl_add_seals, memfd_create, openat};
 use rustix::mount::{
@@ -81,8 +81,8 @@ impl Helper {
     ///
     /// # Errors
     /// When the record contradicts itself, or when the host has no more files.
-    pub fn launch(&self, spec: &ContainerSpec, stdin: Option<OwnedFd>) -> Result<Launch, String> {
-        let (ours, theirs) = UnixStream::pair().cannot("make a socket")?;
+    pub fn launch(&self, spec: &ContainerSpec, stdin: Option<OwnedFd>) -> Result<Launch, Error> {
+        let (ours, theirs) = UnixStream::pair().map_err(Error::host("create a socket"))?;
         let report = Waiting(ours).send(spec, stdin)?;
         let command = self.command(theirs.into());
         Ok(Launch { command, report })
@@ -102,22 +102,25 @@ impl Waiting {
     ///
     /// # Errors
     /// As for [`Helper::launch`], and when the supervisor has ended.
-    pub fn send(self, spec: &ContainerSpec, stdin: Option<OwnedFd>) -> Result<Report, String> {
+    pub fn send(self, spec: &ContainerSpec, stdin: Option<OwnedFd>) -> Result<Report, Error> {
         spec.check()?;
-        let record = postcard::to_allocvec(spec).cannot("encode the container's record")?;
-        let file =
-            memfd_create("container", MemfdFlags::CLOEXEC).cannot("make a file in memory")?;
+        let record =
+            postcard::to_allocvec(spec).map_err(Error::host("encode the container's record"))?;
+        let file = memfd_create("container", MemfdFlags::CLOEXEC)
+            .map_err(Error::host("create a file in memory"))?;
         let mut file = File::from(file);
         file.write_all(&record)
-            .cannot("write the container's record")?;
+            .map_err(Error::host("write the container's record"))?;
         let stdin = match stdin {
             Some(stdin) => stdin,
-            None => File::open("/dev/null").cannot("open /dev/null")?.into(),
+            None => File::open("/dev/null")
+                .map_err(Error::host("open /dev/null"))?
+                .into(),
         };
-        let (report, reporting) = UnixStream::pair().cannot("make a socket")?;
+        let (report, reporting) = UnixStream::pair().map_err(Error::host("create a socket"))?;
         let files = [file.as_fd(), stdin.as_fd(), reporting.as_fd()];
         let agent = std::process::id().to_le_bytes();
-        send(&self.0, &agent, &files).cannot("pass on the container's record")?;
+        send(&self.0, &agent, &files).map_err(Error::host("pass on the container's record"))?;
         Ok(Report::new(report))
     }
 }

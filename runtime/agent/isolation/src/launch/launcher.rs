@@ -3,6 +3,7 @@
 //! It never receives a record, so a supervisor inherits nothing of other containers. Supervisors
 //! are children of the agent, not of the launcher, which can therefore end at any time.
 
+use super::Error;
 use super::builder::{Helper, Waiting};
 use super::stage::{Parent, end, fork, receive, send};
 use super::{Explain, NOT_STARTED, supervisor};
@@ -30,7 +31,7 @@ const VARIABLE: &str = "TEPUI_LAUNCHER";
 const LABEL_BYTES_MAX: usize = 4_200;
 
 /// How long a launcher may take to answer.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What a supervisor has before it receives its record.
 #[derive(Clone, Copy, Debug)]
@@ -57,7 +58,7 @@ impl Helper {
         &self,
         inherited: Inherited<'_>,
         spawn: impl Fn(&mut Command) -> io::Result<()>,
-    ) -> Result<(Process, Waiting), String> {
+    ) -> Result<(Process, Waiting), Error> {
         let attempt = || {
             let launcher = self.launcher(&spawn)?;
             request(&launcher, inherited).inspect_err(|_| {
@@ -68,7 +69,9 @@ impl Helper {
         // The launcher may have been killed. A supervisor without a record ends by itself, so a
         // second request cannot start the program twice.
         let answer = attempt().or_else(|_: io::Error| attempt());
-        answer.cannot("start a process for it")?
+        answer
+            .map_err(Error::host("start a process for it"))?
+            .map_err(Error::Helper)
     }
 
     fn current(&self) -> MutexGuard<'_, Option<Arc<OwnedFd>>> {
@@ -85,7 +88,7 @@ impl Helper {
         let kind = SocketType::SEQPACKET;
         let flags = SocketFlags::CLOEXEC;
         let (ours, theirs) = socketpair(AddressFamily::UNIX, kind, flags, None)?;
-        set_socket_timeout(&ours, Timeout::Send, Some(PATIENCE))?;
+        set_socket_timeout(&ours, Timeout::Send, Some(TIMEOUT))?;
         let mut command = self.command(theirs);
         command.env(VARIABLE, "-".repeat(LABEL_BYTES_MAX));
         command.current_dir("/");
@@ -113,7 +116,7 @@ fn request(
         &[theirs.as_fd(), directory, stdout, stderr],
     )?;
     drop(theirs);
-    ours.set_read_timeout(Some(PATIENCE))?;
+    ours.set_read_timeout(Some(TIMEOUT))?;
     let mut bytes = [0; 512];
     let count = loop {
         match ours.read(&mut bytes) {

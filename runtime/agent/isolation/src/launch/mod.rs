@@ -19,6 +19,7 @@
 
 mod attend;
 mod builder;
+mod error;
 mod init;
 mod join;
 mod launcher;
@@ -37,6 +38,7 @@ mod terminal;
 mod user;
 
 pub use builder::{Helper, Launch, Waiting};
+pub use error::Error;
 pub use join::{first_pid, first_process};
 pub use launcher::Inherited;
 pub use mounts::uncover;

@@ -56,11 +56,11 @@ pub(super) fn become_owner(map: IdMap, supervisor_pid: u32) -> Result<(), String
     let Some(owner) = owner.filter(|owner| *owner != u32::MAX) else {
         return Ok(());
     };
-    let rights = capabilities(None).cannot("read capabilities")?;
+    let held = capabilities(None).cannot("read capabilities")?;
     let root = Uid::from_raw_unchecked(0);
     set_thread_res_uid(root, Uid::from_raw_unchecked(owner), root)
         // The kernel takes them away with the user. Some hosts need them for a user namespace.
-        .and_then(|()| set_capabilities(None, rights))
+        .and_then(|()| set_capabilities(None, held))
         .cannot("become the owner of a user namespace")
 }
 

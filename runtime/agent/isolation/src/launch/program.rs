@@ -160,7 +160,13 @@ impl Program {
             .map_err(|_| String::new())?;
         // An agent that comes back can fetch the terminal from here. For other programs, the
         // terminal must break when the agent closes its end.
-        let terminal = terminal.filter(|_| spec.pid_file.is_some());
+        let terminal = match spec.pid_file {
+            Some(_) => terminal,
+            None => {
+                drop(terminal);
+                None
+            }
+        };
         Ok(Running {
             pid: self.pid,
             is_process_1: spec.is_process_1,

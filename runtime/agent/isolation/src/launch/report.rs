@@ -1,5 +1,6 @@
 //! How the agent learns whether a program was started.
 
+use super::Error;
 use super::stage::{receive, send};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -44,10 +45,10 @@ impl Report {
     ///
     /// # Errors
     /// Says why it was not started.
-    pub fn wait(mut self) -> Result<Started, String> {
+    pub fn wait(mut self) -> Result<Started, Error> {
         match self.advance() {
             Some(result) => result,
-            None => Err(String::from("the container is still being started")),
+            None => Err(Error::Pending),
         }
     }
 
@@ -61,7 +62,7 @@ impl Report {
 
     /// Reads what has arrived. `None` if the program is still being started. Returns the error if
     /// it could not be started.
-    pub fn advance(&mut self) -> Option<Result<Started, String>> {
+    pub fn advance(&mut self) -> Option<Result<Started, Error>> {
         let mut bytes = [0; 512];
         loop {
             match receive(&self.socket, &mut bytes) {
@@ -73,21 +74,19 @@ impl Report {
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return None,
-                Err(error) => return Some(Err(format!("cannot observe the launch: {error}"))),
+                Err(error) => return Some(Err(Error::host("observe the launch")(error))),
             }
         }
     }
 
-    fn result(&mut self) -> Result<Started, String> {
+    fn result(&mut self) -> Result<Started, Error> {
         let is_text = |byte: &&u8| ![STARTING, TERMINAL].contains(byte);
         let text: Vec<u8> = self.received.iter().filter(is_text).copied().collect();
         if !text.is_empty() {
-            return Err(String::from_utf8_lossy(&text).into_owned());
+            return Err(Error::Helper(String::from_utf8_lossy(&text).into_owned()));
         }
         if !self.received.contains(&STARTING) {
-            return Err(String::from(
-                "the container was killed before its program was started",
-            ));
+            return Err(Error::Killed);
         }
         let terminal = self.terminal.take();
         Ok(Started { terminal })

@@ -196,7 +196,7 @@ pub(super) fn fork(parent: Parent) -> Result<Option<Pid>, String> {
     let flags = libc::c_long::from(flags);
     let none = std::ptr::null_mut::<u8>();
     // SAFETY: this process has a single thread, so no lock is held by another one, and the copy may
-    // do all that this process may. The C library keeps the former thread id, which it only needs
+    // do all that this process may. The C library keeps the previous thread id, which it only needs
     // for threads. Its own `fork` takes no flags, and writes to several pages to reset locks.
     #[allow(unsafe_code)]
     let forked = unsafe { libc::syscall(libc::SYS_clone, flags, none, none, none, none) };
@@ -218,7 +218,7 @@ pub(super) fn end(status: u8) -> ! {
 pub(super) fn reset_signals() -> Result<(), String> {
     let fixed = [signal::SIGKILL, signal::SIGSTOP];
     for one in signal::Signal::iterator().filter(|one| !fixed.contains(one)) {
-        // SAFETY: no handler is installed, and the former one is not used.
+        // SAFETY: no handler is installed, and the previous one is not used.
         #[allow(unsafe_code)]
         let reset = unsafe { signal::signal(one, SigHandler::SigDfl) };
         reset.cannot(format_args!("reset {one}"))?;

@@ -1,5 +1,6 @@
 //! Finds out what this host allows.
 
+use super::Error;
 use super::Explain;
 use super::mounts::try_layer;
 use crate::spec::IdMap;
@@ -74,8 +75,14 @@ impl Support {
     ///
     /// # Errors
     /// Says why it is missing.
-    pub fn of(&self, part: Part) -> Result<(), String> {
-        self.missing.get(&part).cloned().map_or(Ok(()), Err)
+    pub fn of(&self, part: Part) -> Result<(), Error> {
+        match self.missing.get(&part) {
+            Some(reason) => Err(Error::Unsupported {
+                part,
+                reason: reason.clone(),
+            }),
+            None => Ok(()),
+        }
     }
 
     /// The missing parts, with the reason for each.
@@ -279,7 +286,7 @@ mod tests {
         };
         assert_eq!(of(directory.path()), Ok(()));
         // The kernel refuses for this file system what older ones refuse for all.
-        let why = of(Path::new("/dev/pts")).unwrap_err();
+        let why = of(Path::new("/dev/pts")).unwrap_err().to_string();
         assert!(why.contains("Linux 5.19"), "{why}");
     }
 
@@ -291,7 +298,13 @@ mod tests {
         if geteuid().is_root() {
             assert_eq!(support.of(Part::Mounts), Ok(()));
         } else {
-            assert!(support.of(Part::Users).unwrap_err().contains("needs root"));
+            assert!(
+                support
+                    .of(Part::Users)
+                    .unwrap_err()
+                    .to_string()
+                    .contains("needs root")
+            );
         }
     }
 }

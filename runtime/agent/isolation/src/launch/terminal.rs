@@ -76,7 +76,7 @@ pub fn resize(terminal: impl AsFd, size: TerminalSize) -> io::Result<()> {
     Ok(tcsetwinsize(terminal, size)?)
 }
 
-/// The master end of the terminal of a container that was started by a former agent. `holder` is
+/// The master end of the terminal of a container that was started by a previous agent. `holder` is
 /// the process that [`first_process`](super::first_process) returns.
 ///
 /// # Errors

@@ -20,7 +20,10 @@ impl Account {
     pub(super) fn on_host(&self, map: Option<IdMap>) -> Result<(u32, u32), String> {
         let Ids { uid, gid, .. } = self.ids;
         match map {
-            Some(map) => Ok((map.on_host(uid)?, map.on_host(gid)?)),
+            Some(map) => {
+                let on_host = |id| map.on_host(id).map_err(|error| error.to_string());
+                Ok((on_host(uid)?, on_host(gid)?))
+            }
             None => Ok((uid, gid)),
         }
     }

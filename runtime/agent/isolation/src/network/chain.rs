@@ -39,7 +39,7 @@ impl Joined {
     ///
     /// # Errors
     /// When a plugin is not installed, or port mappings would have no effect.
-    pub fn verify(&self, plugins: &Plugins) -> Result<(), String> {
+    pub(crate) fn verify(&self, plugins: &Plugins) -> Result<(), String> {
         for plugin in &self.config.plugins {
             let kind = plugin.get("type").and_then(Value::as_str);
             plugins.find(kind.unwrap_or_default()).map_err(|error| {
@@ -81,11 +81,10 @@ impl Joined {
 
     /// The container's addresses to which ports of the host lead.
     pub fn published(&self) -> Vec<IpAddr> {
-        let result = self
-            .result
-            .as_ref()
-            .filter(|_| !self.request.port_mappings.is_empty());
-        result.map(addresses).unwrap_or_default()
+        if self.request.port_mappings.is_empty() {
+            return Vec::new();
+        }
+        self.result.as_ref().map(addresses).unwrap_or_default()
     }
 
     /// Attaches the container. `store` is called whenever the result has changed, before the next
@@ -94,7 +93,7 @@ impl Joined {
     /// # Errors
     /// When a plugin fails. The caller must then call [`Joined::delete`], because earlier plugins
     /// have done their part.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         plugins: &Plugins,
         target: &Target,
@@ -115,8 +114,12 @@ impl Joined {
     ///
     /// # Errors
     /// When plugins fail. The others are called nevertheless.
-    pub fn delete(&self, plugins: &Plugins, target: &Target) -> Result<(), String> {
-        let result = self.result.as_ref().filter(|_| self.has_version(0, 4));
+    pub(crate) fn delete(&self, plugins: &Plugins, target: &Target) -> Result<(), String> {
+        let result = if self.has_version(0, 4) {
+            self.result.as_ref()
+        } else {
+            None
+        };
         let mut errors = Vec::new();
         for plugin in self.config.plugins.iter().rev() {
             let config = self.prepare(plugin, result);
@@ -133,7 +136,7 @@ impl Joined {
     ///
     /// # Errors
     /// When it is not.
-    pub fn check(&self, plugins: &Plugins, target: &Target) -> Result<(), String> {
+    pub(crate) fn check(&self, plugins: &Plugins, target: &Target) -> Result<(), String> {
         if self.config.is_check_disabled || !self.has_version(0, 4) {
             return Ok(());
         }

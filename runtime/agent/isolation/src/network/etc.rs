@@ -1,5 +1,6 @@
 //! The files in `/etc` that depend on a container's networks.
 
+use super::Error;
 use super::attached::{Attached, Dns, Interface};
 use std::fs;
 use std::net::IpAddr;
@@ -37,11 +38,11 @@ impl Attached {
         &self,
         hostname: &str,
         default: impl Fn(&str) -> Dns,
-    ) -> Result<EtcFiles, String> {
+    ) -> Result<EtcFiles, Error> {
         let is_valid = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
         let length = hostname.len();
         if length == 0 || length > HOSTNAME_BYTES_MAX || !hostname.chars().all(is_valid) {
-            return Err(format!("invalid host name '{hostname}'"));
+            return Err(Error::InvalidHostname(hostname.to_owned()));
         }
         let mut addresses = self.interfaces.iter().flat_map(|one| &one.addresses);
         let has_ipv6 = addresses.any(IpAddr::is_ipv6);

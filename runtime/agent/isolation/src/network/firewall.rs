@@ -44,7 +44,11 @@ fn restore(children: &dyn Children, family: &str, script: &str) -> Result<Output
 ///
 /// # Errors
 /// When the host drops such packets, and the rules cannot be added.
-pub fn admit(children: &dyn Children, container: &str, address: IpAddr) -> Result<(), String> {
+pub(crate) fn admit(
+    children: &dyn Children,
+    container: &str,
+    address: IpAddr,
+) -> Result<(), String> {
     let family = if address.is_ipv4() {
         "iptables"
     } else {
@@ -87,7 +91,11 @@ pub fn admit(children: &dyn Children, container: &str, address: IpAddr) -> Resul
 ///
 /// # Errors
 /// When there are some, and they cannot be removed.
-pub fn remove_rules(children: &dyn Children, table: &str, container: &str) -> Result<(), String> {
+pub(crate) fn remove_rules(
+    children: &dyn Children,
+    table: &str,
+    container: &str,
+) -> Result<(), String> {
     for family in ["iptables", "ip6tables"] {
         // A host without these programs has no such rules.
         let Ok(rules) = call(children, &format!("{family}-save"), &["-t", table], "") else {

@@ -19,6 +19,7 @@
 mod attached;
 mod chain;
 mod config;
+mod error;
 mod etc;
 mod firewall;
 mod join;
@@ -33,6 +34,7 @@ mod socket;
 mod traffic;
 
 pub use attached::{Attached, Dns, Interface};
+pub use error::Error;
 pub use etc::{EtcFiles, host_name_servers};
 pub use join::{Join, Label, PortMapping};
 pub use namespace::within;

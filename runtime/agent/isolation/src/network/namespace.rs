@@ -20,7 +20,7 @@ const LAYERS_MAX: usize = 8;
 ///
 /// # Errors
 /// When the file exists, or the kernel refuses.
-pub fn create(path: &Path) -> Result<(), String> {
+pub(crate) fn create(path: &Path) -> Result<(), String> {
     let created = File::create_new(path).and_then(|_| {
         let made = in_thread(|| {
             unshare(CloneFlags::CLONE_NEWNET)?;

@@ -1,5 +1,6 @@
 //! Attaches containers to networks and detaches them, also those of an agent that died.
 
+use super::Error;
 use super::attached::{Attached, Interface};
 use super::chain::Joined;
 use super::config::{Configurations, is_name};
@@ -77,7 +78,7 @@ impl Detaching {
     ///
     /// # Errors
     /// As [`Networks::detach`].
-    pub fn finish(self) -> Result<(), String> {
+    pub fn finish(self) -> Result<(), Error> {
         self.networks.detach_now(&self.container)
     }
 }
@@ -109,20 +110,27 @@ impl Networks {
     }
 
     /// Creates a network namespace for a container and attaches it to these networks, as `eth0`,
-    /// `eth1` and so on. Without any network it has only a loopback interface. Waits while a former
+    /// `eth1` and so on. Without any network it has only a loopback interface. Waits while a previous
     /// container of the same name is being detached.
     ///
     /// # Errors
     /// When a network does not exist or one of its plugins fails. Nothing is left then.
-    pub fn attach(&self, container: &str, requests: &[Join]) -> Result<Attached, String> {
+    pub fn attach(&self, container: &str, requests: &[Join]) -> Result<Attached, Error> {
         let directory = self.directory(container)?;
         let joined = self.plan(requests)?;
         drop(Detaching::begin(self, container));
-        let failed = |error| format!("cannot create {}: {error}", directory.display());
+        let failed = |error| Error::Directory {
+            action: "create",
+            path: directory.clone(),
+            error,
+        };
         fs::create_dir_all(&self.settings.state_dir).map_err(failed)?;
         fs::create_dir(&directory).map_err(failed)?;
         let marked = fs::write(directory.join(ATTACHING), "").map_err(failed);
-        let attached = marked.and_then(|()| self.join(container, &directory, joined));
+        let attached = marked.and_then(|()| {
+            self.join(container, &directory, joined)
+                .map_err(Error::Attach)
+        });
         // If the file stays, it only costs a search for plugins.
         let _ = fs::remove_file(directory.join(ATTACHING));
         if attached.is_err() {
@@ -133,15 +141,13 @@ impl Networks {
     }
 
     /// Looks up the requested networks.
-    fn plan(&self, requests: &[Join]) -> Result<Vec<Joined>, String> {
+    fn plan(&self, requests: &[Join]) -> Result<Vec<Joined>, Error> {
         let mut found = Configurations::read(&self.settings.config_dir);
         let mut names = BTreeSet::new();
         let joined = requests.iter().enumerate().map(|(index, request)| {
             let name = &request.name;
             if !names.insert(name) {
-                return Err(format!(
-                    "Attempted to join CNI network '{name}' multiple times"
-                ));
+                return Err(Error::DuplicateNetwork(name.clone()));
             }
             let Some(config) = found.networks.remove(name) else {
                 let problems: String = found
@@ -149,7 +155,8 @@ impl Networks {
                     .iter()
                     .map(|problem| format!("; {problem}"))
                     .collect();
-                return Err(format!("Unknown CNI network '{name}'{problems}"));
+                let name = name.clone();
+                return Err(Error::UnknownNetwork { name, problems });
             };
             let mut joined = Joined {
                 config,
@@ -157,7 +164,7 @@ impl Networks {
                 interface: format!("eth{index}"),
                 result: None,
             };
-            joined.verify(&self.plugins())?;
+            joined.verify(&self.plugins()).map_err(Error::Attach)?;
             joined.choose_version(&self.plugins());
             Ok(joined)
         });
@@ -201,13 +208,13 @@ impl Networks {
     ///
     /// # Errors
     /// When its record is invalid.
-    pub fn recover(&self, container: &str) -> Result<Option<Attached>, String> {
+    pub fn recover(&self, container: &str) -> Result<Option<Attached>, Error> {
         let directory = self.directory(container)?;
         let namespace = directory.join(NAMESPACE);
         if self.is_detaching(container) || !namespace::exists(&namespace) {
             return Ok(None);
         }
-        let record = Record::read(&directory.join(RECORD))?;
+        let record = Record::read(&directory.join(RECORD)).map_err(Error::Record)?;
         Ok(Some(attached(namespace, &record)))
     }
 
@@ -215,16 +222,21 @@ impl Networks {
     ///
     /// # Errors
     /// When it is not, for example because its firewall rules were removed.
-    pub fn check(&self, container: &str) -> Result<(), String> {
+    pub fn check(&self, container: &str) -> Result<(), Error> {
         let directory = self.directory(container)?;
         let namespace = directory.join(NAMESPACE);
-        for network in Record::read(&directory.join(RECORD))?.joined {
+        for network in Record::read(&directory.join(RECORD))
+            .map_err(Error::Record)?
+            .joined
+        {
             let target = Target {
                 container,
                 namespace: Some(&namespace),
                 interface: &network.interface,
             };
-            network.check(&self.plugins(), &target)?;
+            network
+                .check(&self.plugins(), &target)
+                .map_err(Error::Check)?;
         }
         Ok(())
     }
@@ -234,11 +246,11 @@ impl Networks {
     ///
     /// # Errors
     /// When a plugin fails. The container's record then remains, so that the call can be repeated.
-    pub fn detach(&self, container: &str) -> Result<(), String> {
+    pub fn detach(&self, container: &str) -> Result<(), Error> {
         Detaching::begin(self, container).finish()
     }
 
-    fn detach_now(&self, container: &str) -> Result<(), String> {
+    fn detach_now(&self, container: &str) -> Result<(), Error> {
         let directory = self.directory(container)?;
         if !directory.exists() {
             return Ok(());
@@ -251,12 +263,12 @@ impl Networks {
         // A full disk must not keep a container attached.
         let _ = fs::write(directory.join(DETACHING), "");
         let namespace = directory.join(NAMESPACE);
-        let is_there = namespace::exists(&namespace);
+        let has_namespace = namespace::exists(&namespace);
         let record = Record::read(&directory.join(RECORD));
         // Without the namespace, plugins forget the rules for its addresses. Without a valid
         // record, they cannot be called at all. One that was killed may have removed the addresses,
         // but not their rules.
-        let is_incomplete = !is_there || record.is_err() || was_interrupted;
+        let is_incomplete = !has_namespace || record.is_err() || was_interrupted;
         let joined = record.unwrap_or_default().joined;
         let mut errors = Vec::new();
         if is_incomplete || joined.iter().any(|network| !network.published().is_empty()) {
@@ -266,7 +278,11 @@ impl Networks {
         for network in joined.iter().rev() {
             let target = Target {
                 container,
-                namespace: Some(&namespace).filter(|_| is_there).map(PathBuf::as_path),
+                namespace: if has_namespace {
+                    Some(namespace.as_path())
+                } else {
+                    None
+                },
                 interface: &network.interface,
             };
             errors.extend(network.delete(&self.plugins(), &target).err());
@@ -275,13 +291,15 @@ impl Networks {
             errors.extend(firewall::remove_rules(&*self.children, "nat", container).err());
         }
         if !errors.is_empty() {
-            return Err(errors.join("; "));
+            return Err(Error::Detach(errors));
         }
         let removed = namespace::remove(&namespace).and_then(|()| fs::remove_dir_all(&directory));
         match removed {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(format!("cannot remove {}: {error}", directory.display()))
-            }
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::Directory {
+                action: "remove",
+                path: directory,
+                error,
+            }),
             _ => Ok(()),
         }
     }
@@ -316,12 +334,9 @@ impl Networks {
         }
     }
 
-    fn directory(&self, container: &str) -> Result<PathBuf, String> {
+    fn directory(&self, container: &str) -> Result<PathBuf, Error> {
         if !is_name(container) {
-            return Err(format!(
-                "'{container}' cannot join networks: its id may only contain letters, digits, \
-                 '_', '.' and '-'"
-            ));
+            return Err(Error::InvalidContainerId(container.to_owned()));
         }
         Ok(self.settings.state_dir.join(container))
     }

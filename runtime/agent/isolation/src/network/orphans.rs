@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 /// The pause between two searches.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Waits until no plugin works for a container any more. Kills those that do after `patience`.
-pub fn wait(container: &str, patience: Duration) {
-    let deadline = Instant::now() + patience;
+/// Waits until no plugin works for a container any more. Kills those that do after `timeout`.
+pub fn wait(container: &str, timeout: Duration) {
+    let deadline = Instant::now() + timeout;
     let variable = format!("CNI_CONTAINERID={container}");
     while processes_with(&variable).next().is_some() && Instant::now() < deadline {
         thread::sleep(PAUSE);

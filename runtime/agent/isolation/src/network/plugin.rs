@@ -45,7 +45,7 @@ impl Plugins<'_> {
     ///
     /// # Errors
     /// When the plugin is missing, fails, or does not end in time.
-    pub fn call(
+    pub(crate) fn call(
         &self,
         action: Action,
         target: &Target,
@@ -106,7 +106,7 @@ impl Plugins<'_> {
     ///
     /// # Errors
     /// When it is not installed.
-    pub fn find(&self, kind: &str) -> Result<PathBuf, String> {
+    pub(crate) fn find(&self, kind: &str) -> Result<PathBuf, String> {
         let candidates = self
             .directories
             .iter()

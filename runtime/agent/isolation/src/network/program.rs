@@ -74,7 +74,7 @@ pub struct Output {
 ///
 /// # Errors
 /// When it cannot be started, takes too long or writes too much.
-pub fn run(
+pub(crate) fn run(
     children: &dyn Children,
     mut command: Command,
     input: &str,

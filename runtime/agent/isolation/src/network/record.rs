@@ -18,7 +18,7 @@ impl Record {
     ///
     /// # Errors
     /// When the file is invalid.
-    pub fn read(path: &Path) -> Result<Record, String> {
+    pub(crate) fn read(path: &Path) -> Result<Record, String> {
         let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
         match fs::read(path) {
             Ok(text) => serde_json::from_slice(&text).map_err(|error| failed(&error)),
@@ -32,7 +32,7 @@ impl Record {
     ///
     /// # Errors
     /// When the disk refuses.
-    pub fn write(&self, path: &Path) -> Result<(), String> {
+    pub(crate) fn write(&self, path: &Path) -> Result<(), String> {
         let fresh = path.with_extension("new");
         let written = serde_json::to_vec(self)
             .map_err(io::Error::from)

@@ -1,5 +1,6 @@
 //! Capabilities: the parts of root's power that a program may have.
 
+use super::Error;
 use rustix::thread::CapabilitySet;
 use serde::{Deserialize, Serialize};
 
@@ -40,7 +41,7 @@ impl Capabilities {
     pub fn named<'a>(
         effective: impl IntoIterator<Item = &'a str>,
         bounding: Option<&[&str]>,
-    ) -> Result<Capabilities, String> {
+    ) -> Result<Capabilities, Error> {
         let effective = mask(effective)?;
         let bounding = match bounding {
             Some(names) => mask(names.iter().copied())?,
@@ -49,8 +50,7 @@ impl Capabilities {
         let beyond = CapabilitySet::from_bits_retain(effective & !bounding);
         if !beyond.is_empty() {
             let names: Vec<_> = beyond.iter_names().map(|(name, _)| name).collect();
-            let names = names.join(", ");
-            return Err(format!("the bounding capabilities must include {names}"));
+            return Err(Error::OutsideBoundingSet(names));
         }
         Ok(Capabilities {
             effective,
@@ -106,12 +106,12 @@ impl Capabilities {
     }
 }
 
-pub(super) fn mask<'a>(names: impl IntoIterator<Item = &'a str>) -> Result<u64, String> {
+pub(super) fn mask<'a>(names: impl IntoIterator<Item = &'a str>) -> Result<u64, Error> {
     let mut bits = CapabilitySet::empty();
     for given in names {
         let name = given.strip_prefix("CAP_").unwrap_or(given);
         bits |= CapabilitySet::from_name(name)
-            .ok_or_else(|| format!("there is no capability '{given}', see capabilities(7)"))?;
+            .ok_or_else(|| Error::UnknownCapability(given.to_owned()))?;
     }
     Ok(bits.bits())
 }
@@ -124,9 +124,11 @@ mod tests {
     fn names_are_those_of_the_manual() {
         let both = Capabilities::named(["CAP_KILL", "NET_RAW"], None).unwrap();
         assert!(both.has("KILL") && both.has("CAP_NET_RAW") && !both.has("CHOWN"));
-        let unknown = Capabilities::named(["FLY"], None).unwrap_err();
+        let unknown = Capabilities::named(["FLY"], None).unwrap_err().to_string();
         assert!(unknown.contains("'FLY'"), "{unknown}");
-        let beyond = Capabilities::named(["KILL", "CHOWN"], Some(&["CHOWN"])).unwrap_err();
+        let beyond = Capabilities::named(["KILL", "CHOWN"], Some(&["CHOWN"]))
+            .unwrap_err()
+            .to_string();
         assert_eq!(beyond, "the bounding capabilities must include KILL");
     }
 

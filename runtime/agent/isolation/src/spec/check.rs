@@ -1,5 +1,6 @@
 //! Refuses records whose parts contradict each other, before anything is started.
 
+use super::Error;
 use super::{Bind, ContainerSpec, Mount, Namespace, Secret, Tmpfs};
 use std::path::{Component, Path};
 
@@ -8,9 +9,9 @@ impl ContainerSpec {
     ///
     /// # Errors
     /// Names the first part that does not.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), Error> {
         if self.program.path.is_empty() {
-            return Err(String::from("the container has no program"));
+            return Err(Error::NoProgram);
         }
         let joins = self.join.is_some();
         let makes_mounts =
@@ -44,7 +45,7 @@ impl ContainerSpec {
             ),
         ];
         if let Some((_, reason)) = rules.iter().find(|(broken, _)| *broken) {
-            return Err(String::from(*reason));
+            return Err(Error::Conflict(reason));
         }
         let targets = self.mounts.iter().map(Mount::target);
         targets
@@ -79,7 +80,7 @@ impl Mount {
     }
 }
 
-fn check_path(path: &Path) -> Result<(), String> {
+fn check_path(path: &Path) -> Result<(), Error> {
     let plain = path
         .components()
         .all(|part| matches!(part, Component::RootDir | Component::Normal(_)));
@@ -87,10 +88,7 @@ fn check_path(path: &Path) -> Result<(), String> {
     if path.is_absolute() && plain && !is_root {
         return Ok(());
     }
-    let path = path.display();
-    Err(format!(
-        "'{path}' must be an absolute path in the container, without '..'"
-    ))
+    Err(Error::InvalidPath(path.to_owned()))
 }
 
 #[cfg(test)]
@@ -124,12 +122,12 @@ mod tests {
             namespaces,
             ..spec()
         };
-        assert!(both.check().unwrap_err().contains("joins"));
+        assert!(both.check().unwrap_err().to_string().contains("joins"));
         let named = ContainerSpec {
             hostname: Some(String::from("web")),
             ..spec()
         };
-        assert!(named.check().unwrap_err().contains("uts"));
+        assert!(named.check().unwrap_err().to_string().contains("uts"));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Docker's profiles for system calls: its JSON format, and a default as strict as Docker's.
 
+use super::Error;
 use super::capabilities::{Capabilities, mask};
 use super::kernel;
 use super::seccomp::abi::{Abi, multiplexed};
@@ -70,8 +71,8 @@ impl DockerProfile {
     ///
     /// # Errors
     /// When it is no such JSON.
-    pub fn parse(json: &[u8]) -> Result<DockerProfile, String> {
-        serde_json::from_slice(json).map_err(|error| format!("invalid Seccomp profile: {error}"))
+    pub fn parse(json: &[u8]) -> Result<DockerProfile, Error> {
+        serde_json::from_slice(json).map_err(|error| Error::InvalidProfile(error.to_string()))
     }
 
     /// Compiles the profile for programs with these capabilities; `None` for those that each
@@ -79,8 +80,9 @@ impl DockerProfile {
     ///
     /// # Errors
     /// When the profile has an action or a comparison that is unknown.
-    pub fn compile(&self, capabilities: Option<Capabilities>) -> Result<Seccomp, String> {
-        self.compile_for(Abi::of_host()?, capabilities)
+    pub fn compile(&self, capabilities: Option<Capabilities>) -> Result<Seccomp, Error> {
+        let abis = Abi::of_host().map_err(Error::Seccomp)?;
+        self.compile_for(abis, capabilities).map_err(Error::Seccomp)
     }
 
     /// `abis` are those of a host, its own first.
@@ -156,7 +158,10 @@ impl Calls {
                 && scope.min_kernel.as_deref().is_none_or(is_reached);
             // No program has a capability that does not exist.
             let names = scope.caps.iter().flatten().map(String::as_str);
-            found.with = mask(names).ok().filter(|_| is_here)?;
+            found.with = mask(names).ok()?;
+            if !is_here {
+                return None;
+            }
         }
         if let Some(scope) = &self.excludes {
             if scope.arches.as_ref().is_some_and(|names| is_here(names))
@@ -284,8 +289,9 @@ impl Seccomp {
     ///
     /// # Errors
     /// When this architecture has no filters.
-    pub fn docker_default(capabilities: Option<Capabilities>) -> Result<Seccomp, String> {
-        Seccomp::default_for(Abi::of_host()?, capabilities)
+    pub fn docker_default(capabilities: Option<Capabilities>) -> Result<Seccomp, Error> {
+        let abis = Abi::of_host().map_err(Error::Seccomp)?;
+        Seccomp::default_for(abis, capabilities).map_err(Error::Seccomp)
     }
 
     pub(super) fn default_for(
@@ -321,10 +327,12 @@ impl Seccomp {
 
 /// All programs that have a capability.
 fn with(capability: &str) -> Result<RuleScope, String> {
-    mask([capability]).map(|with| RuleScope {
-        with,
-        ..RuleScope::ANY
-    })
+    mask([capability])
+        .map_err(|error| error.to_string())
+        .map(|with| RuleScope {
+            with,
+            ..RuleScope::ANY
+        })
 }
 
 /// Adds the calls that are allowed for some arguments only.
@@ -378,7 +386,8 @@ mod tests {
         let refused = DockerProfile::parse(json)
             .unwrap()
             .compile(None)
-            .unwrap_err();
+            .unwrap_err()
+            .to_string();
         assert!(refused.contains("SCMP_ACT_NOTIFY"), "{refused}");
     }
 

@@ -1,5 +1,6 @@
 //! Users of the host and of images.
 
+use super::Error;
 use nix::unistd::getgrouplist;
 use serde::{Deserialize, Serialize};
 use std::ffi::CString;
@@ -33,12 +34,15 @@ impl User {
     ///
     /// # Errors
     /// When there is no such account.
-    pub fn of_host(name: &str) -> Result<User, String> {
-        let failed = |error: nix::Error| format!("cannot look up user '{name}': {error}");
+    pub fn of_host(name: &str) -> Result<User, Error> {
+        let failed = |error: nix::Error| Error::UserLookup {
+            name: name.to_owned(),
+            reason: error.to_string(),
+        };
         let found = nix::unistd::User::from_name(name)
             .map_err(failed)?
-            .ok_or_else(|| format!("there is no user '{name}' on this host"))?;
-        let text = CString::new(name).map_err(|error| error.to_string())?;
+            .ok_or_else(|| Error::UnknownUser(name.to_owned()))?;
+        let text = CString::new(name).map_err(|_| Error::UnknownUser(name.to_owned()))?;
         let groups = getgrouplist(&text, found.gid).map_err(failed)?;
         Ok(User::Ids(Ids {
             uid: found.uid.as_raw(),
@@ -62,12 +66,14 @@ impl IdMap {
     ///
     /// # Errors
     /// When the container has no such id.
-    pub fn on_host(&self, id: u32) -> Result<u32, String> {
-        let inside = (id < self.count).then(|| self.first.checked_add(id));
-        inside.flatten().ok_or_else(|| {
-            let count = self.count;
-            format!("id {id} is not among the {count} ids of the container")
-        })
+    pub fn on_host(&self, id: u32) -> Result<u32, Error> {
+        match self.first.checked_add(id) {
+            Some(host_id) if id < self.count => Ok(host_id),
+            _ => Err(Error::UnmappedId {
+                id,
+                count: self.count,
+            }),
+        }
     }
 }
 
@@ -82,7 +88,7 @@ mod tests {
         };
         assert_eq!((root.uid, root.gid), (0, 0));
         assert!(root.groups.contains(&0));
-        let unknown = User::of_host("no-such-user").unwrap_err();
+        let unknown = User::of_host("no-such-user").unwrap_err().to_string();
         assert!(unknown.contains("'no-such-user'"), "{unknown}");
     }
 

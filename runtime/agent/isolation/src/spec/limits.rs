@@ -1,5 +1,6 @@
 //! Resource limits of processes, by Mesos' names.
 
+use super::Error;
 use rustix::process::{Resource, Rlimit as Values};
 use serde::{Deserialize, Serialize};
 
@@ -36,18 +37,18 @@ impl Rlimit {
     ///
     /// # Errors
     /// When the name is unknown, when only one value is set, or when `soft` exceeds `hard`.
-    pub fn named(name: &str, soft: Option<u64>, hard: Option<u64>) -> Result<Rlimit, String> {
+    pub fn named(name: &str, soft: Option<u64>, hard: Option<u64>) -> Result<Rlimit, Error> {
         let kind = KINDS.iter().position(|(known, _)| *known == name);
         let kind = kind
             .and_then(|kind| u8::try_from(kind).ok())
-            .ok_or_else(|| format!("there is no resource limit '{name}'"))?;
+            .ok_or_else(|| Error::UnknownLimit(name.to_owned()))?;
         match (soft, hard) {
-            (Some(soft), Some(hard)) if soft > hard => Err(format!(
-                "the soft limit {soft} of {name} exceeds its hard limit {hard}"
-            )),
-            (Some(_), None) | (None, Some(_)) => Err(format!(
-                "{name} needs a soft and a hard limit, or neither for unlimited"
-            )),
+            (Some(soft), Some(hard)) if soft > hard => Err(Error::SoftLimitTooHigh {
+                name: name.to_owned(),
+                soft,
+                hard,
+            }),
+            (Some(_), None) | (None, Some(_)) => Err(Error::IncompleteLimit(name.to_owned())),
             _ => Ok(Rlimit { kind, soft, hard }),
         }
     }

@@ -6,6 +6,7 @@
 mod capabilities;
 mod check;
 mod docker;
+mod error;
 mod identity;
 pub mod kernel;
 mod limits;
@@ -14,6 +15,7 @@ mod seccomp;
 
 pub use capabilities::Capabilities;
 pub use docker::DockerProfile;
+pub use error::Error;
 pub use identity::{IdMap, Ids, User};
 pub use limits::Rlimit;
 pub use mount::{Bind, Mount, Root, Secret, Tmpfs};
@@ -143,12 +145,13 @@ impl PidFile {
     ///
     /// # Errors
     /// When `fields` is no JSON object.
-    pub fn new(path: PathBuf, fields: &impl Serialize) -> Result<PidFile, String> {
-        let fields = serde_json::to_string(fields).map_err(|error| error.to_string())?;
+    pub fn new(path: PathBuf, fields: &impl Serialize) -> Result<PidFile, Error> {
+        let fields = serde_json::to_string(fields)
+            .map_err(|error| Error::InvalidPidFile(error.to_string()))?;
         if !fields.starts_with('{') {
-            return Err(format!(
+            return Err(Error::InvalidPidFile(format!(
                 "the fields of a pid file must be an object: {fields}"
-            ));
+            )));
         }
         Ok(PidFile { path, fields })
     }

@@ -352,7 +352,11 @@ impl Seccomp {
     fn fit(&self, capabilities: u64) -> BpfProgram {
         let fit = |one: sock_filter| {
             let scope = usize::from(u16::from_be_bytes([one.jt, one.jf]));
-            let scope = scope.checked_sub(1).filter(|_| one.code == JUMP);
+            let scope = if one.code == JUMP {
+                scope.checked_sub(1)
+            } else {
+                None
+            };
             match scope.and_then(|index| self.scopes.get(index)) {
                 Some(scope) if scope.includes(capabilities) => instruction(JUMP, 0),
                 Some(_) => instruction(JUMP, one.k),

@@ -5,7 +5,7 @@ mod escapes;
 mod images;
 mod join;
 mod measure;
-mod rights;
+mod privileges;
 mod support;
 mod terminal;
 mod volumes;

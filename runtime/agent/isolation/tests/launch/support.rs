@@ -14,7 +14,7 @@ use tepui_isolation::launch::{Helper, Started, first_process};
 use tepui_isolation::spec::{Bind, ContainerSpec, IdMap, Namespace, Namespaces, Program, Root};
 
 /// How long a condition may take to become true. Only a broken test waits as long.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The host's ids of containers with an id map.
 pub const IDS: IdMap = IdMap {
@@ -188,7 +188,7 @@ pub fn start(spec: &ContainerSpec, stdin: Option<OwnedFd>) -> Running {
     drop(launch.command);
     Running {
         supervisor,
-        started: launch.report.wait(),
+        started: launch.report.wait().map_err(|error| error.to_string()),
         stdout: OwnedFd::from(out).into(),
         stderr: OwnedFd::from(err).into(),
         has_own_pids: spec.namespaces.pid == Namespace::New,
@@ -228,7 +228,11 @@ impl Running {
     }
 
     pub fn finish(mut self) -> Outcome {
-        let init = first_process(self.supervisor.id()).filter(|_| self.has_own_pids);
+        let init = if self.has_own_pids {
+            first_process(self.supervisor.id())
+        } else {
+            None
+        };
         let namespace = init.and_then(|init| namespace(init.pid));
         let mut stdout = String::new();
         let mut stderr = String::new();
@@ -267,7 +271,7 @@ impl Drop for Running {
 pub fn until(otherwise: &str, condition: impl Fn() -> bool) {
     let start = Instant::now();
     while !condition() {
-        assert!(start.elapsed() < PATIENCE, "{otherwise}");
+        assert!(start.elapsed() < TIMEOUT, "{otherwise}");
         thread::sleep(Duration::from_millis(2));
     }
 }

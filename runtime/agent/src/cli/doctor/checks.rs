@@ -25,7 +25,7 @@ const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
 const PLUGINS: [&str; 4] = ["bridge", "host-local", "portmap", "firewall"];
 
 /// Where Debian, Red Hat, SUSE and Alpine keep the certificate authorities.
-const AUTHORITIES: [&str; 4] = [
+const CA_BUNDLES: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
     "/etc/ssl/ca-bundle.pem",
@@ -50,18 +50,21 @@ impl Survey<'_> {
         }
     }
 
-    pub fn controller(&self, controller: Controller) -> Result<(), String> {
+    pub(crate) fn controller(&self, controller: Controller) -> Result<(), String> {
         let why = self.missing_controllers.get(&controller);
         why.cloned().map_or(Ok(()), Err)
     }
 
-    pub fn all_of(&self, parts: &[Part]) -> Result<(), String> {
-        parts.iter().try_for_each(|part| self.support.of(*part))
+    pub(crate) fn all_of(&self, parts: &[Part]) -> Result<(), String> {
+        parts
+            .iter()
+            .try_for_each(|part| self.support.of(*part))
+            .map_err(|error| error.to_string())
     }
 }
 
 fn require(holds: bool, otherwise: impl Into<String>) -> Result<(), String> {
-    holds.then_some(()).ok_or_else(|| otherwise.into())
+    if holds { Ok(()) } else { Err(otherwise.into()) }
 }
 
 async fn docker(flags: &Flags) -> Result<(), String> {
@@ -95,13 +98,17 @@ pub(super) fn work_dir(survey: &Survey<'_>) -> Result<(), String> {
     let is_in_memory = kind.is_ok_and(|kind| IN_MEMORY.contains(&kind));
     require(!is_in_memory, format!("{path} is in memory"))?;
     // The agent opens the work directory itself. Without root, all tasks have its own user.
-    let mut around = directory
-        .ancestors()
-        .skip(usize::from(survey.flags.work_dir.is_dir()));
+    let mut around = directory.ancestors();
+    if survey.flags.work_dir.is_dir() {
+        // Check only the parents: `directory` is the work directory itself.
+        around.next();
+    }
     let is_closed = |path: &&Path| fs::metadata(path).is_ok_and(|found| found.mode() & 1 == 0);
-    match around.find(is_closed).filter(|_| geteuid().is_root()) {
-        Some(closed) => Err(format!("other users cannot enter {}", closed.display())),
-        None => Ok(()),
+    match around.find(is_closed) {
+        Some(closed) if geteuid().is_root() => {
+            Err(format!("other users cannot enter {}", closed.display()))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -141,7 +148,7 @@ pub(super) fn certificates() -> Result<(), String> {
     let given = ["SSL_CERT_FILE", "SSL_CERT_DIR"].map(env::var_os);
     let mut places: Vec<PathBuf> = given.iter().flatten().flat_map(env::split_paths).collect();
     if places.is_empty() {
-        places.extend(AUTHORITIES.map(PathBuf::from));
+        places.extend(CA_BUNDLES.map(PathBuf::from));
     }
     let why = format!("no {}", places[0].display());
     require(places.iter().any(|place| place.exists()), why)

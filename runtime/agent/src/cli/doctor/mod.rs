@@ -29,7 +29,7 @@ pub struct Flags {
     containers: ContainerFlags,
 }
 
-/// Prints a line for each need, and the cure for each that is not met. The exit code is 1 if one
+/// Prints a line for each need, and the fix for each that is not met. The exit code is 1 if one
 /// is missing that is neither optional nor switched off.
 ///
 /// # Errors
@@ -52,7 +52,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
             };
             text += &format!("{word:<8} {:<15} {}\n", need.name, plain(need.what));
             if let (Err(why), false) = (found, is_off(need, flags)) {
-                let details = [("found", &*why), ("lost", need.lost), ("cure", need.cure)];
+                let details = [("found", &*why), ("lost", need.lost), ("fix", need.fix)];
                 for (label, detail) in details {
                     text += &format!("{:<8} {label:>14}: {}\n", "", plain(detail));
                 }

@@ -12,16 +12,16 @@ pub(super) struct Need {
     pub is_optional: bool,
     pub what: &'static str,
     pub lost: &'static str,
-    pub cure: &'static str,
+    pub fix: &'static str,
     /// The error tells what was found instead.
     pub check: fn(&Survey<'_>) -> Result<(), String>,
 }
 
-const CURE_OF_GROUPS: &str = "run the agent as root, or on cgroup v2 with `Delegate=yes`. In a \
+const FIX_FOR_CGROUPS: &str = "run the agent as root, or on cgroup v2 with `Delegate=yes`. In a \
     container, make `/sys/fs/cgroup` writable. Remove `cgroup_disable=` from the kernel's \
     arguments";
 
-const CURE_OF_NAMESPACES: &str = "run the agent as root; in a container, with `--privileged`";
+const FIX_FOR_NAMESPACES: &str = "run the agent as root; in a container, with `--privileged`";
 
 pub(super) const NEEDS: [Need; 21] = [
     Need {
@@ -29,7 +29,7 @@ pub(super) const NEEDS: [Need; 21] = [
         is_optional: false,
         what: "Linux 5.14 or later",
         lost: "containers may fail to start",
-        cure: "upgrade the kernel",
+        fix: "upgrade the kernel",
         check: |_| checks::kernel(),
     },
     Need {
@@ -37,8 +37,8 @@ pub(super) const NEEDS: [Need; 21] = [
         is_optional: false,
         what: "an agent that is root",
         lost: "images, volumes and networks. All tasks have the agent's user",
-        cure: "run the agent, and this check, as root",
-        check: |survey| survey.support.of(Part::Users),
+        fix: "run the agent, and this check, as root",
+        check: |survey| survey.all_of(&[Part::Users]),
     },
     Need {
         name: "work_dir",
@@ -46,7 +46,7 @@ pub(super) const NEEDS: [Need; 21] = [
         what: "`--work_dir` on a disk without `noexec`, where all users can reach it",
         lost: "tasks cannot open or run their files. In memory, a reboot deletes persistent \
                volumes",
-        cure: "choose another directory, remount the disk, or `chmod o+x` the directories \
+        fix: "choose another directory, remount the disk, or `chmod o+x` the directories \
                  around it",
         check: checks::work_dir,
     },
@@ -55,7 +55,7 @@ pub(super) const NEEDS: [Need; 21] = [
         is_optional: false,
         what: "the cgroup controller `memory`",
         lost: "a task can take all memory of the host, and its use is not measured",
-        cure: CURE_OF_GROUPS,
+        fix: FIX_FOR_CGROUPS,
         check: |survey| survey.controller(Controller::Memory),
     },
     Need {
@@ -63,7 +63,7 @@ pub(super) const NEEDS: [Need; 21] = [
         is_optional: false,
         what: "the cgroup controller `cpu`",
         lost: "a busy CPU is not shared by what tasks requested",
-        cure: CURE_OF_GROUPS,
+        fix: FIX_FOR_CGROUPS,
         check: |survey| survey.controller(Controller::Cpu),
     },
     Need {
@@ -71,7 +71,7 @@ pub(super) const NEEDS: [Need; 21] = [
         is_optional: false,
         what: "the cgroup controller `pids`",
         lost: "a task can start processes without limit",
-        cure: CURE_OF_GROUPS,
+        fix: FIX_FOR_CGROUPS,
         check: |survey| survey.controller(Controller::Pids),
     },
     Need {
@@ -79,7 +79,7 @@ pub(super) const NEEDS: [Need; 21] = [
         is_optional: false,
         what: "the cgroup controller `devices`, or BPF on cgroup v2",
         lost: "a task can open all devices that its user may, also the GPUs of others",
-        cure: "run the agent as root, with a writable `/sys/fs/cgroup`",
+        fix: "run the agent as root, with a writable `/sys/fs/cgroup`",
         check: |survey| survey.controller(Controller::Devices),
     },
     Need {
@@ -87,7 +87,7 @@ pub(super) const NEEDS: [Need; 21] = [
         is_optional: false,
         what: "PID and mount namespaces",
         lost: "tasks see all processes of the host, and can mount no volumes",
-        cure: CURE_OF_NAMESPACES,
+        fix: FIX_FOR_NAMESPACES,
         check: |survey| survey.all_of(&[Part::Pids, Part::Mounts]),
     },
     Need {
@@ -96,7 +96,7 @@ pub(super) const NEEDS: [Need; 21] = [
         what: "the same namespaces, to hide files in a secure cluster",
         lost: "tasks can read the sandboxes and secrets of others with the same user. Without \
                root, also the host's keys",
-        cure: CURE_OF_NAMESPACES,
+        fix: FIX_FOR_NAMESPACES,
         check: |survey| survey.all_of(&[Part::Pids, Part::Mounts]),
     },
     Need {
@@ -104,40 +104,40 @@ pub(super) const NEEDS: [Need; 21] = [
         is_optional: false,
         what: "IPC namespaces",
         lost: "tasks share `/dev/shm` and semaphores",
-        cure: CURE_OF_NAMESPACES,
-        check: |survey| survey.support.of(Part::Ipc),
+        fix: FIX_FOR_NAMESPACES,
+        check: |survey| survey.all_of(&[Part::Ipc]),
     },
     Need {
         name: "seccomp",
         is_optional: false,
         what: "filters for system calls",
         lost: "tasks can use all system calls",
-        cure: "use a kernel with `CONFIG_SECCOMP_FILTER`",
-        check: |survey| survey.support.of(Part::Seccomp),
+        fix: "use a kernel with `CONFIG_SECCOMP_FILTER`",
+        check: |survey| survey.all_of(&[Part::Seccomp]),
     },
     Need {
         name: "overlayfs",
         is_optional: false,
         what: "overlayfs, and `--work_dir` on neither overlayfs nor a network",
         lost: "images, except through Docker Engine",
-        cure: "as root, `modprobe overlay`. In a container, put `--work_dir` on a volume",
-        check: |survey| survey.support.of(Part::Overlay),
+        fix: "as root, `modprobe overlay`. In a container, put `--work_dir` on a volume",
+        check: |survey| survey.all_of(&[Part::Overlay]),
     },
     Need {
         name: "user_namespace",
         is_optional: false,
         what: "user namespaces, and overlayfs with mapped ids (Linux 5.19)",
         lost: "root in an image would be root of the host, so images are refused",
-        cure: "upgrade the kernel and allow user namespaces, or accept the loss with \
+        fix: "upgrade the kernel and allow user namespaces, or accept the loss with \
                `--no_isolation=user_namespace`",
-        check: |survey| survey.support.of(Part::IdMaps),
+        check: |survey| survey.all_of(&[Part::IdMaps]),
     },
     Need {
         name: "networks",
         is_optional: true,
         what: "CNI plugins and `iptables`",
         lost: "networks of containers, and `--publish`",
-        cure: "install `containernetworking-plugins` and `iptables`",
+        fix: "install `containernetworking-plugins` and `iptables`",
         check: checks::networks,
     },
     Need {
@@ -145,7 +145,7 @@ pub(super) const NEEDS: [Need; 21] = [
         is_optional: true,
         what: "a name server that is not on loopback",
         lost: "containers on a network resolve no names",
-        cure: "name one in `/etc/resolv.conf`, or in `--default_container_dns`",
+        fix: "name one in `/etc/resolv.conf`, or in `--default_container_dns`",
         check: checks::name_server,
     },
     Need {
@@ -153,7 +153,7 @@ pub(super) const NEEDS: [Need; 21] = [
         is_optional: true,
         what: "certificate authorities",
         lost: "images and files from `https` addresses",
-        cure: "install `ca-certificates`",
+        fix: "install `ca-certificates`",
         check: |_| checks::certificates(),
     },
     Need {
@@ -161,7 +161,7 @@ pub(super) const NEEDS: [Need; 21] = [
         is_optional: true,
         what: "`tar`, `gzip`, `bzip2`, `xz`, `zstd` and `unzip`",
         lost: "fetched archives of that kind cannot be extracted",
-        cure: "install the packages of these names (`xz` is in `xz-utils`)",
+        fix: "install the packages of these names (`xz` is in `xz-utils`)",
         check: |_| checks::programs(&["tar", "gzip", "bzip2", "xz", "zstd", "unzip"]),
     },
     Need {
@@ -169,7 +169,7 @@ pub(super) const NEEDS: [Need; 21] = [
         is_optional: true,
         what: "`curl`",
         lost: "files from `ftp` addresses",
-        cure: "install `curl`",
+        fix: "install `curl`",
         check: |_| checks::programs(&["curl"]),
     },
     Need {
@@ -178,7 +178,7 @@ pub(super) const NEEDS: [Need; 21] = [
         what: "Docker Engine, with `live-restore`",
         lost: "`privileged`, `parameters` and named volumes. Without `live-restore`, a restart of \
                the engine ends its tasks",
-        cure: "install it, and set `\"live-restore\": true` in `/etc/docker/daemon.json`",
+        fix: "install it, and set `\"live-restore\": true` in `/etc/docker/daemon.json`",
         check: |survey| survey.docker.clone(),
     },
     Need {
@@ -186,7 +186,7 @@ pub(super) const NEEDS: [Need; 21] = [
         is_optional: true,
         what: "`/proc/pressure`",
         lost: "tasks with revocable resources are not ended when the host stalls for memory",
-        cure: "add `psi=1` to the kernel's arguments",
+        fix: "add `psi=1` to the kernel's arguments",
         check: |_| checks::pressure(),
     },
     Need {
@@ -194,7 +194,7 @@ pub(super) const NEEDS: [Need; 21] = [
         is_optional: true,
         what: "NVIDIA's driver (untried)",
         lost: "the resource `gpus`",
-        cure: "on a host with GPUs, install the driver and `nvidia-modprobe`",
+        fix: "on a host with GPUs, install the driver and `nvidia-modprobe`",
         check: |_| checks::gpus(),
     },
 ];
@@ -202,23 +202,55 @@ pub(super) const NEEDS: [Need; 21] = [
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::{env, fs};
 
-    const GUIDE: &str = include_str!("../../../../docs/hosts.md");
+    const PAGE: &str = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../docs/reference/host-requirements.md"
+    );
+    const START: &str = "<!-- doctor -->\n";
+    const END: &str = "<!-- /doctor -->";
 
-    #[test]
-    fn the_guide_has_the_same_table() {
-        let mut cure_above = "";
-        let row = |need: &Need| {
+    fn table() -> String {
+        let mut table = String::from("| Name | Requirement | Without it | Fix |\n");
+        table += "|---|---|---|---|\n";
+        for need in &NEEDS {
             let Need {
-                name, what, lost, ..
+                name,
+                what,
+                lost,
+                fix,
+                ..
             } = need;
             let optional = if need.is_optional { " (optional)" } else { "" };
-            let is_same = std::mem::replace(&mut cure_above, need.cure) == need.cure;
-            let cure = if is_same { "the same" } else { need.cure };
-            format!("| `{name}`{optional} | {what} | {lost} | {cure} |\n")
-        };
-        let rows: String = NEEDS.iter().map(row).collect();
-        let table = format!("|---|---|---|---|\n{rows}\n");
-        assert!(GUIDE.contains(&table), "hosts.md must have:\n{table}");
+            table += &format!("| `{name}`{optional} | {what} | {lost} | {fix} |\n");
+        }
+        // Markdown requires an empty line after a table.
+        table + "\n"
+    }
+
+    #[test]
+    fn table_cells_have_fewer_than_25_words() {
+        for need in &NEEDS {
+            for cell in [need.what, need.lost, need.fix] {
+                assert!(cell.split_whitespace().count() < 25, "{cell}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_reference_page_contains_the_table() {
+        let page = fs::read_to_string(PAGE).unwrap();
+        let (before, rest) = page.split_once(START).expect("the start marker");
+        let (actual, after) = rest.split_once(END).expect("the end marker");
+        let expected = table();
+        if env::var_os("TEPUI_REWRITE").is_some() {
+            fs::write(PAGE, format!("{before}{START}{expected}{END}{after}")).unwrap();
+            return;
+        }
+        assert_eq!(
+            actual, expected,
+            "run with TEPUI_REWRITE=1 to update {PAGE}"
+        );
     }
 }

@@ -76,7 +76,7 @@ pub(in crate::container) fn entries_of(
     entries.map(|entry| entry.path())
 }
 
-/// The former path and the state of an open file, if it is deleted.
+/// The previous path and the state of an open file, if it is deleted.
 fn deleted(entry: &Path) -> Option<(PathBuf, Statx)> {
     // Look at the name first: that never waits for the file's server.
     let name = fs::read_link(entry).ok()?;

@@ -45,7 +45,7 @@ const STEP_SANDBOXES: usize = 64;
 const STEP_FILES: usize = 10_000;
 
 /// How long to delete sandboxes before tasks are refused because the disk is full.
-const ROOM_PATIENCE: Duration = Duration::from_secs(2);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The thread's metrics.
 #[derive(Debug, Default)]
@@ -177,7 +177,7 @@ impl Collector {
     /// images as necessary. Returns how full the disk is then.
     fn make_room(&mut self, space: Space, wanted: u64) -> Space {
         let began = Instant::now();
-        while self.collect(Duration::ZERO) && began.elapsed() < ROOM_PATIENCE {}
+        while self.collect(Duration::ZERO) && began.elapsed() < CLEANUP_TIMEOUT {}
         let root = self.work_dir.root();
         let measure = || Space::measure(root).unwrap_or(space);
         let fetcher = &self.containers.settings().fetcher;

@@ -21,9 +21,9 @@ pub async fn enforce(interval: Duration, containers: Containers, node: Handle<Ag
         tokio::time::sleep(interval / 3).await;
         let measuring = containers.clone();
         let measured = tokio::task::spawn_blocking(move || measuring.disk_statistics()).await;
-        let former = mem::take(&mut suspects);
+        let previous = mem::take(&mut suspects);
         for (container_id, disks) in measured.unwrap_or_default() {
-            let is_suspect = former.contains(&container_id);
+            let is_suspect = previous.contains(&container_id);
             let mut volumes = disks.iter().filter(|disk| disk.persistence.is_some());
             if is_suspect {
                 if volumes.any(|disk| disk.used_bytes.is_none() || exceeded(disk).is_some()) {
@@ -62,8 +62,13 @@ fn exceeded(disk: &DiskStatistics) -> Option<Termination> {
             "There are more files or nested directories than can be measured for the quota ({}MB)",
             megabytes(limit)
         );
-        let disk = ("disk", megabytes(limit) as f64);
-        return Some(limitation(Reason::ContainerLimitationDisk, message, disk));
+        let quota = megabytes(limit) as f64;
+        return Some(limitation(
+            Reason::ContainerLimitationDisk,
+            message,
+            "disk",
+            quota,
+        ));
     }
     let volume = disk
         .persistence
@@ -76,7 +81,8 @@ fn exceeded(disk: &DiskStatistics) -> Option<Termination> {
     Some(limitation(
         Reason::ContainerLimitationDisk,
         message,
-        ("disk", used as f64),
+        "disk",
+        used as f64,
     ))
 }
 

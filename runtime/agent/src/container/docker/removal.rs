@@ -11,7 +11,7 @@ use std::time::Duration;
 const ORPHANS_INTERVAL: Duration = Duration::from_secs(600);
 
 /// How long an agent that exits waits for the engine to remove the containers of ended tasks.
-const EXIT_PATIENCE: Duration = Duration::from_secs(10);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Containers {
     /// Removes a task's container from the engine, in the background. It ends if it still runs.
@@ -61,16 +61,16 @@ impl Containers {
             "waiting for Docker Engine to remove containers"
         );
         let all = async { while removals.join_next().await.is_some() {} };
-        if tokio::time::timeout(EXIT_PATIENCE, all).await.is_err() {
+        if tokio::time::timeout(EXIT_TIMEOUT, all).await.is_err() {
             tracing::warn!(
                 containers = removals.len(),
-                "Docker Engine has not removed all ended containers within {EXIT_PATIENCE:?}: the \
+                "Docker Engine has not removed all ended containers within {EXIT_TIMEOUT:?}: the \
                  next agent with this --work_dir removes them"
             );
         }
     }
 
-    /// Removes containers from the engine that belong to no task: those of former agents, and
+    /// Removes containers from the engine that belong to no task: those of previous agents, and
     /// those that could not be removed before. Never returns.
     pub async fn remove_docker_orphans(self) {
         let Some(docker) = self.settings().docker.clone() else {

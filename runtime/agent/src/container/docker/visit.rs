@@ -5,7 +5,7 @@ use crate::container::describe::size_of;
 use crate::container::end::Watched;
 use crate::container::environment::mark;
 use crate::container::launch::Containers;
-use crate::container::nested::{Started, Wanted};
+use crate::container::nested::{LaunchRequest, Started};
 use crate::container::pid_file::{Fields, PidFile};
 use crate::container::proc_fs::{self, Process};
 use crate::container::session::{Session, Terminal};
@@ -33,9 +33,10 @@ impl Containers {
     /// When the container has ended, or the engine refuses.
     pub(in crate::container) fn visit_docker(
         &self,
-        wanted: &Wanted,
+        wanted: &LaunchRequest,
         id: &str,
-        (info, sandbox): (&CommandInfo, PathBuf),
+        info: &CommandInfo,
+        sandbox: PathBuf,
     ) -> Result<Started, String> {
         let task = wanted.name.first();
         let running = task
@@ -59,12 +60,17 @@ impl Containers {
             marker: mark(id),
             group: None,
         };
-        if let Err(error) = self.store_visit(id, wanted, (&tree, &sandbox)) {
+        if let Err(error) = self.store_visit(id, wanted, &tree, &sandbox) {
             tracing::warn!("a program will not end with this agent: {error}");
         }
         let terminal = size.map(|size| follow_size(&visit, size));
-        let outputs = (streams.stdout, Some(streams.stderr));
-        let session = Session::connect(streams.stdin, outputs, terminal);
+
+        let session = Session::connect(
+            streams.stdin,
+            streams.stdout,
+            Some(streams.stderr),
+            terminal,
+        );
         let (end, exited) = oneshot::channel();
         tokio::spawn(async move {
             // The receiver is gone only while the agent ends.
@@ -82,12 +88,13 @@ impl Containers {
         })
     }
 
-    /// Stores a program, so that the keeper ends it if this agent dies.
+    /// Stores a program, so that the watchdog ends it if this agent dies.
     fn store_visit(
         &self,
         id: &str,
-        wanted: &Wanted,
-        (tree, sandbox): (&Tree, &Path),
+        wanted: &LaunchRequest,
+        tree: &Tree,
+        sandbox: &Path,
     ) -> Result<(), String> {
         let file = PidFile {
             pid: tree.root,

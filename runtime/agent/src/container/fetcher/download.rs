@@ -25,7 +25,7 @@ pub(super) struct Address {
 
 impl Address {
     pub(super) fn parse(text: &str) -> Result<Address, String> {
-        let (url, authorization) = Url::with_login(text)?;
+        let (url, authorization) = Url::with_login(text).map_err(|error| error.to_string())?;
         Ok(Address { url, authorization })
     }
 }
@@ -110,7 +110,9 @@ impl Partial {
     fn headers(&self) -> HeaderMap {
         let mut headers = HeaderMap::new();
         headers.insert(ACCEPT, HeaderValue::from_static("*/*"));
-        if let Some(version) = self.version.as_ref().filter(|_| self.length > 0) {
+        if self.length > 0
+            && let Some(version) = &self.version
+        {
             let range = HeaderValue::try_from(format!("bytes={}-", self.length));
             headers.insert(RANGE, range.expect("digits are valid in a header"));
             // If the file has changed, the server sends all of the new one.

@@ -56,8 +56,12 @@ fn inherits(program: &str, name: &str) -> bool {
 
 /// Checks that a program is installed.
 pub(super) fn require(program: &str) -> Result<(), String> {
-    // A path is not searched for. Without the variable, the usual directories are searched.
-    let Some(paths) = std::env::var_os("PATH").filter(|_| !program.contains('/')) else {
+    if program.contains('/') {
+        // A path is used as it is, without a search.
+        return Ok(());
+    }
+    let Some(paths) = std::env::var_os("PATH") else {
+        // Without `PATH`, the default directories are searched when the program starts.
         return Ok(());
     };
     match std::env::split_paths(&paths).any(|directory| directory.join(program).is_file()) {
@@ -83,7 +87,7 @@ pub(super) struct Files {
 const RESOURCES: &str = "cpus:1;mem:512";
 
 /// How long the processes of a program may take to end.
-const END_PATIENCE: Duration = Duration::from_secs(5);
+const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The cgroup of a program. Nothing is left in it when it is dropped.
 struct Confined {
@@ -113,7 +117,7 @@ impl Confined {
 impl Drop for Confined {
     fn drop(&mut self) {
         let group = self.group.iter();
-        let mut ended = group.map(|group| group.end(END_PATIENCE).and_then(|()| group.remove()));
+        let mut ended = group.map(|group| group.end(END_TIMEOUT).and_then(|()| group.remove()));
         match ended.find_map(Result::err) {
             // The next agent tries again.
             Some(error) => tracing::warn!("a program that fetched files is left: {error}"),
@@ -143,8 +147,10 @@ impl Fetch {
         require(program)?;
         let inherited = std::env::vars_os().filter_map(|(name, value)| {
             let name = name.into_string().ok()?;
-            let is_inherited = inherits(program, &name);
-            Some((name, value.into_string().ok()?)).filter(|_| is_inherited)
+            if !inherits(program, &name) {
+                return None;
+            }
+            Some((name, value.into_string().ok()?))
         });
         // The agent may have a lower limit, which it cannot raise.
         let own = getrlimit(Resource::Fsize).current;
@@ -162,12 +168,18 @@ impl Fetch {
             user: self.user.of_program(),
             no_new_privs: true,
             is_fenced: files.is_fenced,
-            rlimits: vec![Rlimit::named("RLMT_FSIZE", size, size)?],
+            rlimits: vec![
+                Rlimit::named("RLMT_FSIZE", size, size).map_err(|error| error.to_string())?,
+            ],
             ..self.isolation.base()
         };
         let spec = self.confine(spec);
         let input = files.input.map(Into::into);
-        let mut launch = self.isolation.helper().launch(&spec, input)?;
+        let mut launch = self
+            .isolation
+            .helper()
+            .launch(&spec, input)
+            .map_err(|error| error.to_string())?;
         launch
             .command
             .current_dir(&self.sandbox)

@@ -109,7 +109,7 @@ impl Fetch {
         match (cached, archive) {
             // As in Mesos, the archive itself does not get into the sandbox.
             (Some(cached), Some(archive)) => {
-                self.extract(archive, cached.file, (&target, name)).await?;
+                self.extract(archive, cached.file, &target, name).await?;
             }
             (Some(cached), None) => {
                 let copy = target.create(cached.mode, &self.user)?;
@@ -122,7 +122,7 @@ impl Fetch {
                 received.map_err(message)?;
                 if let Some(archive) = archive {
                     let file = partial.into_file()?;
-                    self.extract(archive, file, (&target, name)).await?;
+                    self.extract(archive, file, &target, name).await?;
                 }
             }
         }
@@ -243,7 +243,8 @@ impl Fetch {
         &self,
         archive: Archive,
         file: File,
-        (target, name): (&Target<'_>, &str),
+        target: &Target<'_>,
+        name: &str,
     ) -> Result<(), String> {
         let files = |file, output| Files {
             input: Some(file),

@@ -12,9 +12,13 @@ impl Isolation {
     ///
     /// # Errors
     /// Names what is missing, and the flag that accepts the loss.
-    pub fn allows_images(&self) -> Result<(), String> {
-        self.support.of(Part::Overlay)?;
-        self.support.of(Part::Users)?;
+    pub(crate) fn allows_images(&self) -> Result<(), String> {
+        self.support
+            .of(Part::Overlay)
+            .map_err(|error| error.to_string())?;
+        self.support
+            .of(Part::Users)
+            .map_err(|error| error.to_string())?;
         // Tasks that may be root anyway gain nothing by it.
         if self.trusts_tasks() || self.options.off.contains(&Isolator::UserNamespace) {
             return Ok(());

@@ -1,7 +1,7 @@
 //! Starts nested and standalone containers, and programs that clients run in the containers of
 //! tasks.
 
-use super::{Nested, Started, Wanted};
+use super::{LaunchRequest, Nested, Started};
 use crate::container::claims;
 use crate::container::directory::path_of;
 use crate::container::end::Watched;
@@ -60,7 +60,7 @@ impl Nested {
     }
 
     /// Makes the sandbox of a container. `has_root` tells whether it has its own root file system.
-    fn prepare(&self, wanted: &Wanted, has_root: bool) -> Result<Place, String> {
+    fn prepare(&self, wanted: &LaunchRequest, has_root: bool) -> Result<Place, String> {
         let settings = self.containers.settings();
         let own = wanted.name.last().ok_or("it has no name")?;
         let around = wanted.around.as_deref().unwrap_or(settings.work_dir.root());
@@ -75,9 +75,9 @@ impl Nested {
         // at any time, so use the directory that is open already.
         let sandbox = inner_path(around, own);
         let inside = path_of(&opened);
-        let directory = (inside.as_path(), &user);
+
         self.containers
-            .fetch(directory, None, &wanted.command.uris, &wanted.stop)?;
+            .fetch(&inside, &user, None, &wanted.command.uris, &wanted.stop)?;
         if wanted.stop.is_requested() {
             return Err(String::from(DESTROYED));
         }
@@ -89,7 +89,7 @@ impl Nested {
         })
     }
 
-    pub(super) fn start(&self, wanted: &Wanted) -> Result<Started, String> {
+    pub(super) fn start(&self, wanted: &LaunchRequest) -> Result<Started, String> {
         let settings = self.containers.settings();
         let container = wanted.container.as_ref();
         claims::check(&settings.missing, container, Some(&wanted.command))?;
@@ -98,7 +98,7 @@ impl Nested {
         let in_docker = outer
             .as_ref()
             .is_some_and(|file| file.fields.common.is_docker);
-        let visited = outer.filter(|_| is_visit(wanted));
+        let visited = if is_visit(wanted) { outer } else { None };
         if in_docker && visited.is_none() {
             return Err(String::from(NOT_IN_DOCKER));
         }
@@ -110,11 +110,15 @@ impl Nested {
         if in_docker {
             return self
                 .containers
-                .visit_docker(wanted, &id, (&info, place.sandbox));
+                .visit_docker(wanted, &id, &info, place.sandbox);
         }
         let (mut session, streams) = streams(wanted, &place.inside, &place.user)?;
         let outer = self.outer_group(&wanted.name);
-        let outermost = wanted.name.first().filter(|_| wanted.around.is_some());
+        let outermost = if wanted.around.is_some() {
+            wanted.name.first()
+        } else {
+            None
+        };
         let network = outermost.and_then(|id| self.containers.network_of(id));
         let order = Order {
             id: &id,
@@ -158,7 +162,7 @@ impl Nested {
 
 /// Whether a session enters the container around it. One that asks for its own image, volumes or
 /// anything else has a container of its own.
-fn is_visit(wanted: &Wanted) -> bool {
+fn is_visit(wanted: &LaunchRequest) -> bool {
     let rest = wanted.container.as_ref().map(|info| v1::ContainerInfo {
         r#type: None,
         mesos: info.mesos.clone().filter(|mesos| mesos.image.is_some()),
@@ -179,7 +183,7 @@ pub(in crate::container) fn token() -> String {
 
 /// The input and output of a container: through the agent, or to files in its sandbox.
 fn streams(
-    wanted: &Wanted,
+    wanted: &LaunchRequest,
     sandbox: &Path,
     user: &User,
 ) -> Result<(Option<Session>, Streams), String> {

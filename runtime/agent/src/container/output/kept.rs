@@ -80,13 +80,20 @@ impl Kept {
             let end = offset.saturating_add(length).min(self.size).max(offset);
             let mut bytes = Vec::new();
             for (offsets, file) in &self.old {
-                append(&mut bytes, file, (offsets, 0), &(offset..end))?;
+                append(&mut bytes, file, offsets, 0, &(offset..end))?;
             }
             if end <= self.index.moved || offset == end {
                 return Ok(Piece { offset, bytes });
             }
-            let place = (&(self.index.moved..self.size), self.index.stale);
-            match append(&mut bytes, &self.current, place, &(offset..end)) {
+            let offsets = self.index.moved..self.size;
+            let position = self.index.stale;
+            match append(
+                &mut bytes,
+                &self.current,
+                &offsets,
+                position,
+                &(offset..end),
+            ) {
                 Ok(()) if self.is_current()? => return Ok(Piece { offset, bytes }),
                 Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
                 _ => self.refresh()?,
@@ -148,7 +155,8 @@ fn open_old(stream: Stream<'_>, index: &Index) -> Vec<(Range<u64>, File)> {
 fn append(
     bytes: &mut Vec<u8>,
     file: &File,
-    (offsets, position): (&Range<u64>, u64),
+    offsets: &Range<u64>,
+    position: u64,
     wanted: &Range<u64>,
 ) -> io::Result<()> {
     let start = wanted.start.max(offsets.start);

@@ -102,8 +102,9 @@ impl Limit {
 ///
 /// # Errors
 /// When the text is not a size, or the size is less than one block but not zero.
-pub fn parse_size(text: &str) -> Result<u64, String> {
-    match text.parse().or_else(|_| bytes::parse(text))? {
+pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
+    let size = text.parse().or_else(|_| bytes::parse(text));
+    match size.map_err(|error| error.to_string())? {
         1..BLOCK_BYTES => Err(String::from(
             "the smallest size is 4KB; 0 disables rotation",
         )),
@@ -115,7 +116,7 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
 ///
 /// # Errors
 /// When it is out of range. Without an old file, each rotation would delete unread output.
-pub fn parse_old_files(text: &str) -> Result<usize, String> {
+pub(crate) fn parse_old_files(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(count @ 1..=OLD_FILES_MAX) => Ok(count),
         _ => Err(format!("expected a number from 1 to {OLD_FILES_MAX}")),

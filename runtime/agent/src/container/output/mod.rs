@@ -1,7 +1,7 @@
 //! Rotation of the files `stdout` and `stderr` of containers.
 //!
 //! A container's own supervisor appends to these files, so its output does not depend on the agent.
-//! The keeper copies the start of a long file to `stdout.1`, and then has the kernel cut exactly
+//! The watchdog copies the start of a long file to `stdout.1`, and then has the kernel cut exactly
 //! these bytes out of the file. Unlike a truncation, that cannot lose what is appended meanwhile.
 //! ext4 and XFS shorten the file. Other file systems leave a hole, which reads as zeros.
 //!

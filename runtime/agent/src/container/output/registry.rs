@@ -1,4 +1,4 @@
-//! The sandboxes whose output is rotated. The agent adds them, and the keeper removes them.
+//! The sandboxes whose output is rotated. The agent adds them, and the watchdog removes them.
 //!
 //! Each has a file in the directory `output` of the [`RunDir`], named by the sandbox' device and
 //! inode. Containers that a release without rotation has started have none, and keep all output.
@@ -108,7 +108,8 @@ impl Containers {
     pub(in crate::container) fn output_limits(
         &self,
         variables: &[(String, String)],
-        (sandbox, user): (&Path, &User),
+        sandbox: &Path,
+        user: &User,
     ) -> [Limit; 2] {
         let settings = self.settings();
         let Some(rotation) = settings.output else {
@@ -134,8 +135,10 @@ impl Containers {
     /// the [`RunDir`]. `inside` is a path to its `sandbox` that tasks cannot redirect.
     pub(in crate::container) fn rotate_output(
         &self,
-        (id, name): (&str, &[String]),
-        (sandbox, inside): (&Path, &Path),
+        id: &str,
+        name: &[String],
+        sandbox: &Path,
+        inside: &Path,
         limits: [Limit; 2],
     ) {
         if limits.iter().all(|limit| limit.file_bytes == 0) {

@@ -45,7 +45,7 @@ impl Stream<'_> {
         let (mut index, length) = self.index(&current)?;
         if length < seen {
             // The task has truncated the file, as `> stdout` does.
-            index = self.start_anew(&current, seen, limit)?;
+            index = self.start_over(&current, seen, limit)?;
         } else if index != self.stored_index() {
             self.store(&index)?;
         }
@@ -83,7 +83,7 @@ impl Stream<'_> {
 
     /// Records that all of `current` is new output, which follows a file of the length `seen`. The
     /// offsets of the output that the task has deleted must not be used again.
-    pub(super) fn start_anew(self, current: &File, seen: u64, limit: Limit) -> io::Result<Index> {
+    pub(super) fn start_over(self, current: &File, seen: u64, limit: Limit) -> io::Result<Index> {
         let stored = self.stored_index();
         let mut index = Index {
             moved: stored.moved + seen.saturating_sub(stored.stale),

@@ -1,4 +1,4 @@
-//! The keeper's thread that finds files which are too long.
+//! The watchdog's thread that finds files which are too long.
 //!
 //! inotify reports the first write to a file after each check, so an idle container costs nothing,
 //! and a fast writer is noticed at once. Events are only hints: without them, files are polled.
@@ -67,7 +67,7 @@ struct Watched {
     path: PathBuf,
     limit: Limit,
     /// The lengths at which there is nothing to do, from the last one that was seen. `None` before
-    /// the first check, which completes the work of a keeper that was killed.
+    /// the first check, which completes the work of a watchdog that was killed.
     fine: Option<RangeInclusive<u64>>,
     /// The file that had these lengths, and the container's sandbox.
     identity: Option<Identity>,
@@ -81,7 +81,7 @@ struct Watched {
 pub(in crate::container) fn watch(run_dir: RunDir, work_dir: WorkDir) -> io::Result<()> {
     let registry = Registry::of(&run_dir);
     registry.create()?;
-    // The keeper of the former agent goes on until the new agent has recovered.
+    // The watchdog of the previous agent goes on until the new agent has recovered.
     let turn = File::open(&registry.directory)?;
     turn.lock()?;
     let events = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).ok();
@@ -225,7 +225,7 @@ impl Watcher {
                     Some(fine) if is_same && fine.contains(&length) => *fine = length..=*fine.end(),
                     // Many containers never write. The first check waits for the first byte.
                     None if length == 0 => file.remember_sandbox(entry),
-                    _ => file.rotate(entry, length, (&self.work_dir, &self.run_dir)),
+                    _ => file.rotate(entry, length, &self.work_dir, &self.run_dir),
                 }
             }
         }
@@ -242,7 +242,7 @@ impl Watched {
         }
     }
 
-    fn rotate(&mut self, entry: &Entry, length: u64, (work_dir, run_dir): (&WorkDir, &RunDir)) {
+    fn rotate(&mut self, entry: &Entry, length: u64, work_dir: &WorkDir, run_dir: &RunDir) {
         let may_shorten = |inode| all_append(run_dir, &entry.id, inode);
         let directory = work_dir.enter(&entry.sandbox);
         let rotated = directory.and_then(|directory| self.rotate_in(&directory, may_shorten));
@@ -278,7 +278,7 @@ impl Watched {
         let found = identity(&current.metadata()?);
         let mut seen = self.fine.as_ref().map_or(0, |fine| *fine.start());
         if self.identity.replace(found).is_some_and(|old| old != found) {
-            stream.start_anew(&current, std::mem::take(&mut seen), self.limit)?;
+            stream.start_over(&current, std::mem::take(&mut seen), self.limit)?;
         }
         stream.rotate(self.limit, seen, may_shorten)
     }

@@ -89,7 +89,7 @@ impl Thresholds {
             .memory_pressure
             .filter(|now| *now > self.memory_pressure)
             // Containers at their own limits wait, too.
-            .filter(|_| host.memory_available.is_none_or(|now| now < MEMORY_SCARCE))
+            && host.memory_available.is_none_or(|now| now < MEMORY_SCARCE)
         {
             let share = pressure * 100.0;
             return Some(format!(

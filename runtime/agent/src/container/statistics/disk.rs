@@ -179,12 +179,11 @@ impl Containers {
         // The search for deleted files costs time, so it is only made for quotas.
         let has_quota = requested.clone().any(|item| item.name() == "disk");
         let holders = |with_images| Holders {
-            roots: subject
-                .roots
-                .iter()
-                .copied()
-                .filter(|_| has_quota)
-                .collect(),
+            roots: if has_quota {
+                Vec::from_iter(subject.roots.iter().copied())
+            } else {
+                Vec::new()
+            },
             with_images,
         };
         let volumes =

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// How long the engine may take to measure containers.
-const ENGINE_PATIENCE: Duration = Duration::from_secs(3);
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Finds the cgroups and the networks that the engine has made.
 pub(super) fn find_groups<'a>(subjects: impl Iterator<Item = &'a mut Subject>) {
@@ -51,7 +51,7 @@ pub(super) fn ask_engine(
     }
     Handle::current().block_on(async {
         let asking = hidden.into_iter().map(|(name, running)| async move {
-            let answer = timeout(ENGINE_PATIENCE, running.statistics()).await;
+            let answer = timeout(ENGINE_TIMEOUT, running.statistics()).await;
             // An engine that hangs is reported elsewhere.
             Some((name, answer.ok()?.ok()?))
         });

@@ -20,7 +20,7 @@ use std::thread;
 use std::time::Duration;
 use tepui_core::agent::Write;
 use tepui_core::resources::Resources;
-use tepui_node::access::{Caller, Gate, How, Known};
+use tepui_node::access::{Caller, Gate, How, Identity};
 use tepui_node::disk::replaced;
 
 /// The [`Ledger`], in the work directory.
@@ -40,7 +40,7 @@ pub struct Directories {
     /// Writes the audit log.
     gate: Option<Gate>,
     /// Its lock also orders all changes of directories, so it is held while a disk works.
-    ledger: Mutex<Ledgers>,
+    ledger: Mutex<LedgerState>,
     /// What is wrong with the directories that are missing, by their paths.
     problems: Mutex<BTreeMap<PathBuf, String>>,
     /// The operations that wait for the journal, the oldest first. The agent bounds their number.
@@ -48,7 +48,7 @@ pub struct Directories {
 }
 
 #[derive(Debug, Default)]
-struct Ledgers {
+struct LedgerState {
     current: Ledger,
     /// What the file has.
     stored: Ledger,
@@ -108,7 +108,7 @@ impl Directories {
             let _ = Directory::at(&volume_dir);
             let ledger = &mut self.ledger.lock().current;
             match ledger.volumes.get(&key).map(|entry| entry.state) {
-                Some(State::Destroyed) => self.delete_if_back(ledger, &volume_dir),
+                Some(State::Destroyed) => self.retry_deletion(ledger, &volume_dir),
                 // A problem is logged and kept.
                 Some(State::Unused | State::Used) => drop(self.examine(ledger, &volume_dir)),
                 None => {}
@@ -127,7 +127,7 @@ impl Directories {
     ///
     /// # Errors
     /// Names the directory that is missing, and what to do.
-    pub fn check(&self, volume_dir: &Path) -> Result<(), String> {
+    pub(crate) fn check(&self, volume_dir: &Path) -> Result<(), String> {
         let mut ledger = self.ledger.lock();
         let examined = self.examine(&mut ledger.current, volume_dir);
         self.store(&mut ledger);
@@ -157,6 +157,7 @@ impl Directories {
         let id = id_of(volume_dir);
         let path = volume_dir.display();
         let problem = match Directory::at(volume_dir) {
+            // The directory is created at first use, so it is not missing.
             Ok(None) if entry.state == State::Unused => {
                 self.problems.lock().remove(volume_dir);
                 return Ok(None);
@@ -181,18 +182,20 @@ impl Directories {
             "the data of volume '{id}' is missing: {problem}. Mount its disk. If the data is \
              lost, use `tepui volumes restore`, or `tepui volumes wipe` to start empty"
         );
-        let former = self
+        let previous = self
             .problems
             .lock()
             .insert(volume_dir.to_owned(), problem.clone());
-        if former != Some(problem) {
+        if previous != Some(problem) {
+            // The check runs every second, so log a problem only when it changes.
+
             tracing::error!("{message}");
         }
         Err(message)
     }
 
     /// Notes an operation on volumes when the agent writes it to its journal. Does not block.
-    pub fn expect(&self, write: &Write) {
+    pub fn note_write(&self, write: &Write) {
         if let Write::OperationSettled { report, .. } = write {
             self.changes.lock().extend(Change::of(report));
         }
@@ -202,8 +205,8 @@ impl Directories {
     pub fn apply(&self, volumes: &Resources) {
         let change = {
             let mut changes = self.changes.lock();
-            let place = changes.iter().position(|one| one.volumes == *volumes);
-            place.and_then(|place| changes.remove(place))
+            let index = changes.iter().position(|change| change.volumes == *volumes);
+            index.and_then(|index| changes.remove(index))
         };
         let is_destroy = change.is_some_and(|change| change.is_destroy);
         let mut ledger = self.ledger.lock();
@@ -211,9 +214,10 @@ impl Directories {
             .iter()
             .filter_map(|item| directory_of(&self.root, item))
         {
-            match is_destroy {
-                true => self.destroy(&mut ledger.current, &volume_dir),
-                false => self.begin(&mut ledger.current, &volume_dir),
+            if is_destroy {
+                self.destroy(&mut ledger.current, &volume_dir);
+            } else {
+                self.initialize(&mut ledger.current, &volume_dir);
             }
             self.problems.lock().remove(&volume_dir);
         }
@@ -222,11 +226,13 @@ impl Directories {
 
     /// Makes a new volume empty. An agent whose journal was lost or restored may find data at its
     /// path, which no operation has destroyed.
-    fn begin(&self, ledger: &mut Ledger, volume_dir: &Path) {
-        self.delete_if_back(ledger, volume_dir);
+    fn initialize(&self, ledger: &mut Ledger, volume_dir: &Path) {
+        self.retry_deletion(ledger, volume_dir);
         let id = id_of(volume_dir);
         let path = volume_dir.display();
-        if Directory::at(volume_dir).is_ok_and(|found| found.is_some_and(|found| found.has_files)) {
+        if let Ok(Some(existing)) = Directory::at(volume_dir)
+            && existing.has_files
+        {
             match set_aside(volume_dir) {
                 Ok(aside) => tracing::warn!(
                     "the new volume '{id}' starts empty: the files in {path} were moved to {}",
@@ -256,10 +262,14 @@ impl Directories {
                 }
                 entry.directory = Some(found);
             }
+            // The directory is missing, unreadable or replaced, so its disk may be unmounted.
             _ => {}
         }
         let entries = ledger.volumes.values();
-        if entries.filter(|one| one.state == State::Destroyed).count() >= DESTROYED_MAX {
+        let pending_deletions = entries
+            .filter(|other| other.state == State::Destroyed)
+            .count();
+        if pending_deletions >= DESTROYED_MAX {
             tracing::error!("volume '{id}' is destroyed, but its data stays: delete {path}");
             return;
         }
@@ -269,7 +279,7 @@ impl Directories {
     }
 
     /// Deletes the directory of a destroyed volume, if it is there now.
-    fn delete_if_back(&self, ledger: &mut Ledger, volume_dir: &Path) {
+    fn retry_deletion(&self, ledger: &mut Ledger, volume_dir: &Path) {
         let key = key(&self.root, volume_dir);
         let Some(entry) = ledger.volumes.get(&key) else {
             return;
@@ -300,11 +310,11 @@ impl Directories {
             return true;
         };
         let problem = format!("cannot delete volume '{id}' in {path}: {error}");
-        let former = self
+        let previous = self
             .problems
             .lock()
             .insert(volume_dir.to_owned(), problem.clone());
-        if former.as_ref() != Some(&problem) {
+        if previous.as_ref() != Some(&problem) {
             tracing::error!("{problem}");
         }
         false
@@ -317,21 +327,22 @@ impl Directories {
         };
         // Operations arrive only from the leading master. The caller has a name in an insecure
         // cluster too, because only callers with names are audited.
-        let how = match tepui_http::secure::is_on() {
-            true => How::Certificate,
-            false => How::Anonymous,
+        let how = if tepui_http::secure::is_on() {
+            How::Certificate
+        } else {
+            How::Anonymous
         };
-        let master = Caller::of(Known {
+        let master = Caller::of(Identity {
             name: String::from("master"),
             how,
-            ..Known::open()
+            ..Identity::open()
         });
         master.record(done);
         gate.audit(&master, "DESTROY", StatusCode::OK, None);
     }
 
     /// Writes the file if it is out of date. After a failure, the next check tries again.
-    fn store(&self, ledger: &mut Ledgers) {
+    fn store(&self, ledger: &mut LedgerState) {
         if ledger.current == ledger.stored {
             return;
         }
@@ -339,6 +350,7 @@ impl Directories {
         let written = replaced::write(&self.root.join(LEDGER), &bytes);
         match &written {
             Ok(()) => ledger.stored = ledger.current.clone(),
+            // The check runs every second, so log only the first failure in a row.
             Err(_) if ledger.has_failed => {}
             Err(error) => tracing::error!("cannot store the state of the volumes: {error}"),
         }

@@ -132,23 +132,23 @@ impl Ledger {
     /// release without this file has run, and after a restore of the work directory.
     pub(super) fn reconcile(&mut self, root: &Path, writes: &[Write]) {
         let states = last_states(root, writes);
-        let mut former = std::mem::take(&mut self.volumes);
+        let mut previous = std::mem::take(&mut self.volumes);
         for item in &Checkpoint::replay(writes).kept {
             let Some(directory) = directory_of(root, item) else {
                 continue;
             };
             let key = key(root, &directory);
             // The journal has the volume, so it is not deleted, whatever its entry says.
-            let stored = former
-                .remove(&key)
-                .filter(|entry| entry.state != State::Destroyed);
-            let entry = stored.unwrap_or_else(|| Entry {
-                state: presumed_state(item, states.get(&directory).copied()),
-                directory: None,
-            });
+            let entry = match previous.remove(&key) {
+                Some(stored) if stored.state != State::Destroyed => stored,
+                _ => Entry {
+                    state: presumed_state(item, states.get(&directory).copied()),
+                    directory: None,
+                },
+            };
             self.volumes.insert(key, entry);
         }
-        for (key, mut entry) in former {
+        for (key, mut entry) in previous {
             if states.get(&root.join(&key)) == Some(&State::Destroyed) {
                 // The agent may have ended before it deleted the directory.
                 entry.state = State::Destroyed;
@@ -200,10 +200,12 @@ fn last_states(root: &Path, writes: &[Write]) -> BTreeMap<PathBuf, State> {
             _ => {}
         }
         for change in reports.into_iter().filter_map(|report| Change::of(report)) {
-            match change.is_destroy {
-                true => note(&change.volumes, State::Destroyed),
-                false => note(&change.volumes, State::Unused),
-            }
+            let state = if change.is_destroy {
+                State::Destroyed
+            } else {
+                State::Unused
+            };
+            note(&change.volumes, state);
         }
         // A launch that has failed may not have got as far as creating a directory.
         tasks.retain(|task| task.updates.latest() == TaskState::Running);

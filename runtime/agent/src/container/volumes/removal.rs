@@ -28,9 +28,9 @@ fn disk_of(directory: &Path) -> io::Result<&Path> {
 /// Deletes a volume's directory. It is gone at once; the disk space is freed later, since that may
 /// take long.
 pub(super) fn delete(directory: &Path) -> io::Result<()> {
-    let (around, name) = split(directory)?;
+    let (parent, name) = split(directory)?;
     let doomed = create_numbered(&disk_of(directory)?.join(DOOMED))?;
-    let taken = Trash::open(&doomed).and_then(|mut trash| trash.take(&around, name));
+    let taken = Trash::open(&doomed).and_then(|mut trash| trash.take(&parent, name));
     delete_later(vec![doomed]);
     taken
 }
@@ -44,11 +44,11 @@ pub(super) fn set_aside(directory: &Path) -> io::Result<PathBuf> {
 }
 
 /// Creates a new, numbered directory for one volume.
-pub(super) fn create_numbered(around: &Path) -> io::Result<PathBuf> {
-    create_passable(around)?;
+pub(super) fn create_numbered(parent: &Path) -> io::Result<PathBuf> {
+    create_passable(parent)?;
     let mut number = 0_u64;
     loop {
-        let directory = around.join(number.to_string());
+        let directory = parent.join(number.to_string());
         match DirBuilder::new().mode(0o700).create(&directory) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
             result => return result.map(|()| directory),
@@ -72,8 +72,8 @@ pub fn finish_wiping(root: &Path, resources: &Resources) {
 /// there.
 fn split(directory: &Path) -> io::Result<(OwnedFd, &OsStr)> {
     let parts = directory.parent().zip(directory.file_name());
-    let (around, name) = parts.ok_or(io::ErrorKind::InvalidInput)?;
-    Ok((OwnedFd::from(File::open(around)?), name))
+    let (parent, name) = parts.ok_or(io::ErrorKind::InvalidInput)?;
+    Ok((OwnedFd::from(File::open(parent)?), name))
 }
 
 pub(super) fn delete_later(doomed: Vec<PathBuf>) {
@@ -82,7 +82,7 @@ pub(super) fn delete_later(doomed: Vec<PathBuf>) {
     }
     thread::spawn(move || {
         for directory in doomed {
-            let deleted = split(&directory).and_then(|(around, name)| delete_all(&around, name));
+            let deleted = split(&directory).and_then(|(parent, name)| delete_all(&parent, name));
             if let Err(error) = deleted {
                 tracing::error!("cannot delete {}: {error}", directory.display());
             }

@@ -62,7 +62,7 @@ fn settled(operation: ResourceOperation, kept: Resources) -> Write {
 fn create(directories: &Directories, created: &Resources) -> Write {
     let volumes = created.clone();
     let write = settled(ResourceOperation::Create { volumes }, created.clone());
-    directories.expect(&write);
+    directories.note_write(&write);
     directories.apply(created);
     write
 }
@@ -74,7 +74,7 @@ fn destroyed(volumes: &Resources) -> Write {
 
 fn destroy(directories: &Directories, volumes: &Resources) -> Write {
     let write = destroyed(volumes);
-    directories.expect(&write);
+    directories.note_write(&write);
     directories.apply(volumes);
     write
 }
@@ -231,7 +231,11 @@ fn a_volume_on_another_disk_is_served_or_refused() {
         let user = User::default();
         let source = DiskSource {
             kind,
-            root: disk.path().to_str().filter(|_| is_served).map(Into::into),
+            root: if is_served {
+                disk.path().to_str().map(Into::into)
+            } else {
+                None
+            },
             id: None,
         };
         let volume = volume_on(Some(&source), "v", "data");

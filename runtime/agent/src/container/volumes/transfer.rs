@@ -13,27 +13,27 @@ use tepui_images::volume::{Target, pack, unpack};
 
 /// How many wipes were ordered, and are not done. A new volume is wiped after it was created, and
 /// that must not hit the data that it was filled with meanwhile.
-static WIPES: AtomicUsize = AtomicUsize::new(0);
+static PENDING_WIPES: AtomicUsize = AtomicUsize::new(0);
 
 /// Counts a wipe that waits for its turn.
-pub fn wipe_is_due() {
-    WIPES.fetch_add(1, Ordering::SeqCst);
+pub fn wipe_queued() {
+    PENDING_WIPES.fetch_add(1, Ordering::SeqCst);
 }
 
 /// Counts the end of such a wipe.
-pub fn wipe_is_done() {
-    WIPES.fetch_sub(1, Ordering::SeqCst);
+pub fn wipe_finished() {
+    PENDING_WIPES.fetch_sub(1, Ordering::SeqCst);
 }
 
 /// Whether any volume is about to be wiped.
 #[must_use]
 pub fn is_wiping() -> bool {
-    WIPES.load(Ordering::SeqCst) > 0
+    PENDING_WIPES.load(Ordering::SeqCst) > 0
 }
 
 /// Where a volume is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stored {
+pub struct VolumeLocation {
     /// Its directory in an archive: its path in the container, as one name.
     name: String,
     directory: PathBuf,
@@ -41,18 +41,22 @@ pub struct Stored {
     bytes: u64,
 }
 
-impl Stored {
+impl VolumeLocation {
     /// `None` if `item` is no volume, or its disk has no directory. `root` is the work directory.
     #[must_use]
-    pub fn of(root: &Path, item: &Resource) -> Option<Stored> {
+    pub fn of(root: &Path, item: &Resource) -> Option<VolumeLocation> {
         let Value::Scalar(mebibytes) = &item.value else {
             return None;
         };
         let parts = item.kind.volume()?.container_path.split('/');
         let parts = Vec::from_iter(parts.filter(|part| !matches!(*part, "" | ".")));
         let name = parts.join("/").replace('%', "%25").replace('/', "%2F");
-        Some(Stored {
-            name: Some(name).filter(|name| !matches!(name.as_str(), "" | ".."))?,
+        if name.is_empty() || name == ".." {
+            // Neither can be the name of a directory in the archive.
+            return None;
+        }
+        Some(VolumeLocation {
+            name,
             directory: directory_of(root, item)?,
             disk: disk_root(root, item.kind.disk.as_ref())?,
             bytes: (mebibytes.to_f64() * f64::from(1 << 20)) as u64,
@@ -79,7 +83,7 @@ impl Stored {
 ///
 /// # Errors
 /// When a file cannot be read, or `sink` fails.
-pub fn save(volumes: &[Stored], sink: impl Write) -> io::Result<()> {
+pub fn save(volumes: &[VolumeLocation], sink: impl Write) -> io::Result<()> {
     let directories = volumes
         .iter()
         .map(|one| (one.name.clone(), one.directory.clone()));
@@ -89,7 +93,7 @@ pub fn save(volumes: &[Stored], sink: impl Write) -> io::Result<()> {
 /// The contents of an archive, complete and on disk, but not in their volumes yet. They lie among
 /// the destroyed volumes, so the agent's next start deletes them if it ends now.
 #[derive(Debug, Default)]
-pub struct Staged(Vec<(PathBuf, Stored)>);
+pub struct Staged(Vec<(PathBuf, VolumeLocation)>);
 
 /// The name of a volume's data in its temporary directory.
 const DATA: &str = "data";
@@ -99,22 +103,26 @@ impl Staged {
     ///
     /// # Errors
     /// When it is invalid or too large, or the disk refuses.
-    pub fn read(volumes: &[Stored], source: impl Read, is_trusted: bool) -> io::Result<Staged> {
+    pub fn read(
+        volumes: &[VolumeLocation],
+        source: impl Read,
+        is_trusted: bool,
+    ) -> io::Result<Staged> {
         let mut staged = Staged::default();
         for volume in volumes {
-            let around = create_numbered(&volume.disk.join(DOOMED))?;
-            staged.0.push((around, volume.clone()));
+            let staging_dir = create_numbered(&volume.disk.join(DOOMED))?;
+            staged.0.push((staging_dir, volume.clone()));
         }
-        let targets = staged.0.iter().map(|(around, volume)| Target {
+        let targets = staged.0.iter().map(|(staging_dir, volume)| Target {
             name: volume.name.clone(),
-            directory: around.join(DATA),
+            directory: staging_dir.join(DATA),
             bytes_max: volume.bytes,
         });
         // Opened before the writes, so that `syncfs` reports their errors.
         let disks = staged
             .0
             .iter()
-            .map(|(around, _)| File::open(around))
+            .map(|(staging_dir, _)| File::open(staging_dir))
             .collect::<io::Result<Vec<File>>>()?;
         unpack(source, &Vec::from_iter(targets), is_trusted)?;
         disks.iter().try_for_each(syncfs)?;
@@ -126,11 +134,11 @@ impl Staged {
     /// # Errors
     /// When a volume is not empty, or the disk refuses.
     pub fn commit(self) -> io::Result<()> {
-        for (around, volume) in &self.0 {
+        for (staging_dir, volume) in &self.0 {
             volume.directory.parent().map_or(Ok(()), create_passable)?;
             // The kernel replaces only an empty directory.
-            fs::rename(around.join(DATA), &volume.directory)?;
-            syncfs(File::open(around)?)?;
+            fs::rename(staging_dir.join(DATA), &volume.directory)?;
+            syncfs(File::open(staging_dir)?)?;
         }
         Ok(())
     }
@@ -138,6 +146,11 @@ impl Staged {
 
 impl Drop for Staged {
     fn drop(&mut self) {
-        delete_later(self.0.drain(..).map(|(around, _)| around).collect());
+        delete_later(
+            self.0
+                .drain(..)
+                .map(|(staging_dir, _)| staging_dir)
+                .collect(),
+        );
     }
 }

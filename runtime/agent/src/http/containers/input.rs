@@ -152,12 +152,12 @@ fn begin(
     }
     let id = first.container_id.clone().unwrap_or_default();
     let name = name_of(&id, "attach_container_input", false)?;
-    sender.check(agent, (Type::AttachContainerInput, &name), None)?;
+    sender.check(agent, Type::AttachContainerInput, &name, None)?;
     session_of(agent, &name)
 }
 
 /// What a record asks for.
-enum Wanted {
+enum InputRequest {
     Input(Vec<u8>),
     Size(WindowSize),
     /// A heartbeat keeps the connection open, and has no other effect.
@@ -171,13 +171,13 @@ async fn feed(
     call: AttachContainerInput,
 ) -> Result<(), Refusal> {
     let bytes = match wanted(call).map_err(Refusal::bad)? {
-        Wanted::Nothing => return Ok(()),
-        Wanted::Size(size) => {
+        InputRequest::Nothing => return Ok(()),
+        InputRequest::Size(size) => {
             return session
                 .resize(size_of(Some(&size)))
                 .map_err(|error| Refusal::bad(format!("Unable to set the window size: {error}")));
         }
-        Wanted::Input(bytes) => bytes,
+        InputRequest::Input(bytes) => bytes,
     };
     if bytes.is_empty() {
         // At a terminal, a client types ctrl-D instead.
@@ -195,7 +195,7 @@ async fn feed(
 }
 
 /// Checks a record after the first one, with the same texts as Mesos.
-fn wanted(call: AttachContainerInput) -> Result<Wanted, String> {
+fn wanted(call: AttachContainerInput) -> Result<InputRequest, String> {
     if call.r#type != Some(input::Type::ProcessIo) {
         let found = call.r#type.map_or("UNKNOWN", input::Type::name);
         return Err(format!(
@@ -209,7 +209,9 @@ fn wanted(call: AttachContainerInput) -> Result<Wanted, String> {
         process_io::Type::Data => {
             let data = present(io.data, "process_io.data")?;
             match present(data.r#type, "process_io.data.type")? {
-                data::Type::Stdin => present(data.data, "process_io.data.data").map(Wanted::Input),
+                data::Type::Stdin => {
+                    present(data.data, "process_io.data.data").map(InputRequest::Input)
+                }
                 _ => Err(String::from(
                     "Expecting 'process_io.data.type' to be 'STDIN'",
                 )),
@@ -218,16 +220,16 @@ fn wanted(call: AttachContainerInput) -> Result<Wanted, String> {
     }
 }
 
-fn control(control: process_io::Control) -> Result<Wanted, String> {
+fn control(control: process_io::Control) -> Result<InputRequest, String> {
     match present(control.r#type, "process_io.control.type")? {
         control::Type::Unknown => Err(String::from("'process_io.control.type' is unknown")),
         control::Type::TtyInfo => {
             let info = present(control.tty_info, "process_io.control.tty_info")?;
-            present(info.window_size, "tty_info.window_size").map(Wanted::Size)
+            present(info.window_size, "tty_info.window_size").map(InputRequest::Size)
         }
         control::Type::Heartbeat => {
             present(control.heartbeat, "process_io.control.heartbeat")?;
-            Ok(Wanted::Nothing)
+            Ok(InputRequest::Nothing)
         }
     }
 }

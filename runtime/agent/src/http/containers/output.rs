@@ -24,7 +24,8 @@ use tokio::sync::mpsc;
 pub(super) fn output(
     agent: &AgentHttp,
     session: &Session,
-    (media, hangup): (Media, Hangup),
+    media: Media,
+    hangup: Hangup,
     own: Option<Name>,
 ) -> Response {
     let (sender, records) = stream::channel();
@@ -43,9 +44,10 @@ pub(super) fn output(
                     let _ = agent.nested.wait(name).await;
                 }
             };
-            let codec = (media.answer, agent.heartbeat);
+            let codec = media.answer;
+            let interval = agent.heartbeat;
             let is_cut = tokio::select! {
-                () = forward(pieces, sender, codec, ended) => cut.has_happened(),
+                () = forward(pieces, sender, codec, interval, ended) => cut.has_happened(),
                 () = cut.happens() => true,
             };
             if is_cut {
@@ -76,7 +78,8 @@ pub(super) fn output(
 async fn forward(
     pieces: Pieces,
     sender: mpsc::Sender<Bytes>,
-    (codec, interval): (Codec, Duration),
+    codec: Codec,
+    interval: Duration,
     ended: impl Future<Output = ()>,
 ) {
     let mut heartbeat = tokio::time::interval(interval);

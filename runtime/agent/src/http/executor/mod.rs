@@ -166,7 +166,7 @@ impl ExecutorApi {
                 Some(())
             };
             tokio::select! {
-                () = stream::run(requests, outgoing, (codec, heartbeat)) => {}
+                () = stream::run(requests, outgoing, codec, heartbeat) => {}
                 Some(()) = refused => {}
             }
             api.streams.forget(&mine, peer);

@@ -19,7 +19,7 @@ use tepui_core::access::{Mode, Rights, Verb};
 use tepui_core::ids::ContainerId;
 use tepui_http::secure::Arrival;
 use tepui_isolation::network::client_socket;
-use tepui_node::access::{Caller, Gate, How, Known};
+use tepui_node::access::{Caller, Gate, How, Identity};
 use tokio::sync::Semaphore;
 
 /// How many searches for the owner of a socket run at once. Any client can cause one.
@@ -112,7 +112,7 @@ impl Recognizer {
             users: Vec::from_iter(Some(owner.user).filter(|user| !user.ends_with('%'))),
             ..Rights::default()
         };
-        Some(Caller::of(Known {
+        Some(Caller::of(Identity {
             name: format!("executor/{}/{}", info.framework_id, info.executor_id),
             how: How::Executor,
             rights: Arc::new(rights),
@@ -151,12 +151,17 @@ pub(in super::super) async fn intercept(
     let is_of_executors = plain_path(&head) == "/api/v1/executor";
     let is_api = is_of_executors || matches!(plain_path(&head), "/api/v1" | "/api/v1/operator");
     let is_api = is_api && !head.uri.path().ends_with(".json");
-    let Some(arrival) = head.extensions.get::<Arrival>().cloned().filter(|_| is_api) else {
-        return gate.run(Request::from_parts(head, body)).await;
+    let arrival = match head.extensions.get::<Arrival>().cloned() {
+        Some(arrival) if is_api => arrival,
+        _ => return gate.run(Request::from_parts(head, body)).await,
     };
     let mode = own.gate.mode();
     let asked = format!("{} {}", head.method, head.uri.path());
-    let token = token_in(&head).filter(|_| mode != Mode::Open);
+    let token = if mode == Mode::Open {
+        None
+    } else {
+        token_in(&head)
+    };
     let has_other = head.headers.contains_key(header::AUTHORIZATION) || arrival.peer.is_some();
     let found = match token {
         Some(token) => own.by_token(token),

@@ -37,7 +37,8 @@ pub(super) fn open(codec: Codec) -> (Response, mpsc::Sender<Bytes>) {
 pub(super) async fn run(
     requests: Requests<Event>,
     outgoing: mpsc::Sender<Bytes>,
-    (codec, interval): (Codec, Duration),
+    codec: Codec,
+    interval: Duration,
 ) {
     let Requests { mut queue, kill } = requests;
     let mut heartbeat = tokio::time::interval(interval);

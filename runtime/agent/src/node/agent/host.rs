@@ -39,14 +39,14 @@ impl Host {
     /// Notes a write to the journal. `Effect::WipeVolumes` does not say whether its volumes were
     /// created or destroyed, but the write before it does.
     pub fn note(&self, write: &Write) {
-        self.containers.settings().volumes.expect(write);
+        self.containers.settings().volumes.note_write(write);
     }
 
     /// Performs an effect after all before it. Does not block.
     pub fn perform(&self, effect: Effect) {
         let may_block = match &effect {
             Effect::WipeVolumes { .. } => {
-                transfer::wipe_is_due();
+                transfer::wipe_queued();
                 true
             }
             Effect::ToExecutor { event, .. } => self.containers.needs_update(event),
@@ -79,7 +79,7 @@ impl Host {
             Effect::Destroy { container_id } => self.containers.destroy(&container_id),
             Effect::WipeVolumes { volumes } => {
                 self.containers.wipe(&volumes);
-                transfer::wipe_is_done();
+                transfer::wipe_finished();
             }
             _ => unreachable!("not an effect on this host"),
         }

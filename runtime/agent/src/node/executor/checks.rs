@@ -105,12 +105,14 @@ impl Checks {
             causes: Mutex::default(),
         };
         let watch = Watch {
-            health: health
-                .filter(|_| watched.health.is_some())
-                .map(health_policy),
-            check: check
-                .filter(|_| watched.check.is_some())
-                .map(|info| check_policy(task_id, info)),
+            health: match health {
+                Some(info) if watched.health.is_some() => Some(health_policy(info)),
+                _ => None,
+            },
+            check: match check {
+                Some(info) if watched.check.is_some() => Some(check_policy(task_id, info)),
+                _ => None,
+            },
             completion: info
                 .max_completion_time
                 .as_ref()
@@ -139,10 +141,10 @@ impl Checks {
                 CheckKind::Health => watched.health.as_ref(),
                 CheckKind::Check => watched.check.as_ref(),
             };
-            let Some((method, patience)) = looking else {
+            let Some((method, time_limit)) = looking else {
                 return;
             };
-            let (seen, cause) = checks.see(method, *patience, &watched).await;
+            let (seen, cause) = checks.see(method, *time_limit, &watched).await;
             tracing::debug!(task_id = %watched.task_id, ?kind, ?seen, cause, "looked at a task");
             let passed = passes(method, seen);
             // Write the cause first: the result may end the task.
@@ -164,13 +166,13 @@ impl Checks {
     async fn see(
         &self,
         method: &CheckMethod,
-        patience: Duration,
+        time_limit: Duration,
         watched: &Watched,
     ) -> (Seen, String) {
         let container = &watched.container;
         match method {
             CheckMethod::Command(command) => {
-                let ended = self.containers.run_within(container, command, patience);
+                let ended = self.containers.run_within(container, command, time_limit);
                 match ended.await {
                     Ok(code) => (
                         Seen::Exited(code),
@@ -181,7 +183,7 @@ impl Checks {
             }
             CheckMethod::Http { address, path, .. } => {
                 let network = self.containers.network_within(container).await;
-                match client::status(network.as_deref(), address, path, patience).await {
+                match client::status(network.as_deref(), address, path, time_limit).await {
                     Ok(status) => (
                         Seen::Answered(status),
                         format!("{address} answered with status {status}"),
@@ -192,10 +194,10 @@ impl Checks {
             CheckMethod::Tcp { address } => {
                 let network = self.containers.network_within(container).await;
                 let connecting = client::connect(network.as_deref(), address);
-                let cause = match tokio::time::timeout(patience, connecting).await {
+                let cause = match tokio::time::timeout(time_limit, connecting).await {
                     Ok(Ok(_)) => return (Seen::Connected(true), String::new()),
                     Ok(Err(error)) => format!("cannot connect to {address}: {error}"),
-                    Err(_) => format!("no connection to {address} within {patience:?}"),
+                    Err(_) => format!("no connection to {address} within {time_limit:?}"),
                 };
                 (Seen::Connected(false), cause)
             }

@@ -46,7 +46,7 @@ impl Needs {
 
 impl TaskEntry {
     /// What the task adds to the container of its executor, or why it is invalid.
-    pub fn share(&self) -> &Result<Share, String> {
+    pub(crate) fn share(&self) -> &Result<Share, String> {
         self.share.get_or_init(|| {
             let described: v1::TaskInfo = kind::decode(&self.info.verbatim)?;
             Ok(Share::new(self.info.resources.clone(), &described.limits))

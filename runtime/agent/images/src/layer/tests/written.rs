@@ -201,7 +201,7 @@ fn directories_are_reached_through_links_of_the_layer() {
 }
 
 #[test]
-fn only_users_that_containers_lack_become_nobody_without_special_rights() {
+fn only_users_that_containers_lack_become_nobody_without_special_permissions() {
     if !is_root() {
         return;
     }

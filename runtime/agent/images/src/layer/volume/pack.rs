@@ -53,7 +53,7 @@ pub fn pack(volumes: &[(String, PathBuf)], sink: impl Write) -> io::Result<()> {
                 .ancestors()
                 .find_map(|one| one.metadata().ok())
                 .ok_or(io::ErrorKind::NotFound)?;
-            packer.describe((EntryType::Directory, 0), b"", &around, Records::default())?;
+            packer.describe(EntryType::Directory, 0, b"", &around, Records::default())?;
             continue;
         }
         packer.name = name.clone().into_bytes();
@@ -127,7 +127,7 @@ impl<W: Write> Packer<W> {
                 (EntryType::Symlink, target.into_bytes())
             }
         };
-        self.describe((kind, 0), &link, &found, Records::default())
+        self.describe(kind, 0, &link, &found, Records::default())
     }
 
     fn directory(&mut self, directory: &File, found: &Metadata, depth: usize) -> io::Result<()> {
@@ -136,7 +136,7 @@ impl<W: Write> Packer<W> {
         }
         self.name.push(b'/');
         let records = self.attributes(directory)?;
-        self.describe((EntryType::Directory, 0), b"", found, records)?;
+        self.describe(EntryType::Directory, 0, b"", found, records)?;
         let length = self.name.len();
         for entry in Dir::read_from(directory)? {
             let entry = entry?;
@@ -192,7 +192,7 @@ impl<W: Write> Packer<W> {
             map.resize(map.len().next_multiple_of(BLOCK), 0);
         }
         let size = map.len() as u64 + parts.iter().map(|(_, length)| length).sum::<u64>();
-        self.describe((EntryType::Regular, size), b"", found, records)?;
+        self.describe(EntryType::Regular, size, b"", found, records)?;
         self.out.write_all(&map)?;
         for (offset, length) in parts {
             seek(file, SeekFrom::Start(offset))?;
@@ -231,7 +231,8 @@ impl<W: Write> Packer<W> {
     /// fit.
     fn describe(
         &mut self,
-        (kind, size): (EntryType, u64),
+        kind: EntryType,
+        size: u64,
         link: &[u8],
         found: &Metadata,
         mut records: Records,

@@ -134,8 +134,8 @@ impl Unpacker<'_> {
     fn begin(&mut self, member: Member) -> io::Result<()> {
         let name = member.name.strip_suffix(b"/").unwrap_or(&member.name);
         let mut targets = self.targets.iter();
-        let target = targets.find(|target| target.name.as_bytes() == name);
-        let Some(target) = target.filter(|_| member.kind.is_dir()) else {
+        let target = targets.find(|target| member.kind.is_dir() && target.name.as_bytes() == name);
+        let Some(target) = target else {
             let names = Vec::from_iter(self.targets.iter().map(|target| target.name.as_str()));
             let names = names.join(", ");
             return Err(refused(format!("the app has no such volume, only {names}")));

@@ -2,6 +2,7 @@
 
 use super::super::Explain;
 use super::filesystem;
+use crate::launch::Error;
 use crate::spec::Process;
 use nix::sched::{CloneFlags, setns, unshare};
 use rustix::fs::{CWD, Mode, OFlags, Stat, fchmod, fstat, mkdirat, open, openat, stat};
@@ -49,14 +50,15 @@ fn make_directory(start: &OwnedFd, path: &Path) -> Result<OwnedFd, Errno> {
 ///
 /// # Errors
 /// When the container has ended, or the kernel refuses.
-pub fn uncover(process: Process, source: &Path, target: &Path) -> Result<(), String> {
+pub fn uncover(process: Process, source: &Path, target: &Path) -> Result<(), Error> {
     let what = format!("mount {}", target.display());
     let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
-    let copy = open_tree(CWD, source, flags).cannot(&what)?;
-    let namespace = File::open(format!("/proc/{}/ns/mnt", process.pid)).cannot(&what)?;
+    let copy = open_tree(CWD, source, flags).map_err(Error::host(&what))?;
+    let namespace =
+        File::open(format!("/proc/{}/ns/mnt", process.pid)).map_err(Error::host(&what))?;
     // Check this after opening: another process may have received the pid.
     if !process.exists() {
-        return Err(String::from("the container has ended"));
+        return Err(Error::Exited);
     }
     let within = || {
         // A thread can only change its mounts if it has a working directory of its own.
@@ -69,6 +71,7 @@ pub fn uncover(process: Process, source: &Path, target: &Path) -> Result<(), Str
         let joined = thread.cannot(&what)?.join();
         joined.unwrap_or_else(|_| Err(format!("cannot {what}")))
     })
+    .map_err(Error::Mount)
 }
 
 fn attach(copy: &OwnedFd, target: &Path) -> Result<(), Errno> {

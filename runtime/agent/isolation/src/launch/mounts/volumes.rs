@@ -79,11 +79,10 @@ pub(super) fn attach(volumes: Vec<Volume<'_>>, tree: &mut Tree) -> Result<Vec<Ow
 }
 
 fn bind(bind: &Bind) -> Result<Volume<'_>, String> {
-    let around = bind
-        .within
-        .as_ref()
-        .filter(|_| bind.refuses_links)
-        .map(|directory| format!(" in {}", directory.display()));
+    let around = match &bind.within {
+        Some(directory) if bind.refuses_links => Some(format!(" in {}", directory.display())),
+        _ => None,
+    };
     let what = format!(
         "open {}{}",
         bind.source.display(),

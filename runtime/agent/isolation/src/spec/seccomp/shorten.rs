@@ -16,8 +16,10 @@ fn is_conditional(one: &sock_filter) -> bool {
 pub(super) fn share_answers(program: &[sock_filter]) -> BpfProgram {
     let mut longest_jump_to = vec![0; program.len()];
     for (place, one) in program.iter().enumerate() {
-        let lengths = [one.jt, one.jf].map(usize::from);
-        for length in lengths.into_iter().filter(|_| is_conditional(one)) {
+        if !is_conditional(one) {
+            continue;
+        }
+        for length in [one.jt, one.jf].map(usize::from) {
             let longest = &mut longest_jump_to[place + 1 + length];
             *longest = length.max(*longest);
         }

@@ -11,7 +11,7 @@ use tepui_isolation::cgroup::{Controller, Device, Group, Groups, Limits};
 const MIB: u64 = 1 << 20;
 
 /// Longer than anything here takes, even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The groups of one case. They are removed at its end, and nothing may be left.
 struct Bed {
@@ -48,7 +48,7 @@ impl Bed {
 impl Drop for Bed {
     fn drop(&mut self) {
         for group in self.groups.all().values() {
-            let ended = group.end(PATIENCE).and_then(|()| group.remove());
+            let ended = group.end(TIMEOUT).and_then(|()| group.remove());
             // A second panic would hide the first.
             if !thread::panicking() {
                 ended.unwrap();
@@ -85,14 +85,14 @@ fn run(group: &Group, script: &str) -> ExitStatus {
 
 /// Ends and removes a group. A process that is killed may end after the shell that started it.
 fn end(group: &Group) {
-    group.end(PATIENCE).unwrap();
+    group.end(TIMEOUT).unwrap();
     group.remove().unwrap();
 }
 
 fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let began = Instant::now();
     while !condition() {
-        assert!(began.elapsed() < PATIENCE, "not in time: {what}");
+        assert!(began.elapsed() < TIMEOUT, "not in time: {what}");
         thread::sleep(Duration::from_millis(5));
     }
 }
@@ -115,7 +115,7 @@ fn a_container_cannot_exceed_its_memory() {
     match &watch {
         // Version 1 kills one process, and the caller must end the rest.
         Some(watch) => {
-            assert!(watch.wait(Some(PATIENCE)));
+            assert!(watch.wait(Some(TIMEOUT)));
             assert_eq!(status.code(), Some(7));
         }
         None => assert_eq!(status.code(), None),
@@ -166,7 +166,7 @@ fn a_fork_bomb_is_stopped_and_ended() {
     wait_until("20 processes", || count() >= 20);
     assert!(group.is_populated());
     assert!(count() <= 20);
-    group.end(PATIENCE).unwrap();
+    group.end(TIMEOUT).unwrap();
     shell.wait().unwrap();
     assert!(!group.is_populated());
 }
@@ -185,13 +185,13 @@ fn a_stored_group_can_be_recovered() {
     assert_eq!(recovered, group);
     let again = Groups::find(&bed.name);
     assert_eq!(again.all().keys().collect::<Vec<_>>(), ["a.b"]);
-    let error = again.create("a.b", &limits()).unwrap_err();
+    let error = again.create("a.b", &limits()).unwrap_err().to_string();
     assert!(
         error.ends_with("has processes of another container"),
         "{error}"
     );
     assert!(again.remove().is_err());
-    recovered.end(PATIENCE).unwrap();
+    recovered.end(TIMEOUT).unwrap();
     child.wait().unwrap();
     recovered.remove().unwrap();
     assert!(!group.exists());
@@ -215,7 +215,7 @@ fn a_quota_slows_the_container_down() {
         used.cpus_nr_throttled.unwrap_or(0) > 0 && used.cpus_throttled_time_secs > Some(0.0)
     });
     group.update(&self::limits()).unwrap();
-    group.end(PATIENCE).unwrap();
+    group.end(TIMEOUT).unwrap();
     child.wait().unwrap();
 }
 
@@ -300,7 +300,7 @@ fn nested_containers_share_limits_or_have_their_own() {
     let mut child = start(&inner, "sleep 1000");
     wait_until("a process", || shared.is_populated());
     assert!(outer.is_populated());
-    shared.end(PATIENCE).unwrap();
+    shared.end(TIMEOUT).unwrap();
     child.wait().unwrap();
     run(&shared, &use_memory(300));
     assert_eq!(shared.limitation(), None);
@@ -345,7 +345,7 @@ fn statistics_have_mesos_names() {
     if let Some(mut pressure) = group.memory_pressure().unwrap() {
         assert_eq!(pressure.counts(), [0; 3]);
     }
-    group.end(PATIENCE).unwrap();
+    group.end(TIMEOUT).unwrap();
     child.wait().unwrap();
 }
 
@@ -376,7 +376,7 @@ fn only_old_empty_groups_are_swept() {
         [&young, &empty, &busy].map(Group::exists),
         [true, false, true]
     );
-    busy.end(PATIENCE).unwrap();
+    busy.end(TIMEOUT).unwrap();
     child.wait().unwrap();
 }
 

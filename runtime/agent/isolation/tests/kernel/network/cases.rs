@@ -13,7 +13,7 @@ use tepui_isolation::network::{Attached, Dns, Join, Networks, OwnChildren, PortM
 use tepui_isolation::network::{Children, Running, Settings, within};
 
 /// Longer than any plugin takes, even on a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A bridge with address translation and mapped ports, as most hosts have one.
 const FRONT: &str = r#"{"cniVersion": "1.0.0", "name": "front", "plugins": [
@@ -43,7 +43,7 @@ impl Bed {
         for name in ["net", "plugins"] {
             fs::create_dir(directory.path().join(name)).unwrap();
         }
-        let networks = networks(directory.path(), PATIENCE);
+        let networks = networks(directory.path(), TIMEOUT);
         let bed = Bed {
             directory,
             networks,
@@ -105,7 +105,9 @@ fn networks(directory: &Path, plugin_timeout: Duration) -> Networks {
 /// Detaches these containers. Returns what failed.
 fn sweep(networks: &Networks, is_over: impl Fn(&str) -> bool) -> Vec<String> {
     let left = networks.leftovers(is_over).into_iter();
-    left.filter_map(|left| left.finish().err()).collect()
+    left.filter_map(|left| left.finish().err())
+        .map(|error| error.to_string())
+        .collect()
 }
 
 pub fn joins(names: &[&str]) -> Vec<Join> {
@@ -130,7 +132,7 @@ fn send(listener: TcpListener, to: SocketAddr) -> String {
         peer.read_to_string(&mut received).unwrap();
         received
     });
-    let mut stream = TcpStream::connect_timeout(&to, PATIENCE).unwrap();
+    let mut stream = TcpStream::connect_timeout(&to, TIMEOUT).unwrap();
     stream.write_all(b"hello").unwrap();
     drop(stream);
     receiving.join().unwrap()
@@ -221,7 +223,10 @@ fn failures_are_explained_and_leave_nothing() {
             ["hangs"] => &impatient,
             _ => &bed.networks,
         };
-        let error = agent.attach("x", &joins(requested)).unwrap_err();
+        let error = agent
+            .attach("x", &joins(requested))
+            .unwrap_err()
+            .to_string();
         println!("{error}");
         assert!(error.contains(expected), "{error}");
         // The failing plugins also fail to detach. Once they are gone, the sweep succeeds.
@@ -245,7 +250,7 @@ fn the_next_agent_recovers_and_sweeps() {
     let bed = Bed::new();
     let kept = bed.join("kept", &["front"]);
     bed.join("over", &["front", "back"]);
-    let next = networks(bed.directory.path(), PATIENCE);
+    let next = networks(bed.directory.path(), TIMEOUT);
     assert_eq!(next.recover("kept").unwrap(), Some(kept));
     assert_eq!(next.recover("unknown").unwrap(), None);
     assert_eq!(sweep(&next, |id| id != "kept"), [""; 0]);
@@ -276,7 +281,7 @@ fn nothing_is_left_if_the_agent_dies_while_a_plugin_runs() {
     let waits = |name: &str| {
         let began = Instant::now();
         while !at(name).exists() {
-            assert!(began.elapsed() < PATIENCE, "{name}");
+            assert!(began.elapsed() < TIMEOUT, "{name}");
             thread::sleep(Duration::from_millis(5));
         }
     };
@@ -313,7 +318,7 @@ fn a_plugin_that_hangs_while_it_detaches_is_killed_by_the_next_agent() {
     let _ = networks(bed.directory.path(), Duration::from_millis(500)).detach(&name);
     let began = Instant::now();
     while !reading.is_finished() {
-        assert!(began.elapsed() < PATIENCE, "the plugin still runs");
+        assert!(began.elapsed() < TIMEOUT, "the plugin still runs");
         thread::sleep(Duration::from_millis(5));
     }
     bed.networks.detach(&name).unwrap();
@@ -339,15 +344,15 @@ impl Children for Dying {
 fn a_container_waits_until_its_predecessor_is_detached() {
     let bed = Bed::new();
     bed.join("again", &["front"]);
-    let next = networks(bed.directory.path(), PATIENCE);
+    let next = networks(bed.directory.path(), TIMEOUT);
     let left = next.leftovers(|_| true);
     assert_eq!(next.recover("again").unwrap(), None);
     let starting = next.clone();
     let started = thread::spawn(move || starting.attach("again", &joins(&["front"])));
     thread::sleep(Duration::from_millis(200));
     assert!(!started.is_finished());
-    for former in left {
-        former.finish().unwrap();
+    for previous in left {
+        previous.finish().unwrap();
     }
     started.join().unwrap().unwrap();
     next.check("again").unwrap();

@@ -1,6 +1,6 @@
 //! Networks on hosts with a strict firewall, or with other versions of the plugins.
 
-use super::cases::{Bed, PATIENCE, joins, output};
+use super::cases::{Bed, TIMEOUT, joins, output};
 use std::fs;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
@@ -19,8 +19,8 @@ fn other_hosts_reach_mapped_ports_where_forwarding_is_dropped() {
     let bed = Bed::new();
     output("sh", &["-ec", NEIGHBOUR]);
     output("iptables", &["-P", "FORWARD", "DROP"]);
-    let connects = |to: SocketAddr, patience| {
-        let connect = || TcpStream::connect_timeout(&to, patience).is_ok();
+    let connects = |to: SocketAddr, timeout| {
+        let connect = || TcpStream::connect_timeout(&to, timeout).is_ok();
         within(Path::new("/run/netns/other"), connect).unwrap()
     };
     // Only the second has the plugin `firewall`.
@@ -35,7 +35,7 @@ fn other_hosts_reach_mapped_ports_where_forwarding_is_dropped() {
         let listener = within(&web.namespace, || TcpListener::bind("0.0.0.0:80"));
         let _listener = listener.unwrap().unwrap();
         assert!(
-            connects("10.77.9.1:31082".parse().unwrap(), PATIENCE),
+            connects("10.77.9.1:31082".parse().unwrap(), TIMEOUT),
             "{network}"
         );
         let direct = SocketAddr::new(web.interfaces[0].addresses[0], 80);

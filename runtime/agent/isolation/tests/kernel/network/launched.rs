@@ -1,6 +1,6 @@
 //! All parts together: a launched container with a network, its own files, and a cgroup.
 
-use super::cases::{Bed, PATIENCE};
+use super::cases::{Bed, TIMEOUT};
 use std::fs;
 use std::io::{Read, pipe};
 use std::path::{Path, PathBuf};
@@ -61,7 +61,7 @@ fn a_launched_container_has_its_network_and_group() {
     assert!(shown.contains(&format!("\n{address} web-1\n")));
     assert!(shown.contains("-launched/web"));
     assert!(shown.ends_with("\nweb-1\n"));
-    group.end(PATIENCE).unwrap();
+    group.end(TIMEOUT).unwrap();
     group.remove().unwrap();
     groups.remove().unwrap();
     bed.networks.detach("web").unwrap();

@@ -61,10 +61,10 @@ fn content() -> Vec<u8> {
 fn part(range: &str, version: &str, tag: &str) -> Reply {
     let start: Option<usize> = range
         .strip_prefix("bytes=")
-        .and_then(|range| range.strip_suffix('-')?.parse().ok())
-        .filter(|_| version == tag);
+        .and_then(|range| range.strip_suffix('-')?.parse().ok());
     let reply = match start {
         None => Reply::ok(content()),
+        Some(_) if version != tag => Reply::ok(content()),
         Some(start) => {
             let range = format!("bytes {start}-399999/400000");
             let mut reply = Reply::ok(&content()[start..]).with("Content-Range", &range);
@@ -100,7 +100,7 @@ async fn a_broken_download_continues_where_it_broke_off() {
 }
 
 #[tokio::test]
-async fn a_file_that_changes_during_the_download_starts_anew() {
+async fn a_file_that_changes_during_the_download_starts_over() {
     let mut count = 0;
     let server = Server::start(move |request| {
         count += 1;

@@ -42,7 +42,10 @@ fn a_program_has_all_groups_of_its_user() {
         assert_eq!(output(&spec), "33\n33 4\n");
     }
     let unknown = User::of_host("no-such-user").unwrap_err();
-    assert_eq!(unknown, "there is no user 'no-such-user' on this host");
+    assert_eq!(
+        unknown.to_string(),
+        "there is no user 'no-such-user' on this host"
+    );
 }
 
 #[test]

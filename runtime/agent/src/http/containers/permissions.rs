@@ -45,7 +45,8 @@ impl Sender {
     pub(super) fn check(
         &self,
         agent: &AgentHttp,
-        (kind, name): (Type, &[String]),
+        kind: Type,
+        name: &[String],
         new: Option<&Launch>,
     ) -> Result<(), Refusal> {
         let caller = &self.caller;
@@ -112,7 +113,7 @@ impl Sender {
     ) -> Result<(), Refusal> {
         let mut launches = launches.into_iter();
         let allowed = launches.try_for_each(|launch| self.caller.rights().may_launch(launch));
-        allowed.map_err(|what| forbidden(self.caller.forbid(action, object, &what)))
+        allowed.map_err(|what| forbidden(self.caller.forbid(action, object, &what.to_string())))
     }
 
     fn around(&self, agent: &AgentHttp, container_id: &str, enters: bool) -> Option<Around> {
@@ -122,13 +123,13 @@ impl Sender {
         let executor = executor.clone();
         drop(history);
         // An executor has already all that its tasks have.
-        let tasks = executor
-            .tasks
-            .values()
-            .chain(&executor.completed_tasks)
-            .filter(|_| enters && self.executor.is_none());
+        let mut tasks = Vec::new();
+        if enters && self.executor.is_none() {
+            tasks.extend(executor.tasks.values().chain(&executor.completed_tasks));
+        }
         let owners = agent.executors.owners(info.as_deref(), &executor);
         let launches = tasks
+            .into_iter()
             .map(|task| {
                 let launch = of_task(&task.info, task.info.executor.as_deref(), &owners[0].user);
                 launch.unwrap_or_else(|_| Launch {
@@ -144,7 +145,11 @@ impl Sender {
 /// What a new container needs. Without a user of its own, it has that of the executor around it,
 /// which may differ from the users of all its tasks.
 pub(super) fn needs_of(agent: &AgentHttp, part: &Part) -> Launch {
-    let around = super::parent(agent, &part.name[..1]).filter(|_| part.name.len() > 1);
+    let around = if part.name.len() > 1 {
+        super::parent(agent, &part.name[..1])
+    } else {
+        None
+    };
     let user = around.map(|(_, user)| user).unwrap_or_default();
     of_parts(&user, part.command.as_ref(), part.container.as_ref())
 }

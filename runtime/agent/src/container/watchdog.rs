@@ -1,12 +1,12 @@
 //! Ends an agent's containers when the agent is gone, and rotates their [`output`] all the time.
 //!
-//! Each agent starts a keeper, a small process that outlives it. An agent holds the lock on the
-//! directory with the files of its containers for as long as it lives, and its keeper waits for
+//! Each agent starts a watchdog, a small process that outlives it. An agent holds the lock on the
+//! directory with the files of its containers for as long as it lives, and its watchdog waits for
 //! that lock. The kernel releases the lock however the agent ended. Then containers that must not
 //! outlive their agent are ended at once, and the others if no agent has come back in time, or if
 //! the agent's work directory was deleted.
 //!
-//! A restarted agent ends the keeper of the previous one, but only after it has recovered its
+//! A restarted agent ends the watchdog of the previous one, but only after it has recovered its
 //! containers. So an agent that always fails before that does not keep its containers alive.
 
 use super::Containers;
@@ -31,36 +31,36 @@ use tepui_core::agent::AgentNode;
 use tepui_isolation::network::{Networks, OwnChildren};
 use tepui_node::driver::Handle;
 
-/// The subcommand of a keeper. Its argument is how many milliseconds it waits for an agent. It runs
+/// The subcommand of a watchdog. Its argument is how many milliseconds it waits for an agent. It runs
 /// in the directory with the files of containers.
-pub const KEEPER: &str = "keeper";
+pub const ARGUMENT: &str = "keeper";
 
 /// The directory for the agent's own files, in its work directory. Without it, the work directory
 /// was deleted, at least as far as possible.
 const META: &str = "meta";
 
-/// The keeper's log, in the agent's work directory.
+/// The watchdog's log, in the agent's work directory.
 const LOG: &str = "meta/keeper.log";
 
 /// The path of this program. `current_exe` would name a deleted file after the binary was replaced.
 const BINARY: &str = "/proc/self/exe";
 
-/// The file that names the keeper in charge, by its pid and start time.
-const IN_CHARGE: &str = "keeper";
+/// The file that names the watchdog in charge, by its pid and start time.
+const PID_FILE: &str = "keeper";
 
 /// The file that tells how the networks of containers are managed.
 const NETWORKS: &str = "networks";
 
-/// How often a keeper checks the containers that outlive their agent.
+/// How often a watchdog checks the containers that outlive their agent.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The pause before a keeper that ended by itself is replaced.
+/// The pause before a watchdog that ended by itself is replaced.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 
 /// How often to check whether the agent has recovered its containers.
 const RECOVERY_POLL: Duration = Duration::from_millis(20);
 
-/// Serves [`KEEPER`].
+/// Serves [`ARGUMENT`].
 ///
 /// # Errors
 /// When the files of containers cannot be read.
@@ -68,7 +68,7 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
     let millis = arguments
         .next()
         .and_then(|text| text.to_str()?.parse().ok());
-    let patience = Duration::from_millis(millis.ok_or(io::ErrorKind::InvalidInput)?);
+    let timeout = Duration::from_millis(millis.ok_or(io::ErrorKind::InvalidInput)?);
     // An agent that ended very early has not written this file, and had no containers.
     let networks = record::read(Path::new(NETWORKS))
         .unwrap_or_else(|error| {
@@ -91,13 +91,13 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
             lock => lock?,
         };
         if in_charge().is_some_and(|other| identity(other.pid) != me) {
-            // This keeper's agent died before it had recovered its containers, so the former keeper
+            // This watchdog's agent died before it had recovered its containers, so the previous watchdog
             // stays in charge.
             return Ok(());
         }
-        fs::write(IN_CHARGE, &me)?;
+        fs::write(PID_FILE, &me)?;
         let away = away_since.get_or_insert_with(Instant::now).elapsed();
-        let overdue = away >= patience || !work_dir.join(META).exists();
+        let overdue = away >= timeout || !work_dir.join(META).exists();
         let files = run_dir.all()?;
         if files.unreadable != reported {
             eprintln!("{}", files.unreadable.join("\n"));
@@ -105,7 +105,7 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
         }
         let left = end_containers(&run_dir, files, networks.as_ref(), overdue)?;
         if overdue {
-            eprintln!("no agent came back within {patience:?}: all containers ended but {left}");
+            eprintln!("no agent came back within {timeout:?}: all containers ended but {left}");
         }
         if left == 0 {
             run_dir.remove();
@@ -115,11 +115,11 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
         }
         // Release the lock, so that an agent can come back.
         drop(lock);
-        std::thread::sleep(LOOK_INTERVAL.min(patience.saturating_sub(away)));
+        std::thread::sleep(LOOK_INTERVAL.min(timeout.saturating_sub(away)));
     }
 }
 
-/// Starts the thread that rotates output. The keeper's other work goes on if that fails.
+/// Starts the thread that rotates output. The watchdog's other work goes on if that fails.
 fn rotate_output(run_dir: RunDir, work_dir: WorkDir) {
     let report = |error: io::Error| {
         // The directory is missing if the agent has ended without containers.
@@ -183,9 +183,9 @@ fn identity(pid: u32) -> String {
     format!("{pid} {start}")
 }
 
-/// The living keeper in charge of the directory in which this process runs.
+/// The living watchdog in charge of the directory in which this process runs.
 fn in_charge() -> Option<Process> {
-    named_in(Path::new(IN_CHARGE))
+    named_in(Path::new(PID_FILE))
 }
 
 fn named_in(path: &Path) -> Option<Process> {
@@ -194,33 +194,33 @@ fn named_in(path: &Path) -> Option<Process> {
     Process::read(pid).filter(|process| !process.zombie && identity(pid) == text)
 }
 
-/// Keeps a keeper running for as long as the agent `node` runs.
-pub async fn keep(containers: Containers, patience: Duration, node: Handle<AgentNode>) {
+/// Keeps a watchdog running for as long as the agent `node` runs.
+pub async fn supervise(containers: Containers, timeout: Duration, node: Handle<AgentNode>) {
     let reaper = containers.reaper();
     let settings = containers.settings();
     let run_dir = &settings.run_dir;
     for orphan in run_dir.orphans().into_iter().filter(RunDir::is_free) {
-        // Its keeper was killed. This one ends at once.
+        // Its watchdog was killed. This one ends at once.
         if let Err(error) = start(&reaper, settings, &orphan, Duration::ZERO) {
             tracing::warn!(%error, "cannot remove {}", orphan.root().display());
         }
     }
     loop {
         let started =
-            write_networks(settings).and_then(|()| start(&reaper, settings, run_dir, patience));
+            write_networks(settings).and_then(|()| start(&reaper, settings, run_dir, timeout));
         match started {
-            Err(error) => tracing::error!(%error, "cannot start the keeper of the containers"),
+            Err(error) => tracing::error!(%error, "cannot start the watchdog of the containers"),
             Ok(child) => {
                 if !has_recovered(&node).await {
                     return;
                 }
                 if let Err(error) = put_in_charge(run_dir, child.pid) {
-                    tracing::error!(%error, "cannot put the keeper in charge");
+                    tracing::error!(%error, "cannot put the watchdog in charge");
                 }
                 let status = child.exited.await;
                 tracing::warn!(
                     ?status,
-                    "the keeper of the containers ended; starting another"
+                    "the watchdog of the containers ended; starting another"
                 );
             }
         }
@@ -234,19 +234,19 @@ fn write_networks(settings: &Settings) -> io::Result<()> {
     fs::write(settings.run_dir.root().join(NETWORKS), record.to_string())
 }
 
-/// Starts a keeper for the containers in `run_dir`.
+/// Starts a watchdog for the containers in `run_dir`.
 fn start(
     reaper: &Reaper,
     settings: &Settings,
     run_dir: &RunDir,
-    patience: Duration,
+    timeout: Duration,
 ) -> io::Result<Child> {
     let log = settings.work_dir.root().join(LOG);
     let log = OpenOptions::new().create(true).append(true).open(log)?;
     let mut command = Command::new(BINARY);
     command
         .arg0("tepui")
-        .args([KEEPER, &patience.as_millis().to_string()])
+        .args([ARGUMENT, &timeout.as_millis().to_string()])
         .env_clear()
         .current_dir(run_dir.root())
         .process_group(0)
@@ -254,7 +254,7 @@ fn start(
         .stdout(Stdio::null())
         .stderr(log);
     let started = reaper.spawn(&mut command);
-    started.inspect(|keeper| super::isolation::leave_service(keeper.pid))
+    started.inspect(|child| super::isolation::leave_service(child.pid))
 }
 
 /// Waits until the agent has recovered its containers. False if the agent ends first.
@@ -271,12 +271,12 @@ async fn has_recovered(node: &Handle<AgentNode>) -> bool {
     }
 }
 
-/// Ends the keeper of the former agent, and puts the new one in charge.
+/// Ends the watchdog of the previous agent, and puts the new one in charge.
 fn put_in_charge(run_dir: &RunDir, pid: u32) -> io::Result<()> {
-    let path = run_dir.root().join(IN_CHARGE);
-    if let Some(former) = named_in(&path).filter(|former| former.pid != pid) {
-        // The keeper may have ended already.
-        let _ = former.signal(Signal::KILL);
+    let path = run_dir.root().join(PID_FILE);
+    if let Some(previous) = named_in(&path).filter(|previous| previous.pid != pid) {
+        // The watchdog may have ended already.
+        let _ = previous.signal(Signal::KILL);
     }
     fs::write(path, identity(pid))
 }
