@@ -8,3 +8,14 @@ mod catalog;
 pub mod dns;
 pub mod haproxy;
 mod source;
+
+/// Why a discovery service could not start, or has stopped. Each variant has the reason.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The DNS server failed.
+    #[error("{0}")]
+    Dns(String),
+    /// The load balancer failed.
+    #[error("{0}")]
+    Haproxy(String),
+}

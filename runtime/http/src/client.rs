@@ -58,7 +58,7 @@ pub struct Response {
     body: Incoming,
     timeouts: Timeouts,
     /// The remaining time for the current [`Timeouts::stall_bytes`].
-    patience: Duration,
+    stall_time_left: Duration,
     received: u64,
     _connection: Connection,
 }
@@ -120,8 +120,9 @@ impl Http {
     /// # Errors
     /// When the server cannot be reached, does not answer in time or speaks no HTTP.
     pub async fn send(&self, url: &Url, mut request: Request) -> Result<Response, Failure> {
-        let Some(expect) = self.cluster.as_ref().filter(|_| secure::is_on()) else {
-            return self.exchange(self.connect(url).await?, url, request).await;
+        let expect = match &self.cluster {
+            Some(expect) if secure::is_on() => expect,
+            _ => return self.exchange(self.connect(url).await?, url, request).await,
         };
         let failed = |error: &dyn Display| Failure::temporary(url, &error.to_string());
         let limit = self.timeouts.connect;
@@ -231,10 +232,11 @@ impl Http {
         let mut message = hyper::Request::new(Full::new(request.body));
         *message.method_mut() = request.method;
         *message.headers_mut() = request.headers;
-        let proxy = self.proxies.of(url)?.filter(|_| !url.secure);
-        let target = match proxy {
-            None => url.target.parse(),
-            Some(_) => format!("http://{}{}", url.authority(), url.target).parse(),
+        // A proxy needs the absolute URL of a plain request. HTTPS goes through a tunnel instead.
+        let target = if self.proxies.of(url)?.is_some() && !url.secure {
+            format!("http://{}{}", url.authority(), url.target).parse()
+        } else {
+            url.target.parse()
         };
         *message.uri_mut() = target.map_err(|error| Failure::permanent(url, &error))?;
         let headers = message.headers_mut();
@@ -256,7 +258,7 @@ impl Http {
             headers: head.headers,
             body,
             timeouts: self.timeouts,
-            patience: self.timeouts.stall,
+            stall_time_left: self.timeouts.stall,
             received: 0,
             _connection: connection,
         })
@@ -273,7 +275,7 @@ impl Response {
             // Count only the time spent in this function: the caller may wait for the disk between
             // two calls.
             let start = Instant::now();
-            let frame = match timeout(self.patience, self.body.frame()).await {
+            let frame = match timeout(self.stall_time_left, self.body.frame()).await {
                 Ok(None) => return Ok(None),
                 Ok(Some(Ok(frame))) => frame,
                 Ok(Some(Err(error))) => {
@@ -284,7 +286,7 @@ impl Response {
                     return Err(Failure::temporary(&self.url, &reason));
                 }
             };
-            self.patience = self.patience.saturating_sub(start.elapsed());
+            self.stall_time_left = self.stall_time_left.saturating_sub(start.elapsed());
             // Trailers are not used.
             let Ok(data) = frame.into_data() else {
                 continue;
@@ -292,7 +294,7 @@ impl Response {
             self.received += data.len() as u64;
             if self.received >= self.timeouts.stall_bytes {
                 self.received = 0;
-                self.patience = self.timeouts.stall;
+                self.stall_time_left = self.timeouts.stall;
             }
             return Ok(Some(data));
         }
@@ -319,8 +321,10 @@ impl Response {
     /// # Errors
     /// When that is no HTTP address.
     pub fn redirect(&self) -> Result<Option<Url>, Failure> {
-        let location = self.headers.get(LOCATION);
-        let Some(location) = location.filter(|_| self.status.is_redirection()) else {
+        if !self.status.is_redirection() {
+            return Ok(None);
+        }
+        let Some(location) = self.headers.get(LOCATION) else {
             return Ok(None);
         };
         // Servers send names of files as they are, in any encoding.

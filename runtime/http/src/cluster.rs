@@ -31,6 +31,39 @@ const REDIRECTS_MAX: usize = 10;
 /// Names the user who asks for a change, for the timeline.
 pub const USER: HeaderName = HeaderName::from_static("x-tepui-user");
 
+/// Why a request got no usable response.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs)]
+pub enum RequestError {
+    /// The connection or the transfer failed.
+    #[error("cannot query {address}: {reason}")]
+    Failed { address: String, reason: String },
+    /// The server did not respond in time.
+    #[error("{address} does not answer")]
+    Timeout { address: String },
+    /// The response body exceeds the limit.
+    #[error("{address} answers with more than {} MiB", ANSWER_BYTES_MAX >> 20)]
+    TooLarge { address: String },
+    /// The server sent too many redirects.
+    #[error("{url} redirects in a loop")]
+    RedirectLoop { url: String },
+}
+
+impl RequestError {
+    fn failed(address: &str, reason: &dyn Display) -> RequestError {
+        RequestError::Failed {
+            address: address.to_owned(),
+            reason: reason.to_string(),
+        }
+    }
+
+    fn timeout(address: &str) -> RequestError {
+        RequestError::Timeout {
+            address: address.to_owned(),
+        }
+    }
+}
+
 /// An answer.
 #[derive(Clone, Debug)]
 pub struct Answer {
@@ -53,39 +86,39 @@ impl Answer {
 ///
 /// # Errors
 /// If the request fails. The text names the address.
-pub async fn get(address: &str, path: &str) -> Result<Answer, String> {
-    ask(&Expect::Master, address, path, None, usize::MAX).await
+pub async fn get(address: &str, path: &str) -> Result<Answer, RequestError> {
+    fetch(&Expect::Master, address, path, None, usize::MAX).await
 }
 
 /// Sends JSON in a POST to `http://address/path`, following redirects.
 ///
 /// # Errors
 /// If the request fails. The text names the address.
-pub async fn post(address: &str, path: &str, json: &[u8]) -> Result<Answer, String> {
-    ask(&Expect::Master, address, path, Some(json), usize::MAX).await
+pub async fn post(address: &str, path: &str, json: &[u8]) -> Result<Answer, RequestError> {
+    fetch(&Expect::Master, address, path, Some(json), usize::MAX).await
 }
 
 /// Each method fails as [`get`] does. In a secure cluster,
 /// only the redirects of masters are followed.
 impl Expect {
     /// Like [`get`], but fails if the answer has more than 128 MiB: the server may be stolen.
-    pub async fn get(&self, address: &str, path: &str) -> Result<Answer, String> {
-        let answer = ask(self, address, path, None, ANSWER_BYTES_MAX + 1).await?;
+    pub async fn get(&self, address: &str, path: &str) -> Result<Answer, RequestError> {
+        let answer = fetch(self, address, path, None, ANSWER_BYTES_MAX + 1).await?;
         if answer.body.len() > ANSWER_BYTES_MAX {
-            let limit = ANSWER_BYTES_MAX >> 20;
-            return Err(format!("{address} answers with more than {limit} MiB"));
+            let address = address.to_owned();
+            return Err(RequestError::TooLarge { address });
         }
         Ok(answer)
     }
 
-    /// Like [`get`], but stops reading the body after `enough` bytes, or a few more.
+    /// Like [`get`], but stops reading the body after `bytes_wanted` bytes, or a few more.
     pub async fn get_start(
         &self,
         address: &str,
         path: &str,
-        enough: usize,
-    ) -> Result<Answer, String> {
-        ask(self, address, path, None, enough).await
+        bytes_wanted: usize,
+    ) -> Result<Answer, RequestError> {
+        fetch(self, address, path, None, bytes_wanted).await
     }
 
     /// Like [`follow`].
@@ -93,7 +126,7 @@ impl Expect {
         &self,
         url: &str,
         json: Option<&[u8]>,
-    ) -> Result<Response<Incoming>, String> {
+    ) -> Result<Response<Incoming>, RequestError> {
         follow_from(Route::Cluster(self), url, json, None).await
     }
 
@@ -102,7 +135,7 @@ impl Expect {
         &self,
         host: &str,
         request: Request<Full<Bytes>>,
-    ) -> Result<Response<Incoming>, String> {
+    ) -> Result<Response<Incoming>, RequestError> {
         send_by(Route::Cluster(self), host, request, None).await
     }
 }
@@ -114,7 +147,7 @@ enum Route<'a> {
     Plain(Option<&'a Path>),
 }
 
-/// Like [`get`], but returns only the status and waits at most `patience`. `network` is the network
+/// Like [`get`], but returns only the status and waits at most `timeout`. `network` is the network
 /// namespace of the address, unless it is this process' own. The request is always plain and has no
 /// credential, because the server may be a task.
 ///
@@ -124,35 +157,35 @@ pub async fn status(
     network: Option<&Path>,
     address: &str,
     path: &str,
-    patience: Duration,
-) -> Result<u16, String> {
+    timeout: Duration,
+) -> Result<u16, RequestError> {
     let url = format!("http://{address}{path}");
     let answer = tokio::time::timeout(
-        patience,
+        timeout,
         follow_from(Route::Plain(network), &url, None, None),
     )
     .await;
-    let answer = answer.unwrap_or_else(|_| Err(format!("{address} does not answer")));
+    let answer = answer.unwrap_or_else(|_| Err(RequestError::timeout(address)));
     Ok(answer?.status().as_u16())
 }
 
-async fn ask(
+async fn fetch(
     expect: &Expect,
     address: &str,
     path: &str,
     json: Option<&[u8]>,
-    enough: usize,
-) -> Result<Answer, String> {
+    bytes_wanted: usize,
+) -> Result<Answer, RequestError> {
     let url = format!("{}://{address}{path}", secure::scheme());
-    let asked = async {
+    let fetching = async {
         let response = expect.follow(&url, json).await?;
         let status = response.status();
         let mut incoming = response.into_body();
         let mut body = Vec::new();
-        while body.len() < enough
+        while body.len() < bytes_wanted
             && let Some(frame) = incoming.frame().await
         {
-            let frame = frame.map_err(|error| format!("cannot ask {address}: {error}"))?;
+            let frame = frame.map_err(|error| RequestError::failed(address, &error))?;
             if let Ok(data) = frame.into_data() {
                 body.extend_from_slice(&data);
             }
@@ -160,8 +193,8 @@ async fn ask(
         let body = Bytes::from(body);
         Ok(Answer { status, body })
     };
-    let answer = tokio::time::timeout(TIMEOUT, asked).await;
-    answer.unwrap_or_else(|_| Err(format!("{address} does not answer")))
+    let answer = tokio::time::timeout(TIMEOUT, fetching).await;
+    answer.unwrap_or_else(|_| Err(RequestError::timeout(address)))
 }
 
 /// Sends a GET, or a POST if there is `json`, and follows redirects. Returns the response before
@@ -169,7 +202,7 @@ async fn ask(
 ///
 /// # Errors
 /// If the request fails. The text names the address.
-pub async fn follow(url: &str, json: Option<&[u8]>) -> Result<Response<Incoming>, String> {
+pub async fn follow(url: &str, json: Option<&[u8]>) -> Result<Response<Incoming>, RequestError> {
     Expect::Master.follow(url, json).await
 }
 
@@ -182,7 +215,7 @@ pub async fn follow_as(
     url: &str,
     json: Option<&[u8]>,
     login: Option<&str>,
-) -> Result<Response<Incoming>, String> {
+) -> Result<Response<Incoming>, RequestError> {
     follow_from(Route::Cluster(&Expect::Master), url, json, login).await
 }
 
@@ -191,7 +224,7 @@ async fn follow_from(
     url: &str,
     json: Option<&[u8]>,
     login: Option<&str>,
-) -> Result<Response<Incoming>, String> {
+) -> Result<Response<Incoming>, RequestError> {
     let mut url = url.to_owned();
     let has_tls = matches!(route, Route::Cluster(_)) && secure::is_on();
     for _ in 0..REDIRECTS_MAX {
@@ -205,16 +238,15 @@ async fn follow_from(
             None => return Ok(response),
         }
     }
-    Err(format!("{url} redirects in circles"))
+    Err(RequestError::RedirectLoop { url })
 }
 
 /// Where a response redirects the client, as the server wrote it.
 fn location(response: &Response<Incoming>) -> Option<&str> {
-    let location = response
-        .headers()
-        .get("location")
-        .filter(|_| response.status().is_redirection());
-    location.and_then(|value| value.to_str().ok())
+    if !response.status().is_redirection() {
+        return None;
+    }
+    response.headers().get("location")?.to_str().ok()
 }
 
 /// The URL of a redirect from `url`; `None` if the client does not have its protocol. Masters
@@ -248,7 +280,7 @@ async fn send_to(
     url: &str,
     json: Option<&[u8]>,
     login: Option<&str>,
-) -> Result<Response<Incoming>, String> {
+) -> Result<Response<Incoming>, RequestError> {
     let (host, path) = split(url);
     let mut request = match json {
         None => Request::get(path),
@@ -263,7 +295,7 @@ async fn send_to(
         .header("User-Agent", "tepui")
         .header("Connection", "close")
         .body(Full::new(body))
-        .map_err(|error| format!("cannot ask {host}: {error}"))?;
+        .map_err(|error| RequestError::failed(host, &error))?;
     send_by(route, host, request, login).await
 }
 
@@ -283,7 +315,7 @@ pub async fn send(
     network: Option<&Path>,
     host: &str,
     request: Request<Full<Bytes>>,
-) -> Result<Response<Incoming>, String> {
+) -> Result<Response<Incoming>, RequestError> {
     let route = match network {
         None => Route::Cluster(&Expect::Master),
         Some(_) => Route::Plain(network),
@@ -296,13 +328,13 @@ async fn send_by(
     host: &str,
     mut request: Request<Full<Bytes>>,
     login: Option<&str>,
-) -> Result<Response<Incoming>, String> {
+) -> Result<Response<Incoming>, RequestError> {
     let port = host.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
     let address = match port {
         Some(Ok(_)) => host.to_owned(),
         _ => format!("{host}:80"),
     };
-    let failed = |error: &dyn Display| format!("cannot ask {address}: {error}");
+    let failed = |error: &dyn Display| RequestError::failed(&address, error);
     let link = async {
         match route {
             Route::Cluster(expect) => Link::open(expect, &address).await,
@@ -312,7 +344,9 @@ async fn send_by(
         }
     };
     let link = link.await.map_err(|error| failed(&error))?;
-    if let Some(login) = login.filter(|_| link.authorization.is_none()) {
+    if let Some(login) = login
+        && link.authorization.is_none()
+    {
         let login = HeaderValue::try_from(format!("Basic {}", STANDARD.encode(login)));
         request
             .headers_mut()
@@ -352,13 +386,16 @@ mod tests {
         assert_eq!(answer.body, format!("{address:?} \"2\" {{}}"));
         let circle = get(&address, "/circle").await.unwrap_err();
         assert_eq!(
-            circle,
-            format!("http://{address}/circle redirects in circles")
+            circle.to_string(),
+            format!("http://{address}/circle redirects in a loop")
         );
         let long = Expect::Agent.get(&address, "/long").await.err();
-        assert!(long.is_some_and(|why| why.ends_with("more than 128 MiB")));
+        assert!(long.is_some_and(|why| why.to_string().ends_with("more than 128 MiB")));
         let silent = status(None, &address, "/silent", Duration::from_millis(50)).await;
-        assert_eq!(silent, Err(format!("{address} does not answer")));
+        assert_eq!(
+            silent.unwrap_err().to_string(),
+            format!("{address} does not answer")
+        );
     }
 
     #[test]

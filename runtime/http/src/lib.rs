@@ -29,4 +29,4 @@ pub use proxy::Proxies;
 pub use timeouts::Timeouts;
 pub use tls::{TlsError, connector, provider, unverified};
 pub use tokio_rustls::TlsConnector;
-pub use url::{Url, encoded, escaped, split_login};
+pub use url::{Url, UrlError, encoded, escaped, split_login};

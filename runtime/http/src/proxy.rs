@@ -13,14 +13,14 @@ const HEAD_MAX: usize = 16 * 1024;
 /// The proxies for requests to other hosts. Requests to this host use none.
 #[derive(Clone, Default)]
 pub struct Proxies {
-    plain: Option<Found>,
-    secure: Option<Found>,
+    plain: Option<ParsedProxy>,
+    secure: Option<ParsedProxy>,
     exceptions: Vec<Exception>,
 }
 
 /// `Err` says why a proxy cannot be used. Requests that need it fail then, instead of going another
 /// way.
-type Found = Result<Proxy, String>;
+type ParsedProxy = Result<Proxy, String>;
 
 /// An HTTP proxy.
 #[derive(Clone)]

@@ -13,6 +13,23 @@ use std::net::IpAddr;
 /// Signed URLs of storage services have about 2,000 characters.
 const LENGTH_MAX: usize = 16 * 1024;
 
+/// Why a string is not a valid HTTP URL. The values are shortened for display.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UrlError {
+    /// The scheme is neither `http` nor `https`.
+    #[error("'{0}' is not an HTTP URL")]
+    NotHttp(String),
+    /// The host or the port is invalid.
+    #[error("'{0}' is not a valid host")]
+    InvalidHost(String),
+    /// The path or the query is invalid.
+    #[error("the address is too long or has invalid characters")]
+    InvalidTarget,
+    /// The location of a redirect is empty.
+    #[error("an empty string is not an HTTP URL")]
+    Empty,
+}
+
 /// An absolute `http` or `https` URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Url {
@@ -31,7 +48,7 @@ impl Url {
     ///
     /// # Errors
     /// Says what is wrong with it.
-    pub fn parse(text: &str) -> Result<Url, String> {
+    pub fn parse(text: &str) -> Result<Url, UrlError> {
         let start = |scheme: &str| {
             let head = text.get(..scheme.len())?;
             head.eq_ignore_ascii_case(scheme)
@@ -40,7 +57,7 @@ impl Url {
         let (secure, rest) = match (start("https://"), start("http://")) {
             (Some(rest), _) => (true, rest),
             (None, Some(rest)) => (false, rest),
-            (None, None) => return Err(format!("'{}' is no http address", excerpt(text))),
+            (None, None) => return Err(UrlError::NotHttp(excerpt(text))),
         };
         let end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
         let (authority, target) = rest.split_at(end);
@@ -52,7 +69,7 @@ impl Url {
     ///
     /// # Errors
     /// Says what is wrong with it, without the login.
-    pub fn with_login(text: &str) -> Result<(Url, Option<HeaderValue>), String> {
+    pub fn with_login(text: &str) -> Result<(Url, Option<HeaderValue>), UrlError> {
         let (address, login) = split_login(text);
         // It is encoded, so it is always valid.
         let mut login = login.and_then(|login| HeaderValue::try_from(login).ok());
@@ -65,8 +82,8 @@ impl Url {
     ///
     /// # Errors
     /// Says what is wrong with it.
-    pub fn new(secure: bool, authority: &str, target: &str) -> Result<Url, String> {
-        let invalid = || format!("'{}' is no host", excerpt(authority));
+    pub fn new(secure: bool, authority: &str, target: &str) -> Result<Url, UrlError> {
+        let invalid = || UrlError::InvalidHost(excerpt(authority));
         let (host, port) = match authority.strip_prefix('[') {
             Some(rest) => rest.split_once(']').ok_or_else(invalid)?,
             None => authority.split_at(authority.find(':').unwrap_or(authority.len())),
@@ -98,10 +115,10 @@ impl Url {
     ///
     /// # Errors
     /// When they are too long, or have characters that must be encoded.
-    pub fn with_target(&self, target: &str) -> Result<Url, String> {
+    pub fn with_target(&self, target: &str) -> Result<Url, UrlError> {
         let target = target.split('#').next().unwrap_or_default();
         if target.len() > LENGTH_MAX || !target.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err("the address is too long or has invalid characters".to_owned());
+            return Err(UrlError::InvalidTarget);
         }
         let slash = if target.starts_with('/') { "" } else { "/" };
         Ok(Url {
@@ -114,7 +131,7 @@ impl Url {
     ///
     /// # Errors
     /// When it is no HTTP address.
-    pub fn join(&self, location: &str) -> Result<Url, String> {
+    pub fn join(&self, location: &str) -> Result<Url, UrlError> {
         let location = location.split('#').next().unwrap_or_default();
         let is_in_scheme = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.');
         let scheme = location.split_once("://").map(|(scheme, _)| scheme);
@@ -129,7 +146,7 @@ impl Url {
         } else if location.starts_with('?') {
             self.with_target(&format!("{path}{location}"))
         } else if location.is_empty() {
-            Err("an empty text is no http address".to_owned())
+            Err(UrlError::Empty)
         } else {
             let directory = path.rsplit_once('/').map_or("", |(directory, _)| directory);
             self.with_target(&format!("{directory}/{location}"))

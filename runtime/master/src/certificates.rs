@@ -67,8 +67,8 @@ pub async fn serve(
             // Balancers ask every second, so a refusal gets no line in the audit log.
             _ if !may_read(caller.rights(), name) => {
                 let caller = caller.name().unwrap_or_default();
-                let cure = format!("tepui principal set {caller} --secrets '{RIGHT}%'");
-                json!({ "version": 0, "problem": format!("{caller} may not read it: {cure}") })
+                let fix = format!("tepui principal set {caller} --secrets '{RIGHT}%'");
+                json!({ "version": 0, "problem": format!("{caller} may not read it: {fix}") })
             }
             None => {
                 let problem = format!("it does not exist: tepui secret set {name} --file FILE");

@@ -306,8 +306,8 @@ impl NewestLinks {
     /// replaces it.
     fn begin(&self, from: MasterId) -> Arc<Notify> {
         let replaced = Arc::new(Notify::new());
-        if let Some(former) = self.table().insert(from, Arc::clone(&replaced)) {
-            former.notify_one();
+        if let Some(previous) = self.table().insert(from, Arc::clone(&replaced)) {
+            previous.notify_one();
         }
         replaced
     }
@@ -349,7 +349,7 @@ impl MasterPeers {
             }
             Kind::Agent => {
                 if stream.version() < SECRETS_SINCE_VERSION {
-                    self.guard.connections.note_former_agent(peer);
+                    self.guard.connections.note_outdated_agent(peer);
                 }
                 let requests = self.agents.open(peer);
                 let to_input = |message| {

@@ -14,7 +14,7 @@ use tepui_core::master::{Input, MasterNode, Subscriber};
 use tepui_core::message::agent::ToMaster;
 use tepui_core::message::scheduler;
 use tepui_http::secure::{self, Arrival, Name};
-use tepui_node::access::{Caller, Credential, Denied, Gate, How, Known};
+use tepui_node::access::{Caller, Credential, Denied, Gate, How, Identity};
 use tepui_node::cli::security;
 use tepui_node::driver::Handle;
 use tepui_node::net::{Hello, Kind};
@@ -56,7 +56,7 @@ struct Entry {
     certificate: Option<secure::Peer>,
     caller: Caller,
     cut: Arc<Notify>,
-    is_former_agent: bool,
+    is_outdated_agent: bool,
 }
 
 impl Entry {
@@ -96,7 +96,7 @@ impl Connections {
     fn is_new_refusal(&self, caller: &Caller, why: &str) -> bool {
         // Times in the text differ between two attempts.
         let why = why.replace(|c: char| c.is_ascii_digit(), "");
-        let cause = format!("{} {} {why}", caller.address(), caller.known().name);
+        let cause = format!("{} {} {why}", caller.address(), caller.identity().name);
         let mut refusals = self.0.refusals.lock();
         refusals.take_if(|(since, _)| since.elapsed() >= REFUSAL_INTERVAL);
         let (_, causes) = refusals.get_or_insert_with(|| (Instant::now(), BTreeSet::new()));
@@ -107,17 +107,17 @@ impl Connections {
     }
 
     /// Notes that `peer` is an agent of a former release.
-    pub(crate) fn note_former_agent(&self, peer: Peer) {
+    pub(crate) fn note_outdated_agent(&self, peer: Peer) {
         if let Some(entry) = self.0.open.lock().get_mut(&peer) {
-            entry.is_former_agent = true;
+            entry.is_outdated_agent = true;
         }
     }
 
     /// The address of one connected agent of a former release.
-    pub(crate) fn former_agent(&self) -> Option<IpAddr> {
+    pub(crate) fn outdated_agent(&self) -> Option<IpAddr> {
         let open = self.0.open.lock();
-        let former = open.values().find(|entry| entry.is_former_agent);
-        former.map(|entry| entry.from.ip())
+        let previous = open.values().find(|entry| entry.is_outdated_agent);
+        previous.map(|entry| entry.from.ip())
     }
 
     /// Queues a refusal for the audit log, so that the node's loop does not wait for a disk.
@@ -183,10 +183,10 @@ impl PeerGuard {
                 } else {
                     How::Token
                 };
-                let caller = Caller::of(Known {
+                let caller = Caller::of(Identity {
                     name,
                     how,
-                    ..Known::anonymous()
+                    ..Identity::anonymous()
                 });
                 self.gate
                     .audit(&caller, &action, StatusCode::FORBIDDEN, Some(&why));
@@ -209,7 +209,7 @@ impl PeerGuard {
     ///
     /// # Errors
     /// The sentence for the peer. It is audited.
-    pub async fn admit(
+    pub(crate) async fn admit(
         &self,
         peer: Peer,
         hello: &Hello,
@@ -274,7 +274,7 @@ impl PeerGuard {
             certificate: proof.0.peer.clone(),
             caller: caller.clone(),
             cut: Arc::clone(&cut),
-            is_former_agent: false,
+            is_outdated_agent: false,
         };
         let mut open = self.connections.0.open.lock();
         // `run` may have handled a change since the caller was identified.
@@ -287,7 +287,10 @@ impl PeerGuard {
         Admitted {
             guard: self.clone(),
             peer,
-            subscriber: Mutex::new(subscriber(&caller).filter(|_| kind == Kind::Scheduler)),
+            subscriber: Mutex::new(match kind {
+                Kind::Scheduler => subscriber(&caller),
+                _ => None,
+            }),
             caller,
             proof,
             cut,
@@ -316,14 +319,14 @@ fn lacking(kind: Kind, caller: &Caller) -> Option<&'static str> {
 /// The principal that a caller acts for; `None` for masters, and in insecure clusters.
 pub(crate) fn principal(caller: &Caller) -> Option<&str> {
     let is_master = matches!(caller.node(), Some(Name::Master { .. }));
-    (!is_master && !caller.is_open()).then_some(&caller.known().name)
+    (!is_master && !caller.is_open()).then_some(&caller.identity().name)
 }
 
 /// The caller as the core sees it.
 pub(crate) fn subscriber(caller: &Caller) -> Option<Arc<Subscriber>> {
     Some(Arc::new(Subscriber {
         principal: principal(caller)?.to_owned(),
-        rights: Arc::clone(&caller.known().rights),
+        rights: Arc::clone(&caller.identity().rights),
         scheduler: match caller.node() {
             Some(Name::Instance { scheduler, .. }) => Some(scheduler.clone()),
             _ => None,
@@ -388,7 +391,7 @@ impl Admitted {
             access.mark_unchanged();
             match self.guard.gate.identify(arrival, credential.as_ref()).await {
                 Ok(now) if *now.rights() != *before.rights => {
-                    let rights = Arc::clone(&now.known().rights);
+                    let rights = Arc::clone(&now.identity().rights);
                     let changed = Arc::new(Subscriber {
                         rights,
                         ..Subscriber::clone(&before)
@@ -402,7 +405,7 @@ impl Admitted {
                     return Err(why);
                 }
             }
-            let expires = self.caller.known().token.is_some();
+            let expires = self.caller.identity().token.is_some();
             tokio::select! {
                 changed = access.changed() => changed.map_err(|_| "The master is stopping.")?,
                 () = tokio::time::sleep(CHECK_EVERY), if expires => {}
@@ -456,7 +459,7 @@ mod tests {
         }
 
         fn identify<'a>(&'a self, _: &'a Credential, _: Option<IpAddr>) -> Identifying<'a> {
-            Box::pin(async { Ok(Known::host(HostId(1), true)) })
+            Box::pin(async { Ok(Identity::host(HostId(1), true)) })
         }
     }
 

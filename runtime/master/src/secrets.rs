@@ -76,7 +76,7 @@ pub async fn read<T: DeserializeOwned>(
     head: &Parts,
     body: Body,
 ) -> Result<T, Response> {
-    let body = json_body(master, head, body, (BODY_BYTES_MAX, BODY_TIMEOUT)).await?;
+    let body = json_body(master, head, body, BODY_BYTES_MAX, BODY_TIMEOUT).await?;
     master.elsewhere(head.uri.path()).map_or(Ok(()), Err)?;
     // The decoder's error could quote a value.
     let invalid = "The body is not the JSON of this route. A value must be Base64.";
@@ -211,11 +211,11 @@ async fn delete(
 
 /// The secrets that the description of a task names, or that of its executor.
 fn named(task: &TaskInfo, of_executor: bool) -> BTreeSet<String> {
-    let found = match task.executor.as_ref().filter(|_| of_executor) {
-        Some(executor) => {
+    let found = match &task.executor {
+        Some(executor) if of_executor => {
             protobuf::decode::<v1::ExecutorInfo>(&executor.verbatim).map(|mut one| names(&mut one))
         }
-        None => protobuf::decode::<v1::TaskInfo>(&task.verbatim).map(|mut one| names(&mut one)),
+        _ => protobuf::decode::<v1::TaskInfo>(&task.verbatim).map(|mut one| names(&mut one)),
     };
     found.unwrap_or_default()
 }

@@ -9,19 +9,22 @@ const UNITS: [(&str, u64); 5] = [
     ("B", 1),
 ];
 
+/// A string is not a size, or the size does not fit in 64 bits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a size is a whole number and one of B, KB, MB, GB, TB, for example 2GB")]
+pub struct InvalidSize;
+
 /// Reads a size as Mesos writes it: `2GB`, `512MB`.
 ///
 /// # Errors
 /// Says which units there are.
-pub fn parse(text: &str) -> Result<u64, String> {
+pub fn parse(text: &str) -> Result<u64, InvalidSize> {
     let upper = text.trim().to_ascii_uppercase();
     let found = UNITS.iter().find_map(|(unit, size)| {
         let number: u64 = upper.strip_suffix(unit)?.trim().parse().ok()?;
         number.checked_mul(*size)
     });
-    found.ok_or_else(|| {
-        String::from("a size is a whole number and one of B, KB, MB, GB, TB, for example 2GB")
-    })
+    found.ok_or(InvalidSize)
 }
 
 /// Writes a size as Mesos does: in the largest unit in which it is a whole number.

@@ -21,6 +21,21 @@ const HARMLESS: &str = "add-host cap-drop dns dns-opt dns-option dns-search doma
 /// The limits whose increase can delay other tasks.
 const PRIORITIES: [&str; 3] = ["RLMT_NICE", "RLMT_RTPRIO", "RLMT_RTTIME"];
 
+/// Why the description of a task cannot be checked for permissions.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs)]
+pub enum InvalidLaunch {
+    /// The executor is of type `DEFAULT`, which must not have a command.
+    #[error("the 'DEFAULT' executor has a command")]
+    DefaultExecutorWithCommand,
+    /// A protobuf message cannot be decoded.
+    #[error("{message}: {reason}")]
+    Malformed {
+        message: &'static str,
+        reason: String,
+    },
+}
+
 /// What a task and its executor need. `user` is that of their framework.
 ///
 /// # Errors
@@ -29,7 +44,7 @@ pub fn of_task(
     task: &TaskInfo,
     executor: Option<&ExecutorInfo>,
     user: &str,
-) -> Result<Launch, String> {
+) -> Result<Launch, InvalidLaunch> {
     let mut launch = Launch::default();
     let mut inherited = user;
     if let Some(executor) = executor {
@@ -38,7 +53,7 @@ pub fn of_task(
         if message.r#type != Some(executor_info::Type::Default) {
             add_user(&mut launch, Some(&executor.command), user);
         } else if message.command.is_some() {
-            return Err(String::from("the 'DEFAULT' executor has a command"));
+            return Err(InvalidLaunch::DefaultExecutorWithCommand);
         }
         add_parts(
             &mut launch,
@@ -106,21 +121,27 @@ fn named(mut launch: Launch) -> Launch {
     launch
 }
 
-fn decode<M: Message>(verbatim: &[u8]) -> Result<M, String> {
-    match verbatim.is_empty() {
-        true => Ok(M::default()),
-        false => protobuf::decode(verbatim).map_err(|error| format!("{}: {error}", M::NAME)),
+fn decode<M: Message>(verbatim: &[u8]) -> Result<M, InvalidLaunch> {
+    if verbatim.is_empty() {
+        return Ok(M::default());
     }
+    protobuf::decode(verbatim).map_err(|error| InvalidLaunch::Malformed {
+        message: M::NAME,
+        reason: error.to_string(),
+    })
 }
 
-fn add_user(launch: &mut Launch, command: Option<&CommandInfo>, of_framework: &str) {
+fn add_user(launch: &mut Launch, command: Option<&CommandInfo>, framework_user: &str) {
     let named = command.and_then(|command| command.user.as_deref());
-    launch.users.push(named.unwrap_or(of_framework).to_owned());
+    launch
+        .users
+        .push(named.unwrap_or(framework_user).to_owned());
     // Which of the two it is depends on the agent's flags.
-    let instead = command
-        .and_then(CommandInfo::user_instead_of_root)
-        .filter(|_| of_framework == "root");
-    launch.users.extend(instead.map(str::to_owned));
+    if framework_user == "root"
+        && let Some(instead) = command.and_then(CommandInfo::user_instead_of_root)
+    {
+        launch.users.push(instead.to_owned());
+    }
 }
 
 fn add_path(launch: &mut Launch, path: &str, is_writable: bool) {

@@ -184,7 +184,11 @@ impl Directory {
 
     /// Deletes the oldest closed segment. Returns false if no segment is closed.
     fn delete_oldest(&mut self) -> bool {
-        let has_closed = self.segments.len() > usize::from(self.is_open());
+        let has_closed = if self.is_open() {
+            self.segments.len() > 1
+        } else {
+            !self.segments.is_empty()
+        };
         if has_closed && let Some(oldest) = self.segments.pop_front() {
             // An operator may have deleted it.
             let _ = fs::remove_file(Listed::path(&self.path, oldest.number));
@@ -282,10 +286,8 @@ impl Directory {
         };
         let frame = format::frame(format::END, why.as_bytes());
         // Errors are ignored: a segment is readable without its end.
-        if let Some(segment) = self
-            .segments
-            .back_mut()
-            .filter(|_| open.state_bytes.is_some())
+        if open.state_bytes.is_some()
+            && let Some(segment) = self.segments.back_mut()
         {
             segment.bytes += frame.len() as u64;
             let _ = open.file.write_all(&frame);

@@ -111,9 +111,9 @@ impl Packer {
         }
         self.number((value.len() as u64) << 1 | 1);
         let shown = value.len().min(TOKEN_BYTES);
-        match self.key.filter(|_| shown > 0) {
-            Some(key) => self.bytes.extend_from_slice(&key.token(value)[..shown]),
-            None => self.bytes.extend_from_slice(&value[..shown]),
+        match self.key {
+            Some(key) if shown > 0 => self.bytes.extend_from_slice(&key.token(value)[..shown]),
+            _ => self.bytes.extend_from_slice(&value[..shown]),
         }
     }
 

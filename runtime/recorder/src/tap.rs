@@ -226,8 +226,10 @@ impl<M: Recorded, P: Ports<M>> Ports<M> for Tapped<P> {
             }
             let has_restored = M::IS_SCHEDULER && !tap.was_active && machine.is_active();
             tap.was_active = M::IS_SCHEDULER && machine.is_active();
-            let ending = tap.ending.as_mut().filter(|_| has_restored);
-            let is_cut = ending.map(|ending| *ending = Ending::Restored).is_some();
+            let is_cut = has_restored && tap.ending.is_some();
+            if is_cut {
+                tap.ending = Some(Ending::Restored);
+            }
             if tap.end_step() || is_cut {
                 tap.begin_segment(machine);
             }

@@ -154,15 +154,30 @@ fn entry(value: &Value, action: Action) -> Result<Entry, String> {
     })
 }
 
+/// Why a file of Mesos ACLs is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs)]
+pub enum AclError {
+    /// The top level is not an object.
+    #[error("it is not a JSON object")]
+    NotAnObject,
+    /// `permissive` is not a boolean.
+    #[error("\"permissive\" must be true or false")]
+    InvalidPermissive,
+    /// An entry is invalid. `entry` gives its number and its list.
+    #[error("{entry} {reason}")]
+    InvalidEntry { entry: String, reason: String },
+}
+
 impl AclFile {
     /// # Errors
     /// Names the first entry that is invalid.
-    pub fn parse(file: &Value) -> Result<AclFile, String> {
-        let fields = file.as_object().ok_or("it is not a JSON object")?;
+    pub fn parse(file: &Value) -> Result<AclFile, AclError> {
+        let fields = file.as_object().ok_or(AclError::NotAnObject)?;
         let permissive = match &file["permissive"] {
             value if value.is_null() || value == true || value == "true" => true,
             value if value == false || value == "false" => false,
-            _ => return Err(String::from("\"permissive\" must be true or false")),
+            _ => return Err(AclError::InvalidPermissive),
         };
         let mut lists = BTreeMap::new();
         let mut notes = Vec::new();
@@ -186,12 +201,16 @@ impl AclFile {
             let mut entries: Vec<Entry> = Vec::new();
             for (value, number) in repeated(list).iter().zip(1..) {
                 let place = format!("entry {number} of {name}");
-                let entry = entry(value, action).map_err(|why| format!("{place} {why}"))?;
-                match entry.is_covered_by(&entries) {
-                    true => notes.push(format!(
+                let entry = entry(value, action).map_err(|why| AclError::InvalidEntry {
+                    entry: place.clone(),
+                    reason: why,
+                })?;
+                if entry.is_covered_by(&entries) {
+                    notes.push(format!(
                         "{place} is never reached: earlier entries decide all that it matches"
-                    )),
-                    false => entries.push(entry),
+                    ));
+                } else {
+                    entries.push(entry);
                 }
             }
             lists.insert(name.clone(), entries);

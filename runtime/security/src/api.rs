@@ -17,9 +17,9 @@ pub const ENFORCE: &str = "/security/enforce";
 pub const PLAIN_NETWORKS: &str = "/security/plain_networks";
 /// POST [`Join`]: [`Joined`].
 pub const JOIN: &str = "/security/join";
-/// POST [`Renew`], with the host's certificate, which may have expired: [`Identity`].
+/// POST [`Renew`], with the host's certificate, which may have expired: [`HostIdentity`].
 pub const RENEW: &str = "/security/renew";
-/// POST [`Instance`], with a token: [`Identity`].
+/// POST [`Instance`], with a token: [`HostIdentity`].
 pub const CERTIFICATE: &str = "/security/certificate";
 /// POST, by agents and schedulers, about the credential of their caller.
 pub const WHOIS: &str = "/security/whois";
@@ -122,7 +122,7 @@ pub struct Join {
 
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Joined {
-    pub identity: Identity,
+    pub identity: HostIdentity,
     /// The cluster keys, for a master.
     pub keys: Keys,
 }
@@ -147,7 +147,7 @@ pub struct Instance {
 
 /// What a host or an instance needs for TLS, besides its key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Identity {
+pub struct HostIdentity {
     /// In PEM, the own certificate first.
     pub chain: String,
     /// The trusted authorities in PEM, the newest one last.

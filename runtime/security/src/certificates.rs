@@ -2,8 +2,10 @@
 //!
 //! Certificates and keys are in DER unless a name says PEM. Times are seconds since 1970.
 
+mod error;
 mod key;
 
+pub use error::CertificateError;
 pub use key::Key;
 pub use tepui_http::secure::from_pem;
 pub use tepui_http::secure::{Pin, key_digest};
@@ -19,7 +21,7 @@ use rcgen::{
 use rustls::pki_types::{DnsName, UnixTime};
 use std::net::IpAddr;
 use std::time::Duration;
-use tepui_http::secure::{Name, Trust, time};
+use tepui_http::secure::{Name, Trust};
 use x509_parser::asn1_rs::Tag;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
@@ -88,7 +90,7 @@ impl Authority {
     ///
     /// # Errors
     /// If the host has no random numbers.
-    pub fn new(now: u64) -> Result<Authority, String> {
+    pub fn new(now: u64) -> Result<Authority, CertificateError> {
         let key = Key::generate()?;
         // Clients find an issuer by its name, so each authority has another one.
         let id = u64::from_be_bytes(random());
@@ -102,7 +104,7 @@ impl Authority {
     ///
     /// # Errors
     /// If either part is invalid, or the key is not that of the certificate.
-    pub fn from_der(certificate: &[u8], key: &[u8]) -> Result<Authority, String> {
+    pub fn from_der(certificate: &[u8], key: &[u8]) -> Result<Authority, CertificateError> {
         Authority::of(certificate, Key::from_der(key)?)
     }
 
@@ -111,34 +113,31 @@ impl Authority {
     ///
     /// # Errors
     /// Says why the authority cannot be used, and what to do.
-    pub fn from_pem(certificates: &str, key: &str, now: u64) -> Result<Authority, String> {
+    pub fn from_pem(
+        certificates: &str,
+        key: &str,
+        now: u64,
+    ) -> Result<Authority, CertificateError> {
         let key = Key::from_pem(key)?;
         let mut all = from_pem(certificates)?.into_iter();
         let own = all.find(|der| public_key(der).is_ok_and(|public| public == key.public()));
-        let authority = Authority::of(&own.ok_or(OTHER_KEY)?, key)?;
+        let authority = Authority::of(&own.ok_or(CertificateError::KeyMismatch)?, key)?;
         let parsed = parse(&authority.certificate)?;
         let usage = parsed.key_usage().ok().flatten();
         if !parsed.is_ca() || usage.is_some_and(|usage| !usage.value.key_cert_sign()) {
-            return Err(String::from(
-                "the certificate is not that of an authority: it needs the extensions \
-                 'basicConstraints=CA:TRUE' and 'keyUsage=keyCertSign'",
-            ));
+            return Err(CertificateError::NotCa);
         }
         let Validity { from, until } = validity(&authority.certificate)?;
         if !(from..=until).contains(&now) {
-            let [from, until, now] = [from, until, now].map(time);
-            return Err(format!(
-                "the authority is valid from {from} to {until}, but this host's clock shows \
-                 {now}: set the clock, or use another authority"
-            ));
+            return Err(CertificateError::OutsideValidity { from, until, now });
         }
-        authority.try_out(now)?;
+        authority.check_can_issue(now)?;
         Ok(authority)
     }
 
-    fn of(certificate: &[u8], key: Key) -> Result<Authority, String> {
+    fn of(certificate: &[u8], key: Key) -> Result<Authority, CertificateError> {
         if public_key(certificate)? != key.public() {
-            return Err(OTHER_KEY.into());
+            return Err(CertificateError::KeyMismatch);
         }
         Ok(Authority {
             pin: pin(certificate)?,
@@ -148,7 +147,7 @@ impl Authority {
     }
 
     /// Fails now if hosts would reject the certificates later.
-    fn try_out(&self, now: u64) -> Result<(), String> {
+    fn check_can_issue(&self, now: u64) -> Result<(), CertificateError> {
         let subject = Subject {
             public_key: &Key::generate()?.public(),
             name: &Name::Agent { host: 1 },
@@ -159,10 +158,7 @@ impl Authority {
         let has_constraints = parse(&self.certificate)?.name_constraints() != Ok(None);
         // Constraints may exclude only hosts that join later.
         if has_constraints || trust.verify(&[issued], now).is_err() {
-            return Err(String::from(
-                "an authority with name constraints, or with an attribute twice in its subject, is \
-                 not supported: let it sign an intermediate authority without them, and use that",
-            ));
+            return Err(CertificateError::UnsupportedCa);
         }
         Ok(())
     }
@@ -195,7 +191,7 @@ impl Authority {
         subject: &Subject<'_>,
         now: u64,
         lifetime: Duration,
-    ) -> Result<Vec<u8>, String> {
+    ) -> Result<Vec<u8>, CertificateError> {
         let title = match subject.name {
             Name::Master { id, .. } => format!("Tepui master {id}"),
             Name::Agent { host } => format!("Tepui host {host}"),
@@ -223,12 +219,11 @@ impl Authority {
     ///
     /// # Errors
     /// If the subject of `new` has an encoding that is not supported.
-    pub fn cross_sign(&self, new: &Authority) -> Result<Vec<u8>, String> {
+    pub fn cross_sign(&self, new: &Authority) -> Result<Vec<u8>, CertificateError> {
         let parsed = parse(&new.certificate)?;
         let mut params = for_authority(params("", validity(&new.certificate)?));
-        params.distinguished_name = subject_of(&parsed).ok_or(
-            "the subject of the new authority has an encoding that is not supported: use UTF-8",
-        )?;
+        params.distinguished_name =
+            subject_of(&parsed).ok_or(CertificateError::UnsupportedSubject)?;
         for extension in parsed.iter_extensions() {
             if let ParsedExtension::SubjectKeyIdentifier(id) = extension.parsed_extension() {
                 params.key_identifier_method = KeyIdMethod::PreSpecified(id.0.to_vec());
@@ -237,9 +232,13 @@ impl Authority {
         self.sign(params, &new.key.public())
     }
 
-    fn sign(&self, mut params: CertificateParams, public_key: &[u8]) -> Result<Vec<u8>, String> {
-        let public_key =
-            SubjectPublicKeyInfo::from_der(public_key).map_err(|_| "the public key is invalid")?;
+    fn sign(
+        &self,
+        mut params: CertificateParams,
+        public_key: &[u8],
+    ) -> Result<Vec<u8>, CertificateError> {
+        let public_key = SubjectPublicKeyInfo::from_der(public_key)
+            .map_err(|_| CertificateError::InvalidPublicKey)?;
         let issuer = Issuer::from_ca_cert_der(&self.certificate[..].into(), &self.key);
         params.use_authority_key_identifier_extension = true;
         let signed = issuer.and_then(|issuer| params.signed_by(&public_key, &issuer));
@@ -247,10 +246,8 @@ impl Authority {
     }
 }
 
-const OTHER_KEY: &str = "the key is not that of the authority's certificate: check both files";
-
-fn cannot_sign(error: impl std::fmt::Display) -> String {
-    format!("cannot sign a certificate: {error}")
+fn cannot_sign(error: impl std::fmt::Display) -> CertificateError {
+    CertificateError::Signing(error.to_string())
 }
 
 fn starting(now: u64, lifetime: Duration) -> Validity {
@@ -328,18 +325,17 @@ pub fn chain<C: AsRef<[u8]>>(
     chain
 }
 
-fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, String> {
-    let parsed = x509_parser::parse_x509_certificate(certificate);
-    Ok(parsed
-        .map_err(|error| format!("the certificate is invalid: {error}"))?
-        .1)
+fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
+    let (_rest, parsed) = x509_parser::parse_x509_certificate(certificate)
+        .map_err(|error| CertificateError::Malformed(error.to_string()))?;
+    Ok(parsed)
 }
 
 /// When a certificate is valid.
 ///
 /// # Errors
 /// If it is invalid.
-pub fn validity(certificate: &[u8]) -> Result<Validity, String> {
+pub fn validity(certificate: &[u8]) -> Result<Validity, CertificateError> {
     let parsed = parse(certificate)?;
     let ends = [parsed.validity().not_before, parsed.validity().not_after];
     let [from, until] = ends.map(|end| u64::try_from(end.timestamp()).unwrap_or(0));
@@ -350,7 +346,7 @@ pub fn validity(certificate: &[u8]) -> Result<Validity, String> {
 ///
 /// # Errors
 /// If it is invalid.
-pub fn public_key(certificate: &[u8]) -> Result<Vec<u8>, String> {
+pub fn public_key(certificate: &[u8]) -> Result<Vec<u8>, CertificateError> {
     Ok(parse(certificate)?.public_key().raw.to_vec())
 }
 
@@ -358,7 +354,7 @@ pub fn public_key(certificate: &[u8]) -> Result<Vec<u8>, String> {
 ///
 /// # Errors
 /// If it is invalid.
-pub fn subject(certificate: &[u8]) -> Result<Vec<u8>, String> {
+pub fn subject(certificate: &[u8]) -> Result<Vec<u8>, CertificateError> {
     Ok(parse(certificate)?.subject().as_raw().to_vec())
 }
 
@@ -366,15 +362,15 @@ pub fn subject(certificate: &[u8]) -> Result<Vec<u8>, String> {
 ///
 /// # Errors
 /// If it is invalid.
-pub fn pin(certificate: &[u8]) -> Result<Pin, String> {
-    Pin::of(certificate).ok_or_else(|| String::from("the authority's certificate is invalid"))
+pub fn pin(certificate: &[u8]) -> Result<Pin, CertificateError> {
+    Pin::of(certificate).ok_or(CertificateError::InvalidCa)
 }
 
 /// The name in a certificate. Its signature is not checked.
 ///
 /// # Errors
 /// If it is invalid, or has no name.
-pub fn name(certificate: &[u8]) -> Result<Name, String> {
+pub fn name(certificate: &[u8]) -> Result<Name, CertificateError> {
     let parsed = parse(certificate)?;
     let names = parsed.subject_alternative_name().ok().flatten();
     let mut names = names.iter().flat_map(|names| &names.value.general_names);
@@ -382,7 +378,7 @@ pub fn name(certificate: &[u8]) -> Result<Name, String> {
         GeneralName::URI(uri) => Name::from_uri(uri),
         _ => None,
     });
-    name.ok_or_else(|| String::from("the certificate has no name of a host"))
+    name.ok_or(CertificateError::MissingName)
 }
 
 /// The text of a PEM file with these certificates.

@@ -3,7 +3,7 @@
 //! | file | content |
 //! |---|---|
 //! | `host.key` | the host's private key, which never changes |
-//! | `identity.json` | the [`Identity`], in one file so that it changes at once |
+//! | `identity.json` | the [`HostIdentity`], in one file so that it changes at once |
 //! | `authority.crt` | a copy of the trusted authorities, for other programs |
 //! | `cluster-ID.key` | on masters, each cluster key |
 //! | `founding.json` | what the first master stores when it first leads |
@@ -12,10 +12,10 @@ mod found;
 mod join;
 
 pub use found::{Founding, found, host_id, new_authority, new_host, operator};
-pub use join::{Refused, ask, confirm, join, patiently, public_key};
+pub use join::{Refused, ask, confirm, join, public_key, with_retries};
 
-use crate::api::Identity;
-use crate::certificates::{self, Authority, Key, Subject, Validity};
+use crate::api::HostIdentity;
+use crate::certificates::{self, Authority, CertificateError, Key, Subject, Validity};
 use crate::seal::{self, ClusterKey};
 use serde::de::DeserializeOwned;
 use std::fs::{self, DirBuilder, File};
@@ -31,6 +31,41 @@ const IDENTITY: &str = "identity.json";
 /// The file with the trusted authorities in PEM.
 pub const AUTHORITY: &str = "authority.crt";
 
+/// Why a host's security directory cannot be read or changed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs)]
+pub enum DirectoryError {
+    /// A file operation failed. `action` is a verb, such as "read".
+    #[error("cannot {action} {}: {reason}", .path.display())]
+    Io {
+        action: &'static str,
+        path: PathBuf,
+        reason: String,
+    },
+    /// A required file is missing or cannot be parsed.
+    #[error("{} is damaged or missing: restore it, or remove its directory and join again", .path.display())]
+    Damaged { path: PathBuf },
+    /// A cluster cannot be created, because the directory already has an identity.
+    #[error("{} belongs to a cluster already", .path.display())]
+    AlreadyInCluster { path: PathBuf },
+    /// The host's DNS names or IP addresses were rejected.
+    #[error("the host's names cannot be used: {0}")]
+    InvalidNames(String),
+    /// A key or a certificate is invalid.
+    #[error(transparent)]
+    Certificate(#[from] CertificateError),
+}
+
+impl DirectoryError {
+    fn io(action: &'static str, path: &Path, error: &io::Error) -> DirectoryError {
+        DirectoryError::Io {
+            action,
+            path: path.to_owned(),
+            reason: error.to_string(),
+        }
+    }
+}
+
 /// A host's directory, which need not exist. Errors are sentences with the path.
 #[derive(Clone, Debug)]
 pub struct Directory(PathBuf);
@@ -42,7 +77,7 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    fn write(&self, name: &str, text: &str) -> Result<(), String> {
+    fn write(&self, name: &str, text: &str) -> Result<(), DirectoryError> {
         let fresh = self.directory.0.join("new");
         let path = self.directory.0.join(name);
         let written = || {
@@ -63,10 +98,10 @@ impl Writer<'_> {
             // The directory itself may be new. The one above it need not be readable.
             File::open(self.directory.0.join("..")).map_or(Ok(()), |above| above.sync_all())
         };
-        written().map_err(|error| format!("cannot write {}: {error}", path.display()))
+        written().map_err(|error| DirectoryError::io("write", &path, &error))
     }
 
-    fn identity(&self, identity: &Identity) -> Result<(), String> {
+    fn identity(&self, identity: &HostIdentity) -> Result<(), DirectoryError> {
         self.write(AUTHORITY, &identity.authorities)?;
         self.write(IDENTITY, &json(identity))
     }
@@ -92,7 +127,7 @@ impl Directory {
         &self.0
     }
 
-    fn writer(&self) -> Result<Writer<'_>, String> {
+    fn writer(&self) -> Result<Writer<'_>, DirectoryError> {
         let locked = || {
             // Tasks may have to pass through the directories above it, so these get the usual mode.
             self.0.parent().map_or(Ok(()), fs::create_dir_all)?;
@@ -103,45 +138,47 @@ impl Directory {
             locked.lock()?;
             io::Result::Ok(locked)
         };
-        let locked = locked().map_err(|why| format!("cannot use {}: {why}", self.0.display()))?;
+        let locked = locked().map_err(|error| DirectoryError::io("use", &self.0, &error))?;
         Ok(Writer {
             directory: self,
             locked,
         })
     }
 
-    fn read(&self, name: &str) -> Result<Option<String>, String> {
+    fn read(&self, name: &str) -> Result<Option<String>, DirectoryError> {
         let path = self.0.join(name);
         match fs::read_to_string(&path) {
             Ok(text) => Ok(Some(text)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(format!("cannot read {}: {error}", path.display())),
+            Err(error) => Err(DirectoryError::io("read", &path, &error)),
         }
     }
 
-    fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, String> {
+    fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, DirectoryError> {
         let parse = |text: String| serde_json::from_str(&text).map_err(|_| self.damaged(name));
         self.read(name)?.map(parse).transpose()
     }
 
-    fn damaged(&self, name: &str) -> String {
-        let path = self.0.join(name);
-        format!(
-            "{} is damaged or missing: restore it, or remove its directory and join again",
-            path.display()
-        )
+    fn damaged(&self, name: &str) -> DirectoryError {
+        DirectoryError::Damaged {
+            path: self.0.join(name),
+        }
     }
 
     /// `None` if the host has not joined.
-    pub fn identity(&self) -> Result<Option<Identity>, String> {
+    pub fn identity(&self) -> Result<Option<HostIdentity>, DirectoryError> {
         self.read_json(IDENTITY)
     }
 
-    /// Stores `new` if the stored identity is still `former`, and returns whether it has. So a slow
+    /// Stores `new` if the stored identity is still `previous`, and returns whether it has. So a slow
     /// process never undoes the renewal of another one.
-    pub fn replace(&self, former: Option<&Identity>, new: &Identity) -> Result<bool, String> {
+    pub fn replace(
+        &self,
+        previous: Option<&HostIdentity>,
+        new: &HostIdentity,
+    ) -> Result<bool, DirectoryError> {
         let writer = self.writer()?;
-        let is_unchanged = self.identity()?.as_ref() == former;
+        let is_unchanged = self.identity()?.as_ref() == previous;
         if is_unchanged {
             writer.identity(new)?;
         }
@@ -149,13 +186,13 @@ impl Directory {
     }
 
     /// The key of a host that has joined.
-    pub fn key(&self) -> Result<Key, String> {
+    pub fn key(&self) -> Result<Key, DirectoryError> {
         let key = self.read(KEY)?.and_then(|pem| Key::from_pem(&pem).ok());
         key.ok_or_else(|| self.damaged(KEY))
     }
 
     /// The host's key. It is created if the directory has no key.
-    pub fn ensure_key(&self) -> Result<Key, String> {
+    pub fn ensure_key(&self) -> Result<Key, DirectoryError> {
         let writer = self.writer()?;
         if self.read(KEY)?.is_none() {
             writer.write(KEY, &Key::generate()?.to_pem())?;
@@ -164,16 +201,17 @@ impl Directory {
     }
 
     /// Gives this process the host's identity, without renewing it. `None` before it joins.
-    pub fn install(&self) -> Result<Option<Identity>, String> {
+    pub fn install(&self) -> Result<Option<HostIdentity>, DirectoryError> {
         let identity = self.identity()?;
         if let Some(identity) = &identity {
-            secure::install(identity.setup(&self.key()?)?)?;
+            let setup = identity.setup(&self.key()?)?;
+            secure::install(setup).map_err(CertificateError::from)?;
         }
         Ok(identity)
     }
 
     /// `None` if this host lacks the key.
-    pub fn cluster_key(&self, id: u64) -> Result<Option<ClusterKey>, String> {
+    pub fn cluster_key(&self, id: u64) -> Result<Option<ClusterKey>, DirectoryError> {
         let text = self.read(&key_file(id))?;
         // A damaged key counts as missing, so that another master sends it again.
         let key = text.and_then(|text| ClusterKey::read(&text));
@@ -190,7 +228,7 @@ impl Directory {
     }
 
     /// Stores a cluster key. None is ever deleted, because backups need the former ones.
-    pub fn add_cluster_key(&self, key: &ClusterKey) -> Result<(), String> {
+    pub fn add_cluster_key(&self, key: &ClusterKey) -> Result<(), DirectoryError> {
         match self.cluster_key(key.id())? {
             Some(_) => Ok(()),
             None => self.writer()?.write(&key_file(key.id()), &key.reveal()),
@@ -199,7 +237,10 @@ impl Directory {
 
     /// A master's identity with a new certificate that the master has signed itself. `None` on
     /// other hosts, and without the cluster key.
-    pub fn renew_alone(&self, identity: &Identity) -> Result<Option<Identity>, String> {
+    pub fn renew_alone(
+        &self,
+        identity: &HostIdentity,
+    ) -> Result<Option<HostIdentity>, DirectoryError> {
         let Some(signer) = &identity.signer else {
             return Ok(None);
         };
@@ -214,32 +255,32 @@ impl Directory {
             hosts: &signer.names,
         };
         let lifetime = Duration::from_secs(signer.lifetime_seconds);
-        let mut chain = certificates::from_pem(&identity.chain)?;
+        let mut chain = certificates::from_pem(&identity.chain).map_err(CertificateError::from)?;
         chain[0] = authority.issue(&subject, certificates::now(), lifetime)?;
-        Ok(Some(Identity {
+        Ok(Some(HostIdentity {
             chain: certificates::to_pem(&chain),
             ..identity.clone()
         }))
     }
 }
 
-impl Identity {
-    fn certificate(&self) -> Result<Vec<u8>, String> {
+impl HostIdentity {
+    fn certificate(&self) -> Result<Vec<u8>, CertificateError> {
         Ok(certificates::from_pem(&self.chain)?.swap_remove(0))
     }
 
-    fn authority(&self) -> Result<Vec<u8>, String> {
+    fn authority(&self) -> Result<Vec<u8>, CertificateError> {
         let newest = certificates::from_pem(&self.authorities)?.pop();
         Ok(newest.expect("a file without certificates is an error"))
     }
 
     /// The name in the certificate.
-    pub fn name(&self) -> Result<Name, String> {
+    pub fn name(&self) -> Result<Name, CertificateError> {
         certificates::name(&self.certificate()?)
     }
 
     /// When the certificate is valid.
-    pub fn validity(&self) -> Result<Validity, String> {
+    pub fn validity(&self) -> Result<Validity, CertificateError> {
         certificates::validity(&self.certificate()?)
     }
 
@@ -250,7 +291,7 @@ impl Identity {
     }
 
     /// What TLS needs.
-    pub fn setup(&self, key: &Key) -> Result<Setup, String> {
+    pub fn setup(&self, key: &Key) -> Result<Setup, CertificateError> {
         Ok(Setup {
             authorities: certificates::from_pem(&self.authorities)?,
             pin: None,

@@ -161,9 +161,9 @@ impl fmt::Debug for Token {
 
 /// Ignores white space around the token. The error does not repeat the text.
 impl FromStr for Token {
-    type Err = String;
+    type Err = token::InvalidToken;
 
-    fn from_str(text: &str) -> Result<Token, String> {
+    fn from_str(text: &str) -> Result<Token, token::InvalidToken> {
         let text: TokenText = text.parse()?;
         let place = token::PURPOSES.iter().position(|one| *one == text.purpose);
         Ok(Token {

@@ -61,7 +61,11 @@ fn resolver(text: &str) -> Result<SocketAddr, String> {
 ///
 /// # Errors
 /// If a flag is invalid, or the port cannot be used.
-pub async fn run(flags: Flags) -> Result<(), String> {
+pub async fn run(flags: Flags) -> Result<(), crate::Error> {
+    serve(flags).await.map_err(crate::Error::Dns)
+}
+
+async fn serve(flags: Flags) -> Result<(), String> {
     let mut source = Source::start(&flags.source)?;
     let address = SocketAddr::new(flags.ip, flags.port);
     let failed =

@@ -253,8 +253,8 @@ async fn a_silent_resolver_is_asked_last_until_it_answers_again() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    let patience = Duration::from_secs(60);
-    tokio::time::timeout(patience, is_back).await.unwrap();
+    let limit = Duration::from_secs(60);
+    tokio::time::timeout(limit, is_back).await.unwrap();
 }
 
 #[tokio::test]

@@ -108,7 +108,10 @@ impl Zone {
         let catalog = &snapshot.catalog;
         let mut add = |name: &str, services: &[&str], endpoint: &Endpoint| {
             self.add_addresses(name, &snapshot.addresses(&endpoint.host));
-            for service in services.iter().filter(|_| endpoint.port != 0) {
+            if endpoint.port == 0 {
+                return;
+            }
+            for service in services {
                 self.add_service(service, name, endpoint.port);
             }
         };

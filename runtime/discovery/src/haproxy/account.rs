@@ -18,7 +18,7 @@ pub struct Account {
 
 impl Account {
     /// The user of this name, and its primary group.
-    pub fn named(name: &str) -> Result<Account, String> {
+    pub(crate) fn named(name: &str) -> Result<Account, String> {
         let user = User::from_name(name).ok().flatten();
         let user = user.ok_or("this host has no such user")?;
         let group = Group::from_gid(user.gid).ok().flatten();

@@ -77,12 +77,16 @@ impl Balancer {
         // A reload fails if a certificate is invalid, for example. HAProxy then goes on, and keeps
         // its ports. No rendered text has the added line, so `apply` tries again.
         let mark = if is_loaded { "" } else { "\n# not loaded" };
-        self.loaded = text.filter(|_| is_running).map(|text| text + mark);
+        self.loaded = if is_running {
+            text.map(|text| text + mark)
+        } else {
+            None
+        };
         self.loaded.is_some()
     }
 
     /// After an error, HAProxy goes on with its last configuration.
-    pub async fn apply(&mut self, snapshot: &Snapshot) -> Result<(), String> {
+    pub(crate) async fn apply(&mut self, snapshot: &Snapshot) -> Result<(), String> {
         let start = Instant::now();
         let model = self.complete(snapshot).await?;
         let text = self.template.render(&model)?;

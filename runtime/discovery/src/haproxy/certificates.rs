@@ -78,7 +78,7 @@ impl Certificates {
 
     /// Adds HTTPS to `model`, and a warning for each problem. Unless it `waits`, secrets that were
     /// not read yet make [`Self::is_due`] true later: a slow master must not delay other changes.
-    pub async fn add_to(
+    pub(crate) async fn add_to(
         &mut self,
         model: &mut Model,
         ip: IpAddr,

@@ -25,7 +25,7 @@ pub fn digest(bytes: &[u8]) -> String {
 }
 
 /// Runs a command, and returns its output as the error if it fails.
-pub async fn run(command: &mut Command) -> Result<(), String> {
+pub(crate) async fn run(command: &mut Command) -> Result<(), String> {
     let program = command.as_std().get_program().display().to_string();
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
     let output = tokio::time::timeout(COMMAND_TIMEOUT, output).await;
@@ -47,7 +47,7 @@ pub async fn run(command: &mut Command) -> Result<(), String> {
 
 /// The file at `path` is complete and valid at all times. A rejected configuration stays beside it,
 /// because HAProxy's messages refer to its lines.
-pub async fn replace(haproxy: &Path, path: &Path, text: &str) -> Result<(), String> {
+pub(crate) async fn replace(haproxy: &Path, path: &Path, text: &str) -> Result<(), String> {
     let new = beside(path, ".new");
     let failed = |error: io::Error| format!("cannot write {}: {error}", new.display());
     path.parent()

@@ -133,7 +133,7 @@ pub fn has_secret(labels: &BTreeMap<String, String>, index: usize) -> bool {
 
 impl<'a> PortLabels<'a> {
     /// Returns an error that names the first invalid label.
-    pub fn read(labels: &'a BTreeMap<String, String>, index: usize) -> Result<Self, String> {
+    pub(crate) fn read(labels: &'a BTreeMap<String, String>, index: usize) -> Result<Self, String> {
         let reader = Reader { labels, index };
         let is_host = |host: &str| !host.contains([':', '/', '=', '@', '+', '*', '~']);
         let is_path = |path: &str| path.starts_with('/');

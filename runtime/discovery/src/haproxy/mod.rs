@@ -32,7 +32,7 @@ use tokio::time::{sleep, timeout};
 use waiting::Rooms;
 
 /// How long `--once` waits for the source.
-const ONCE_PATIENCE: Duration = Duration::from_secs(10);
+const ONCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The least time between two reloads. Each leaves a process behind until its connections end.
 const RELOAD_GAP: Duration = Duration::from_millis(100);
 /// How often a failed update is tried again, and HAProxy is checked to be running.
@@ -96,7 +96,11 @@ pub struct Flags {
 ///
 /// # Errors
 /// If a flag or the template is invalid, or if the first configuration cannot be used.
-pub async fn run(flags: Flags) -> Result<(), String> {
+pub async fn run(flags: Flags) -> Result<(), crate::Error> {
+    serve(flags).await.map_err(crate::Error::Haproxy)
+}
+
+async fn serve(flags: Flags) -> Result<(), String> {
     if flags.print_template {
         return print(template::DEFAULT);
     }
@@ -118,7 +122,7 @@ pub async fn run(flags: Flags) -> Result<(), String> {
     settings.template_ports = template_ports(&template, &settings);
     let mut source = Source::start(&flags.source)?;
     let Some(path) = flags.output else {
-        let snapshot = source.next_within(ONCE_PATIENCE).await?;
+        let snapshot = source.next_within(ONCE_TIMEOUT).await?;
         let mut model = Model::new(&settings, &snapshot, "", &|_| Ok(()));
         model.leave_out_https();
         model
@@ -140,19 +144,21 @@ pub async fn run(flags: Flags) -> Result<(), String> {
     if let Some(scheduler) = &source.scheduler {
         balancer.certificates = Some(Certificates::new(Arc::clone(scheduler), haproxy, &path));
         balancer.scaling = (!flags.once).then(|| {
-            let patience = Duration::from_secs(flags.wake_timeout);
-            let rooms = Rooms::new(Arc::clone(scheduler), source.snapshots(), &name, patience);
+            let wake_timeout = Duration::from_secs(flags.wake_timeout);
+            let rooms = Rooms::new(
+                Arc::clone(scheduler),
+                source.snapshots(),
+                &name,
+                wake_timeout,
+            );
             (Meter::start(Arc::clone(scheduler), &path), rooms)
         });
     }
-    match flags.once {
-        true => {
-            balancer
-                .apply(&source.next_within(ONCE_PATIENCE).await?)
-                .await
-        }
-        false => follow(source, balancer, &name).await,
+    if flags.once {
+        let snapshot = source.next_within(ONCE_TIMEOUT).await?;
+        return balancer.apply(&snapshot).await;
     }
+    follow(source, balancer, &name).await
 }
 
 /// The ports on which a template listens without any application, unless it does so on another
@@ -176,13 +182,14 @@ fn print(text: &str) -> Result<(), String> {
 
 /// Distributions install HAProxy in a directory that is only in root's `PATH`.
 fn find(program: PathBuf) -> PathBuf {
+    if program.components().count() != 1 {
+        return program;
+    }
     let path = std::env::var_os("PATH").unwrap_or_default();
     let directories = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
     let mut places = directories.map(|directory| directory.join(&program));
     let found = places.find(|place| place.is_file());
-    found
-        .filter(|_| program.components().count() == 1)
-        .unwrap_or(program)
+    found.unwrap_or(program)
 }
 
 /// The name under which this load balancer registers. It is the same after a restart, so that kills

@@ -136,7 +136,7 @@ impl Model {
     /// A problem of one application leaves out only that application. `can_listen` tells why an
     /// address cannot be used. If two applications claim a port or a route, it stays with the one
     /// that comes first in the `previous` configuration.
-    pub fn new(
+    pub(crate) fn new(
         settings: &Settings,
         snapshot: &Snapshot,
         previous: &str,
@@ -436,7 +436,11 @@ pub fn addresses(snapshot: &Snapshot, app: &App, index: usize) -> Vec<SocketAddr
             .ports
             .get(index)
             .filter(|port| port.is_tcp && port.number != 0)?;
-        let inner = task.addresses.first().filter(|_| port.is_in_container);
+        let inner = if port.is_in_container {
+            task.addresses.first()
+        } else {
+            None
+        };
         let host = || snapshot.addresses(&task.host).first().copied();
         Some(SocketAddr::new(inner.copied().or_else(host)?, port.number))
     };

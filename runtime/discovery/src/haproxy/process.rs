@@ -96,7 +96,7 @@ impl Process {
     }
 
     /// Starts or reloads HAProxy, and waits until it uses the configuration file.
-    pub async fn load(&mut self) -> Result<(), String> {
+    pub(crate) async fn load(&mut self) -> Result<(), String> {
         if !self.is_running().await {
             self.start()?;
             return self.wait_for(0).await.map(drop);

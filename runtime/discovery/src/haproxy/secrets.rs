@@ -87,7 +87,9 @@ async fn read(
     };
     let version = |name| (name, known.get(name).map_or(0, |secret| secret.version));
     let body = serde_json::json!(names.iter().map(version).collect::<BTreeMap<_, _>>());
-    let answer = tepui_http::cluster::post(master, PATH, body.to_string().as_bytes()).await?;
+    let answer = tepui_http::cluster::post(master, PATH, body.to_string().as_bytes())
+        .await
+        .map_err(|error| error.to_string())?;
     match answer.status.as_u16() {
         // The parser's error could quote a key.
         200 => serde_json::from_slice(&answer.body).map_err(|_| format!("{master} sent no JSON")),

@@ -12,7 +12,7 @@ const FUEL: u64 = 200_000_000;
 pub struct Template(Environment<'static>);
 
 impl Template {
-    pub fn new(text: String) -> Result<Template, String> {
+    pub(crate) fn new(text: String) -> Result<Template, String> {
         let invalid = |error| format!("the template is invalid: {error}");
         let mut syntax = SyntaxConfig::builder();
         syntax.trim_blocks(true).lstrip_blocks(true);
@@ -31,7 +31,7 @@ impl Template {
         Ok(Template(environment))
     }
 
-    pub fn render(&self, model: &Model) -> Result<String, String> {
+    pub(crate) fn render(&self, model: &Model) -> Result<String, String> {
         let template = self.0.get_template("template");
         let rendered = template.and_then(|template| template.render(Serde(model)));
         rendered.map_err(|error| format!("the template has failed: {error}"))

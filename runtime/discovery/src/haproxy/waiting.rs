@@ -42,7 +42,7 @@ pub struct Rooms {
 struct Shared {
     scheduler: Arc<Scheduler>,
     snapshots: Snapshots,
-    patience: Duration,
+    wake_timeout: Duration,
     places: Semaphore,
 }
 
@@ -60,12 +60,12 @@ impl Rooms {
         scheduler: Arc<Scheduler>,
         snapshots: Snapshots,
         name: &str,
-        patience: Duration,
+        wake_timeout: Duration,
     ) -> Rooms {
         let shared = Shared {
             scheduler,
             snapshots,
-            patience,
+            wake_timeout,
             places: Semaphore::new(ALL_MAX),
         };
         Rooms {
@@ -97,7 +97,7 @@ impl Rooms {
             }
             service.waiting = Some(Waiting {
                 address: format!("abns@{name}"),
-                seconds: self.shared.patience.as_secs(),
+                seconds: self.shared.wake_timeout.as_secs(),
             });
         }
         has_all
@@ -151,7 +151,7 @@ impl Room {
     async fn serve(self: Arc<Room>, mut stream: UnixStream) {
         let places = (self.places.try_acquire(), self.shared.places.try_acquire());
         let why = match places {
-            (Ok(_own), Ok(_any)) => match timeout(self.shared.patience, self.connect()).await {
+            (Ok(_own), Ok(_any)) => match timeout(self.shared.wake_timeout, self.connect()).await {
                 // HAProxy's timeouts end the connection.
                 Ok(mut instance) => {
                     return drop(copy_bidirectional(&mut stream, &mut instance).await);

@@ -24,7 +24,7 @@ pub struct Server {
 
 impl Server {
     /// `port` is used if `text` has neither a scheme nor a port.
-    pub fn parse(text: &str, port: u16) -> Result<Server, String> {
+    pub(crate) fn parse(text: &str, port: u16) -> Result<Server, String> {
         let full = match (text.contains("://"), Endpoint::parse(text)) {
             (true, _) => text.to_owned(),
             (false, Some(_)) => format!("http://{text}"),
@@ -59,7 +59,7 @@ impl fmt::Display for Server {
 pub struct Client(Http);
 
 impl Client {
-    pub fn new(expect: Expect) -> Result<Client, String> {
+    pub(crate) fn new(expect: Expect) -> Result<Client, String> {
         let timeouts = Timeouts {
             connect: Duration::from_secs(1),
             // Streams have a heartbeat of a few bytes every 10 or 15 seconds.
@@ -73,7 +73,7 @@ impl Client {
     }
 
     /// Sends a GET, or a POST if there is a `body` of JSON. The answer may have any status.
-    pub async fn send(
+    pub(crate) async fn send(
         &self,
         server: &Server,
         path: &str,
@@ -81,7 +81,10 @@ impl Client {
         body: Option<String>,
     ) -> Result<Response, String> {
         let prefix = server.url.target.trim_end_matches('/');
-        let url = server.url.with_target(&format!("{prefix}{path}"))?;
+        let url = server
+            .url
+            .with_target(&format!("{prefix}{path}"))
+            .map_err(|error| error.to_string())?;
         let mut headers = HeaderMap::new();
         headers.insert(ACCEPT, HeaderValue::from_static(accept));
         headers.extend(server.login.clone().map(|login| (AUTHORIZATION, login)));
@@ -96,7 +99,7 @@ impl Client {
     }
 
     /// Reads JSON. Returns `None` for the status 404.
-    pub async fn json<T: DeserializeOwned>(
+    pub(crate) async fn json<T: DeserializeOwned>(
         &self,
         server: &Server,
         path: &str,
@@ -112,7 +115,7 @@ impl Client {
 }
 
 /// Fails unless the status is 200.
-pub fn successful(response: Response) -> Result<Response, String> {
+pub(crate) fn successful(response: Response) -> Result<Response, String> {
     match response.status {
         StatusCode::OK => Ok(response),
         status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => Err(format!(
@@ -125,13 +128,15 @@ pub fn successful(response: Response) -> Result<Response, String> {
 }
 
 /// The next piece of a stream that should not end.
-pub async fn chunk(stream: &mut Response) -> Result<hyper::body::Bytes, String> {
+pub(crate) async fn chunk(stream: &mut Response) -> Result<hyper::body::Bytes, String> {
     let chunk = stream.chunk().await.map_err(|failure| failure.reason)?;
     chunk.ok_or_else(|| String::from("the event stream has ended"))
 }
 
 /// Limits the time of a request that a working server answers at once.
-pub async fn promptly<T>(request: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+pub(crate) async fn promptly<T>(
+    request: impl Future<Output = Result<T, String>>,
+) -> Result<T, String> {
     let late = |_| Err(format!("no answer within {PROBE_TIMEOUT:?}"));
     let result = tokio::time::timeout(PROBE_TIMEOUT, request).await;
     result.unwrap_or_else(late)

@@ -42,7 +42,7 @@ pub async fn resolve(
                 Ok(()) => true,
                 Err(_) => return,
             },
-            Some(Ok(found)) = resolver.lookups.join_next() => resolver.store(found),
+            Some(Ok((host, addresses))) = resolver.lookups.join_next() => resolver.store(host, addresses),
             () = sleep_until(refresh_at) => {
                 refresh_at = Instant::now() + REFRESH;
                 resolver.refresh();
@@ -57,8 +57,10 @@ pub async fn resolve(
         resolver.request(&catalog);
         let is_first = snapshots.borrow().is_none();
         let end = Instant::now() + if is_first { WAIT_FIRST } else { WAIT };
-        while let Ok(Some(Ok(found))) = timeout_at(end, resolver.lookups.join_next()).await {
-            is_changed |= resolver.store(found);
+        while let Ok(Some(Ok((host, addresses)))) =
+            timeout_at(end, resolver.lookups.join_next()).await
+        {
+            is_changed |= resolver.store(host, addresses);
         }
         if is_changed || is_new {
             let hosts = Arc::clone(&resolver.hosts);
@@ -94,7 +96,7 @@ impl Resolver {
     }
 
     /// Returns whether the host's addresses have changed.
-    fn store(&mut self, (host, addresses): (String, Vec<IpAddr>)) -> bool {
+    fn store(&mut self, host: String, addresses: Vec<IpAddr>) -> bool {
         let known = self.hosts.get(&host);
         if known.is_some_and(|known| addresses.is_empty() || *known == addresses) {
             return false;

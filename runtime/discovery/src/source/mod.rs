@@ -58,7 +58,7 @@ pub struct Source {
 
 impl Source {
     /// Connects in the background. Fails only if a flag is invalid.
-    pub fn start(flags: &Flags) -> Result<Source, String> {
+    pub(crate) fn start(flags: &Flags) -> Result<Source, String> {
         let parse = |addresses: &[String], port| -> Result<Vec<Server>, String> {
             let flag = if flags.master.is_empty() {
                 "marathon"
@@ -98,7 +98,7 @@ impl Source {
     }
 
     /// Waits for a snapshot that was not returned yet. Snapshots in between are skipped.
-    pub async fn next(&mut self) -> Result<Snapshot, String> {
+    pub(crate) async fn next(&mut self) -> Result<Snapshot, String> {
         let ended = || String::from("the connection to the source has ended unexpectedly");
         self.snapshots.changed().await.map_err(|_| ended())?;
         self.snapshots.borrow_and_update().clone().ok_or_else(ended)
@@ -120,9 +120,9 @@ impl Source {
         });
     }
 
-    /// Like [`Self::next`], but fails if the source does not answer within `patience`.
-    pub async fn next_within(&mut self, patience: Duration) -> Result<Snapshot, String> {
-        match timeout(patience, self.next()).await {
+    /// Like [`Self::next`], but fails if the source does not answer within `limit`.
+    pub(crate) async fn next_within(&mut self, limit: Duration) -> Result<Snapshot, String> {
+        match timeout(limit, self.next()).await {
             Ok(result) => result,
             Err(_) => Err(format!("cannot read the tasks: {}", *self.failure.borrow())),
         }

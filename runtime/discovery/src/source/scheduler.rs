@@ -59,7 +59,7 @@ impl Scheduler {
     }
 
     /// `host:port` of the master that the scheduler uses.
-    pub async fn master(&self) -> Result<String, String> {
+    pub(crate) async fn master(&self) -> Result<String, String> {
         let server = self.server.lock().clone();
         let server = server.ok_or("no scheduler has answered")?;
         let info: Option<Value> = promptly(self.client.json(&server, "/v2/info")).await?;

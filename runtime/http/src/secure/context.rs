@@ -59,6 +59,17 @@ impl Protocol {
     }
 }
 
+/// Why the certificates of a [`Setup`] cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SetupError {
+    /// The host's certificate or key is invalid, or they do not match.
+    #[error("cannot use this host's certificate: {0}")]
+    HostCertificate(String),
+    /// A CA certificate is invalid.
+    #[error("a CA certificate is invalid: {0}")]
+    CaCertificate(String),
+}
+
 /// A [`Setup`] that is ready for handshakes.
 pub struct Context {
     trust: Arc<Trust>,
@@ -73,8 +84,8 @@ impl Context {
     ///
     /// # Errors
     /// If a certificate or the key is invalid, or they do not belong together.
-    pub fn new(setup: Setup) -> Result<Context, String> {
-        let failed = |error: rustls::Error| format!("cannot use this host's certificate: {error}");
+    pub fn new(setup: Setup) -> Result<Context, SetupError> {
+        let failed = |error: rustls::Error| SetupError::HostCertificate(error.to_string());
         let trust = Arc::new(Trust::new(&setup.authorities, setup.pin)?);
         let issuer = setup.own.as_ref().and_then(|(chain, _)| chain.get(1));
         let newest = issuer.or(setup.authorities.last());
@@ -158,7 +169,7 @@ impl Context {
         let handshake = client.connect(arrival.from.ip().into(), tcp);
         let error = match timeout(CLIENT_TIMEOUT, handshake)
             .await
-            .map_err(|_| late())?
+            .map_err(|_| handshake_timeout())?
         {
             Ok(tls) => {
                 let name = expected(tls.get_ref().1.peer_certificates(), expect)?;
@@ -199,12 +210,12 @@ impl Context {
             plain => return Ok(plain),
         };
         let turn = timeout(SERVER_TIMEOUT, TURNS.take(arrival.from.ip())).await;
-        let _turn = turn.ok().flatten().ok_or_else(late)?;
+        let _turn = turn.ok().flatten().ok_or_else(handshake_timeout)?;
         // Most connections never get here, and their tasks should not have this size.
         let handshake = Box::pin(TlsAcceptor::from(server).accept(tcp));
         let tls = timeout(SERVER_TIMEOUT, handshake)
             .await
-            .map_err(|_| late())??;
+            .map_err(|_| handshake_timeout())??;
         let peer = tls.get_ref().1.peer_certificates().and_then(|chain| {
             let own = EndEntityCert::try_from(chain.first()?).ok()?;
             let (name, signers) = match self.trust.path(chain, UnixTime::now().as_secs()) {
@@ -268,6 +279,6 @@ fn expected(chain: Option<&[CertificateDer<'_>]>, expect: &Expect) -> io::Result
     }
 }
 
-fn late() -> io::Error {
+fn handshake_timeout() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, "no TLS handshake in time")
 }

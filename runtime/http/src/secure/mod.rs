@@ -19,10 +19,10 @@ mod trust;
 mod turns;
 mod wire;
 
-pub use context::{Context, Protocol, Setup};
+pub use context::{Context, Protocol, Setup, SetupError};
 pub use name::{Arrival, Expect, Name, Peer, Unverified};
-pub use pem::from_pem;
-pub use trust::{Pin, Trust, key_digest, time};
+pub use pem::{InvalidPem, from_pem};
+pub use trust::{InvalidPin, Pin, Trust, key_digest, time};
 pub use wire::Wire;
 
 use parking_lot::RwLock;
@@ -39,9 +39,12 @@ static CREDENTIALS: RwLock<Option<Arc<dyn Credentials>>> = RwLock::new(None);
 /// The addresses that the user has written with `https://`.
 static TLS_ONLY: RwLock<BTreeSet<String>> = RwLock::new(BTreeSet::new());
 
+/// Why [`Credentials`] could not produce a header. Each implementation has its own causes.
+pub type CredentialsError = Box<dyn std::error::Error + Send + Sync>;
+
 /// The result of [`Credentials::authorization`]. An error fails the request.
 pub type Authorization<'a> =
-    std::pin::Pin<Box<dyn Future<Output = Result<Option<String>, String>> + Send + 'a>>;
+    std::pin::Pin<Box<dyn Future<Output = Result<Option<String>, CredentialsError>> + Send + 'a>>;
 
 /// The tokens of a process.
 pub trait Credentials: Send + Sync {
@@ -53,7 +56,7 @@ pub trait Credentials: Send + Sync {
 ///
 /// # Errors
 /// If a certificate or the key is invalid. The former setup stays then.
-pub fn install(setup: Setup) -> Result<(), String> {
+pub fn install(setup: Setup) -> Result<(), SetupError> {
     *CONTEXT.write() = Some(Arc::new(Context::new(setup)?));
     Ok(())
 }
@@ -132,7 +135,8 @@ pub async fn authorization(wire: &Wire) -> io::Result<Option<String>> {
     let credentials = CREDENTIALS.read().clone();
     match (wire.server(), credentials) {
         (Some(server), Some(credentials)) => {
-            credentials.authorization(server).await.map_err(denied)
+            let header = credentials.authorization(server).await;
+            header.map_err(|error| denied(error.to_string()))
         }
         _ => Ok(None),
     }

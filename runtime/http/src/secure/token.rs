@@ -41,11 +41,19 @@ impl fmt::Debug for TokenText {
     }
 }
 
+/// A string does not have the format of a token. The error does not repeat it: it may be secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the token is invalid or incomplete: a token is 'tepui_' followed by four parts. Copy all of \
+     it, exactly as `tepui token create` printed it"
+)]
+pub struct InvalidToken;
+
 /// Ignores white space around the token. The error does not repeat the text.
 impl FromStr for TokenText {
-    type Err = String;
+    type Err = InvalidToken;
 
-    fn from_str(text: &str) -> Result<TokenText, String> {
+    fn from_str(text: &str) -> Result<TokenText, InvalidToken> {
         let read = || {
             let mut parts = text.trim().strip_prefix(PREFIX)?.splitn(4, '_');
             let purpose = parts.next()?;
@@ -56,12 +64,7 @@ impl FromStr for TokenText {
                 secret: hexadecimal(parts.next()?, 32)?.to_be_bytes(),
             })
         };
-        read().ok_or_else(|| {
-            String::from(
-                "that is no token, or only a part of one, or it has a typo: a token is 'tepui_' \
-                 and four more parts, as `tepui token create` has printed it. Copy all of it",
-            )
-        })
+        read().ok_or(InvalidToken)
     }
 }
 

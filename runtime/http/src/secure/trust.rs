@@ -1,6 +1,6 @@
 //! Decides whether a chain of certificates proves a name.
 
-use super::{Name, Unverified};
+use super::{Name, SetupError, Unverified};
 use crate::tls::provider;
 use ring::digest::{SHA256, digest};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -48,14 +48,19 @@ impl fmt::Display for Pin {
     }
 }
 
-impl FromStr for Pin {
-    type Err = String;
+/// A string does not have the format of a [`Pin`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the pin of a CA has 32 hexadecimal digits")]
+pub struct InvalidPin;
 
-    fn from_str(text: &str) -> Result<Pin, String> {
+impl FromStr for Pin {
+    type Err = InvalidPin;
+
+    fn from_str(text: &str) -> Result<Pin, InvalidPin> {
         let number = u128::from_str_radix(text, 16).ok();
         let pin = number.map(|number| Pin(number.to_be_bytes()));
         let pin = pin.filter(|pin| pin.to_string() == text);
-        pin.ok_or_else(|| String::from("the pin of an authority has 32 hexadecimal digits"))
+        pin.ok_or(InvalidPin)
     }
 }
 
@@ -89,11 +94,11 @@ impl Trust {
     ///
     /// # Errors
     /// If a certificate is invalid.
-    pub fn new(authorities: &[Vec<u8>], pin: Option<Pin>) -> Result<Trust, String> {
+    pub fn new(authorities: &[Vec<u8>], pin: Option<Pin>) -> Result<Trust, SetupError> {
         let anchor = |der: &Vec<u8>| Ok(anchor_from_trusted_cert(&der[..].into())?.to_owned());
         let authorities: Result<Vec<_>, webpki::Error> = authorities.iter().map(anchor).collect();
-        let authorities = authorities
-            .map_err(|error| format!("the certificate of an authority is invalid: {error}"))?;
+        let authorities =
+            authorities.map_err(|error| SetupError::CaCertificate(error.to_string()))?;
         let hint = |anchor: &TrustAnchor<'_>| DistinguishedName::in_sequence(&anchor.subject);
         Ok(Trust {
             hints: authorities.iter().map(hint).collect(),

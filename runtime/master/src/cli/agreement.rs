@@ -12,13 +12,13 @@ use tepui_node::driver::Handle;
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The result of one check.
-enum Found {
+enum CheckResult {
     /// It is not known yet, because this master's log is not up to date.
-    Nothing,
+    Unknown,
     /// The flag lists the current masters, or those of an earlier time (`outdated`).
-    Fits { outdated: bool, flag: String },
+    Matches { outdated: bool, flag: String },
     /// The cluster never had exactly the listed masters.
-    Wrong { flag: String },
+    Mismatch { flag: String },
 }
 
 /// Returns if `--masters` is wrong: the cluster never consisted of exactly the masters `given`,
@@ -39,14 +39,14 @@ pub async fn mismatch(node: Handle<MasterNode>, given: Vec<MasterId>) -> String 
         let given = given.clone();
         match node.inspect(move |node| look(node, &given)).await {
             None => return pending().await,
-            Some(Found::Nothing) => tokio::time::sleep(PAUSE).await,
-            Some(Found::Fits { outdated, flag }) => {
+            Some(CheckResult::Unknown) => tokio::time::sleep(PAUSE).await,
+            Some(CheckResult::Matches { outdated, flag }) => {
                 if outdated {
                     tracing::warn!("--masters is out of date: start this master with {flag}");
                 }
                 return pending().await;
             }
-            Some(Found::Wrong { flag }) => {
+            Some(CheckResult::Mismatch { flag }) => {
                 return format!(
                     "--masters is not this cluster's: start this master with {flag}; to add or \
                      remove masters use 'tepui masters'"
@@ -56,16 +56,16 @@ pub async fn mismatch(node: Handle<MasterNode>, given: Vec<MasterId>) -> String 
     }
 }
 
-fn look(node: &MasterNode, given: &[MasterId]) -> Found {
+fn look(node: &MasterNode, given: &[MasterId]) -> CheckResult {
     if !node.log().is_current() {
-        return Found::Nothing;
+        return CheckResult::Unknown;
     }
     let members = node.log().membership();
     let flag = Masters::of(node).flag;
     let now = members.masters().iter().map(|master| master.id);
     let outdated = !now.eq(given.iter().copied());
     match !outdated || members.ever_was(given) {
-        true => Found::Fits { outdated, flag },
-        false => Found::Wrong { flag },
+        true => CheckResult::Matches { outdated, flag },
+        false => CheckResult::Mismatch { flag },
     }
 }

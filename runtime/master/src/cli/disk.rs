@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tepui_core::log::{Damage, Recovered, Write};
 use tepui_node::cli::Failure;
 use tepui_node::disk::replaced::Content;
-use tepui_node::disk::{DiskError, Found, Marks, ReplacedFile, Wal, version_1};
+use tepui_node::disk::{DiskError, Marks, ReplacedFile, Wal, WalContents, version_1};
 use tokio::sync::Notify;
 
 /// The size in bytes of a master's new journal file. The file grows when it is full. Never raise
@@ -69,7 +69,7 @@ pub(super) fn open(
 }
 
 /// Decodes the readable records of a journal, and notes where records are missing between them.
-pub fn records(found: &Found) -> Result<Recovered, Failure> {
+pub fn records(found: &WalContents) -> Result<Recovered, Failure> {
     let mut recovered = Recovered::default();
     let runs = std::iter::once(&found.payloads).chain(&found.behind);
     for (index, run) in runs.enumerate() {

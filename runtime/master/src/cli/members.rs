@@ -14,17 +14,31 @@ pub struct Member {
     pub address: String,
 }
 
+/// Why a string is not `ID=HOST:PORT`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidMember {
+    /// The `=` is missing.
+    #[error("'{0}' must be ID=HOST:PORT")]
+    Format(String),
+    /// The ID is not a number.
+    #[error("'{0}' is not a master's number")]
+    Id(String),
+    /// The address is invalid.
+    #[error(transparent)]
+    Address(#[from] address::InvalidAddress),
+}
+
 /// Reads `ID=HOST:PORT`.
 ///
 /// # Errors
 /// Says what is missing.
-pub fn member(text: &str) -> Result<Member, String> {
+pub fn member(text: &str) -> Result<Member, InvalidMember> {
     let (id, at) = text
         .split_once('=')
-        .ok_or_else(|| format!("'{text}' must be ID=HOST:PORT"))?;
+        .ok_or_else(|| InvalidMember::Format(text.to_owned()))?;
     let id = id
         .parse::<u32>()
-        .map_err(|_| format!("'{id}' is not a master's number"))?;
+        .map_err(|_| InvalidMember::Id(id.to_owned()))?;
     let address = address::parse(at)?;
     Ok(Member { id, address })
 }

@@ -1,7 +1,7 @@
 //! Mesos' flags `--credentials` and `--acls`. A master stores their principals when it first leads.
 
 use crate::http::leader::{Leader, LeaderView};
-use crate::security::{Keeper, setting};
+use crate::security::{AccessManager, setting};
 use clap::Args;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tepui_node::cli::{Failure, security};
 use tepui_security::api::SetPrincipal;
 use tepui_security::token::is_password;
 
-const CURE: &str = "this cluster is open, so anybody may do everything. Secure it first: see \
+const FIX: &str = "this cluster is open, so anybody may do everything. Secure it first: see \
                     `tepui security --help`, or `tepui init` for a new one";
 
 /// The pause before principals that were not stored are tried again.
@@ -49,29 +49,29 @@ impl MesosAccess {
             return files.map(Some).map_err(Failure::usage);
         }
         if self.credentials.is_some() || self.acls.is_some() {
-            let text = format!("--credentials and --acls would have no effect: {CURE}");
+            let text = format!("--credentials and --acls would have no effect: {FIX}");
             return Err(Failure::usage(text));
         }
         // Earlier releases started with these variables set.
-        tracing::warn!("the variables for --credentials and --acls have no effect: {CURE}");
+        tracing::warn!("the variables for --credentials and --acls have no effect: {FIX}");
         Ok(None)
     }
 }
 
 /// Returns when all principals of `files` are stored.
-pub(super) async fn store(files: Option<Arc<MesosFiles>>, keeper: Keeper, leader: Leader) {
+pub(super) async fn store(files: Option<Arc<MesosFiles>>, manager: AccessManager, leader: Leader) {
     let Some(files) = files else {
         return;
     };
     let mut leads = leader.subscribe();
-    let mut stored = keeper.subscribe();
+    let mut stored = manager.subscribe();
     let mut is_reported = false;
     loop {
-        // Neither fails, because `leader` and `keeper` own the senders. A new cluster is open until
+        // Neither fails, because `leader` and `manager` own the senders. A new cluster is open until
         // its founding is stored.
         let _ = stored.wait_for(|access| access.mode != Mode::Open).await;
         let _ = leads.wait_for(|view| *view == LeaderView::ThisMaster).await;
-        let principals = keeper.access().principals;
+        let principals = manager.access().principals;
         let known = principals
             .iter()
             .map(|(name, one)| (name.clone(), one.rights.clone()));
@@ -83,12 +83,12 @@ pub(super) async fn store(files: Option<Arc<MesosFiles>>, keeper: Keeper, leader
         // One by one, so that an invalid name does not leave the former rights of all others.
         for (name, rights) in imported.rights {
             let files = Arc::clone(&files);
-            let access = keeper.access();
+            let access = manager.access();
             let own = name.clone();
             let hashing =
                 tokio::task::spawn_blocking(move || changes(&files, &access, own, rights));
             let Ok(changes) = hashing.await else { return };
-            if let Err(why) = keeper.change(changes).await {
+            if let Err(why) = manager.change(changes).await {
                 tracing::error!("cannot store the principal {name:?} of Mesos' files: {why}");
                 is_complete = false;
             }
@@ -102,8 +102,8 @@ pub(super) async fn store(files: Option<Arc<MesosFiles>>, keeper: Keeper, leader
 
 /// Nothing changes if the files are as before, so that a restart ends no login.
 fn changes(files: &MesosFiles, access: &Access, name: String, rights: Rights) -> Vec<Change> {
-    let former = access.principals.get(&name);
-    let hash = former.and_then(|former| former.password.as_ref());
+    let previous = access.principals.get(&name);
+    let hash = previous.and_then(|previous| previous.password.as_ref());
     let password = match (files.secret(&name), hash) {
         (Some(secret), Some(hash)) if is_password(secret, hash) => None,
         (Some(secret), _) => Some(secret.to_owned()),
@@ -111,7 +111,7 @@ fn changes(files: &MesosFiles, access: &Access, name: String, rights: Rights) ->
         (None, Some(_)) if files.lacks(&name) => Some(String::new()),
         (None, _) => None,
     };
-    if password.is_none() && former.is_some_and(|former| former.rights == rights) {
+    if password.is_none() && previous.is_some_and(|previous| previous.rights == rights) {
         return Vec::new();
     }
     let new = SetPrincipal {

@@ -22,7 +22,7 @@ use crate::version_1::OldCallers;
 use clap::Args;
 use disk::Disk;
 pub use disk::records;
-pub use members::{Member, member};
+pub use members::{InvalidMember, Member, member};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ use tepui_node::cli::{Failure, logging};
 use tepui_node::disk::{Marks, SavedMasters};
 use tepui_node::format;
 use tepui_node::http::browser::Guard;
-use tepui_node::net::masters::{ClusterIdentity, Myself};
+use tepui_node::net::masters::{ClusterIdentity, LocalMaster};
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::Notify;
 use tuning::Tuning;
@@ -243,7 +243,11 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     flags.wire.apply();
     let flags = &flags.numbered()?;
     // Report wrong flags at once, also if the other masters are still to be found.
-    let quorum = flags.quorum.filter(|_| !flags.has_roster());
+    let quorum = if flags.has_roster() {
+        None
+    } else {
+        flags.quorum
+    };
     Flags {
         quorum,
         ..flags.clone()
@@ -287,8 +291,8 @@ impl Flags {
 
 impl Flags {
     /// The identity that this master sends to other masters when it connects to them.
-    fn myself(&self) -> Result<Myself, Failure> {
-        Ok(Myself {
+    fn local_master(&self) -> Result<LocalMaster, Failure> {
+        Ok(LocalMaster {
             id: MasterId(self.id),
             address: self.address()?,
             cluster: ClusterIdentity::default(),
@@ -349,7 +353,7 @@ impl Flags {
         let timeline = ports.mirror.timeline();
         let started = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let path = self.work_dir.join("timeline");
-        if let Err(error) = timeline.open(&path, (self.id, started.as_secs())) {
+        if let Err(error) = timeline.open(&path, self.id, started.as_secs()) {
             tracing::warn!(%error, "what happened is only kept in memory");
         }
         serving.spawn(timeline.clone().follow(ports.leader.clone()));

@@ -15,9 +15,14 @@ pub(crate) enum Listed {
 
 /// Reads `ID=HOST:PORT` or `HOST:PORT`.
 pub(super) fn listed(text: &str) -> Result<Listed, String> {
-    match text.contains('=') {
-        true => member(text).map(Listed::Numbered),
-        false => address::parse(text).map(Listed::Plain),
+    if text.contains('=') {
+        member(text)
+            .map(Listed::Numbered)
+            .map_err(|error| error.to_string())
+    } else {
+        address::parse(text)
+            .map(Listed::Plain)
+            .map_err(|error| error.to_string())
     }
 }
 
@@ -122,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_leaves_the_numbers_in_doubt_is_refused() {
+    fn a_list_with_ambiguous_numbers_is_refused() {
         for (flags, why) in [
             ("127.0.0.1:1,127.0.0.1:2", "or --id=2 for 127.0.0.1:2"),
             (

@@ -325,14 +325,19 @@ impl Registrar {
         let round = round.await.unwrap_or(Err(Error::Timeout));
         let (roster, leader) = self.check(round).unwrap_or_default();
         // Without --quorum, --zk only publishes the leader.
-        let Some(leader) = leader.filter(|_| roster.is_none() && self.flags.quorum.is_some())
-        else {
-            self.rival = None;
-            return Ok(roster);
+        let leader = match leader {
+            Some(leader) if roster.is_none() && self.flags.quorum.is_some() => leader,
+            _ => {
+                self.rival = None;
+                return Ok(roster);
+            }
         };
         self.warn(format!("{leader} leads at {}", self.zk));
         // It may be a former address of this master, whose session has not yet expired.
-        let rival = self.rival.take().filter(|(former, _)| *former == leader);
+        let rival = self
+            .rival
+            .take()
+            .filter(|(previous, _)| *previous == leader);
         let since = rival.map_or_else(Instant::now, |(_, since)| since);
         if since.elapsed() / 2 > self.flags.zk_session_timeout {
             return Err(self.is_second(&leader));

@@ -2,7 +2,7 @@
 
 use super::Flags;
 use crate::node::MasterPorts;
-use crate::security::{Keeper, KeeperParts};
+use crate::security::{AccessManager, AccessManagerParts};
 use std::time::Duration;
 use tepui_core::ids::MasterId;
 use tepui_core::model::MasterInfo;
@@ -45,13 +45,13 @@ impl Flags {
         })
     }
 
-    pub(super) fn keeper(
+    pub(super) fn manager(
         &self,
         security: &Security,
         ports: &MasterPorts,
-    ) -> Result<Keeper, Failure> {
+    ) -> Result<AccessManager, Failure> {
         let directory = security.directory().expect("a master has a work directory");
-        Ok(Keeper::new(KeeperParts {
+        Ok(AccessManager::new(AccessManagerParts {
             node: ports.node.clone(),
             leader: ports.leader.clone(),
             requests: ports.requests.clone(),

@@ -12,7 +12,7 @@ use crate::http::scheduler::{SchedulerHttp, Streams};
 use crate::http::ui::{Mirror, Unexplained, absence};
 use crate::node::{MasterPeers, MasterPorts, NewestLinks, Wakers, forward_broken};
 use crate::peers::{Connections, PeerGuard};
-use crate::security::{Keeper, Replica, perform_duties};
+use crate::security::{AccessManager, Replica, perform_duties};
 use std::process::ExitCode;
 use std::sync::Arc;
 use tepui_core::durable::WriteSequence;
@@ -75,23 +75,33 @@ async fn serve(
     let wakers = Wakers::default();
     let names = InboundNames::default();
     let recovered = disk.recovered;
-    let lanes = (disk.journal, disk.snapshot);
-    let myself = flags.myself()?;
-    let cluster = myself.cluster.clone();
-    let links = MasterLinks::new(myself, broken);
+    let files_on_disk = DiskPorts {
+        journal: disk.journal,
+        snapshot: disk.snapshot,
+        saved_masters: saved,
+    };
+    let local_master = flags.local_master()?;
+    let cluster = local_master.cluster.clone();
+    let links = MasterLinks::new(local_master, broken);
     let streams = Streams::new(&rng, flags.limits.backlog_bytes);
-    let ports = ports(&node, lanes, links, saved, &cluster, &wakers, streams);
-    let keeper = flags.keeper(&security, &ports)?;
-    serving.spawn(perform_duties(keeper.clone()));
-    serving.spawn(store(files.clone(), keeper.clone(), ports.leader.clone()));
-    let peers = peers(flags, &ports, &keeper)?;
+    let ports = ports(&node, files_on_disk, links, &cluster, &wakers, streams);
+    let manager = flags.manager(&security, &ports)?;
+    serving.spawn(perform_duties(manager.clone()));
+    serving.spawn(store(files.clone(), manager.clone(), ports.leader.clone()));
+    let peers = peers(flags, &ports, &manager)?;
     serving.spawn(peers.guard.clone().run());
     #[cfg(feature = "zookeeper")]
     if let Some(bridge) = flags.bridge()? {
         serving.spawn(bridge.run(ports.leader.clone()));
     }
-    let parts = (&ports, &keeper, clock);
-    let served = served(flags, &config, parts, (&names, files), &serving)?;
+    let parts = HttpParts {
+        ports: &ports,
+        manager: &manager,
+        clock,
+        names: &names,
+        files,
+    };
+    let (served, translator) = served(flags, &config, parts, &serving)?;
     flags.keep_timeline(&ports, &serving);
     let recording = (flags.recording).of("master", format!("master-{}", flags.id), &flags.work_dir);
     let mut node_loop = NodeLoop::built(Tapped::new(ports, recording), |fx| {
@@ -104,7 +114,9 @@ async fn serve(
     });
     tokio::spawn(forward_broken(was_broken, node.clone()));
     let frames = flags.limits.frames();
-    let accepting = serving.spawn(accept_all((listener, frames), peers, served, names));
+    let accepting = serving.spawn(accept_all(
+        listener, frames, peers, served, translator, names,
+    ));
     let id = flags.id;
     let version = env!("CARGO_PKG_VERSION");
     tracing::info!(id, ip = %flags.listen.ip, port = flags.port, version, "master serves");
@@ -161,7 +173,11 @@ async fn wrong_cluster(
 }
 
 /// What serves the native connections.
-fn peers(flags: &Flags, ports: &MasterPorts, keeper: &Keeper) -> Result<MasterPeers, Failure> {
+fn peers(
+    flags: &Flags,
+    ports: &MasterPorts,
+    manager: &AccessManager,
+) -> Result<MasterPeers, Failure> {
     Ok(MasterPeers {
         node: ports.node.clone(),
         agents: ports.agents.clone(),
@@ -171,14 +187,14 @@ fn peers(flags: &Flags, ports: &MasterPorts, keeper: &Keeper) -> Result<MasterPe
         newest: NewestLinks::default(),
         own: Runtime::current(),
         old_callers: flags.old_callers()?,
-        guard: peer_guard(ports, keeper),
+        guard: peer_guard(ports, manager),
     })
 }
 
-fn peer_guard(ports: &MasterPorts, keeper: &Keeper) -> PeerGuard {
+fn peer_guard(ports: &MasterPorts, manager: &AccessManager) -> PeerGuard {
     PeerGuard {
-        gate: keeper.gate(),
-        access: keeper.subscribe(),
+        gate: manager.gate(),
+        access: manager.subscribe(),
         connections: ports.connections.clone(),
     }
 }
@@ -191,14 +207,29 @@ fn listen_on(serving: &Runtime, flags: &Flags) -> Result<TcpListener, Failure> {
     listen(flags.listen.ip, flags.port).map_err(Failure::run)
 }
 
+/// The parts of a master that its HTTP handlers use.
+struct HttpParts<'a> {
+    ports: &'a MasterPorts,
+    manager: &'a AccessManager,
+    clock: Clock,
+    names: &'a InboundNames,
+    files: Option<Arc<MesosFiles>>,
+}
+
 /// Everything that the master serves over HTTP.
 fn served(
     flags: &Flags,
     config: &Config,
-    (ports, keeper, clock): (&MasterPorts, &Keeper, Clock),
-    (names, files): (&InboundNames, Option<Arc<MesosFiles>>),
+    parts: HttpParts<'_>,
     serving: &Runtime,
 ) -> Result<(Served, Arc<Translator>), Failure> {
+    let HttpParts {
+        ports,
+        manager,
+        clock,
+        names,
+        files,
+    } = parts;
     let node = &ports.node;
     let bodies = flags.limits.bodies();
     let api = SchedulerHttp {
@@ -207,7 +238,7 @@ fn served(
         streams: ports.streams.clone(),
         names: names.clone(),
         bodies: bodies.clone(),
-        guard: peer_guard(ports, keeper),
+        guard: peer_guard(ports, manager),
     };
     let pages = http::master::MasterHttp {
         node: node.clone(),
@@ -222,7 +253,7 @@ fn served(
         logging: Verbosity::default(),
         registry_size: RegistrySize::default(),
         absence: absence::Absence::default(),
-        security: keeper.clone(),
+        security: manager.clone(),
         connections: ports.connections.clone(),
         bodies,
     };
@@ -243,9 +274,11 @@ fn served(
 
 /// Accepts connections and serves them.
 async fn accept_all(
-    (listener, frames): (TcpListener, FrameRoom),
+    listener: TcpListener,
+    frames: FrameRoom,
     peers: MasterPeers,
-    (served, translator): (Served, Arc<Translator>),
+    served: Served,
+    translator: Arc<Translator>,
     names: InboundNames,
 ) {
     accept(listener, frames, move |incoming| {
@@ -264,17 +297,28 @@ async fn accept_all(
     .await;
 }
 
+/// The files that a master writes.
+struct DiskPorts {
+    journal: Wal,
+    snapshot: ReplacedFile,
+    saved_masters: SavedMasters,
+}
+
 /// The [`MasterPorts`] that carry out what the master's state machine requests. Nothing is
 /// connected yet.
 fn ports(
     node: &Handle<MasterNode>,
-    (journal, snapshot): (Wal, ReplacedFile),
+    disk: DiskPorts,
     masters: MasterLinks<tepui_core::log::Message>,
-    saved_masters: SavedMasters,
     cluster: &ClusterIdentity,
     wakers: &Wakers,
     streams: Streams,
 ) -> MasterPorts {
+    let DiskPorts {
+        journal,
+        snapshot,
+        saved_masters,
+    } = disk;
     MasterPorts {
         node: node.clone(),
         journal,

@@ -8,7 +8,7 @@ use tepui_mesos::duration;
 
 /// The core's default timeouts for elections are multiplied by this, because real hosts stall
 /// longer than simulated ones.
-const PATIENCE: u32 = 3;
+const TIMEOUT_FACTOR: u32 = 3;
 
 /// Flags with defaults that suit most clusters. Flags that Mesos has too have the same defaults
 /// there.
@@ -97,10 +97,11 @@ impl Tuning {
     /// Applies the flags that were given.
     pub(super) fn apply(&self, config: &mut Config) {
         let log = &mut config.log;
-        let patient = |own: Duration, flag: Option<Duration>| flag.unwrap_or(own * PATIENCE);
-        log.heartbeat_interval = patient(log.heartbeat_interval, self.log_heartbeat_interval);
-        log.lease_timeout = patient(log.lease_timeout, self.log_lease_timeout);
-        log.election_timeout_min = patient(log.election_timeout_min, self.log_election_timeout);
+        let or_scaled =
+            |own: Duration, flag: Option<Duration>| flag.unwrap_or(own * TIMEOUT_FACTOR);
+        log.heartbeat_interval = or_scaled(log.heartbeat_interval, self.log_heartbeat_interval);
+        log.lease_timeout = or_scaled(log.lease_timeout, self.log_lease_timeout);
+        log.election_timeout_min = or_scaled(log.election_timeout_min, self.log_election_timeout);
         log.election_timeout_max = 2 * log.election_timeout_min;
         if let Some(timeout) = self.registry_store_timeout {
             // The log has a timeout of its own for writes, after which the leader steps down. It
@@ -149,7 +150,7 @@ fn rate_limit(text: &str) -> Result<RateLimit, String> {
         .ok()
         .filter(|count| *count > 0)
         .ok_or_else(wrong)?;
-    let per = duration::parse(per.trim())?;
+    let per = duration::parse(per.trim()).map_err(|error| error.to_string())?;
     if per.is_zero() {
         return Err(wrong());
     }

@@ -63,7 +63,9 @@ impl Waits {
 fn failover_timeout(text: &str) -> Result<FailoverTimeout, String> {
     match text {
         "auto" => Ok(FailoverTimeout::Auto),
-        text => duration::parse(text).map(FailoverTimeout::Fixed),
+        text => duration::parse(text)
+            .map(FailoverTimeout::Fixed)
+            .map_err(|error| error.to_string()),
     }
 }
 

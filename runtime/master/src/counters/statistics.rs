@@ -119,7 +119,7 @@ impl LeaderStatistics {
                 ..
             } => {
                 self.frameworks.task(framework_id, *from, *to);
-                self.launch(framework_id, task_id, (*from, *to));
+                self.launch(framework_id, task_id, *from, *to);
             }
             N::FrameworkRecovered { framework_id } => self.frameworks.recovered(framework_id),
             N::FrameworkRemoved { framework_id, .. } => {
@@ -150,7 +150,8 @@ impl LeaderStatistics {
         &mut self,
         framework_id: &FrameworkId,
         task_id: &TaskId,
-        (from, to): (Option<TaskState>, TaskState),
+        from: Option<TaskState>,
+        to: TaskState,
     ) {
         let key = || (framework_id.clone(), task_id.clone());
         match (from, to) {
@@ -161,7 +162,9 @@ impl LeaderStatistics {
             _ if self.launched.is_empty() => {}
             (_, to) => {
                 let accepted = self.launched.remove(&key());
-                if let Some(at) = accepted.filter(|_| to == TaskState::Running) {
+                if let Some(at) = accepted
+                    && to == TaskState::Running
+                {
                     TASK_LAUNCH.observe(self.now.mono.since(at));
                 }
             }

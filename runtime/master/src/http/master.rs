@@ -66,7 +66,7 @@ pub struct MasterHttp {
     /// How large the registry is.
     pub registry_size: RegistrySize,
     /// Hosts, principals, tokens and the cluster keys.
-    pub security: crate::security::Keeper,
+    pub security: crate::security::AccessManager,
     /// The connections of masters, agents and schedulers.
     pub connections: crate::peers::Connections,
     /// Reads the bodies of requests.

@@ -15,7 +15,7 @@ pub fn need(head: &Parts) -> Option<Need> {
     if path.starts_with("/security/") {
         return crate::security::need(head);
     }
-    of_page(path).or_else(|| of_mesos(&head.method, path))
+    web_ui_need(path).or_else(|| mesos_need(&head.method, path))
 }
 
 /// The routes that the page's one handler serves, for the gate's list.
@@ -26,7 +26,7 @@ pub fn pages() -> impl Iterator<Item = String> {
     paths.flat_map(|path| ["/ui", "/tepui/v1"].map(|prefix| format!("{prefix}/{path}")))
 }
 
-fn of_page(path: &str) -> Option<Need> {
+fn web_ui_need(path: &str) -> Option<Need> {
     Some(match path {
         login::LOGIN | login::LOGOUT => Need::Anybody,
         _ if path.starts_with(assets::DIRECTORY) => Need::Anybody,
@@ -39,7 +39,7 @@ fn of_page(path: &str) -> Option<Need> {
     })
 }
 
-fn of_mesos(method: &Method, path: &str) -> Option<Need> {
+fn mesos_need(method: &Method, path: &str) -> Option<Need> {
     let bare = path
         .strip_prefix("/master")
         .filter(|rest| rest.starts_with('/'))

@@ -50,7 +50,10 @@ pub fn filter_settings(rights: &Rights, settings: &mut OperatorState) {
 #[must_use]
 pub fn maintenance(caller: &Caller, leading: &Leading) -> MaintenanceStatus {
     let mut status = leading.maintenance_status();
-    for (_, answers) in status.draining.iter_mut().filter(|_| !caller.sees_all()) {
+    if caller.sees_all() {
+        return status;
+    }
+    for (_, answers) in &mut status.draining {
         answers.retain(|answer| {
             let info = leading.framework_info(&answer.framework_id);
             info.is_some_and(|info| framework(caller.rights(), &info))

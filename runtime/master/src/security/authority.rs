@@ -1,8 +1,8 @@
 //! The mode and the authorities: securing a running cluster, and replacing its authority.
 
 use super::duties::{address, nudge_agents};
-use super::routes::{Asked, Done, conflict, invalid};
-use super::{Keeper, hosts, networks};
+use super::routes::{Outcome, SecurityRequest, conflict, invalid, local_failure};
+use super::{AccessManager, hosts, networks};
 use std::time::Duration;
 use tepui_core::access::{self, Access, Action, Change, Mode, Object};
 use tepui_core::master::MasterNode;
@@ -14,7 +14,7 @@ use tepui_security::directory;
 use tepui_security::seal::{self, ClusterKey};
 
 /// How long a master may take to show its certificate.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The authority that signs.
 pub(super) fn latest(access: &Access) -> Result<&access::Authority, Refusal> {
@@ -25,15 +25,15 @@ pub(super) fn latest(access: &Access) -> Result<&access::Authority, Refusal> {
 }
 
 pub(super) fn pin(access: &Access) -> Result<Pin, Refusal> {
-    certificates::pin(&latest(access)?.certificate.0).map_err(Refusal::Conflict)
+    certificates::pin(&latest(access)?.certificate.0).map_err(local_failure)
 }
 
 /// The latest authority with its key.
-pub(super) fn signer(keeper: &Keeper, access: &Access) -> Result<Authority, Refusal> {
+pub(super) fn signer(manager: &AccessManager, access: &Access) -> Result<Authority, Refusal> {
     let latest = latest(access)?;
     let sealed = latest.key.as_ref().expect("the latest is never retired");
-    let key = keeper.unseal(seal::AUTHORITY, sealed)?;
-    Authority::from_der(&latest.certificate.0, &key).map_err(Refusal::Conflict)
+    let key = manager.unseal(seal::AUTHORITY, sealed)?;
+    Authority::from_der(&latest.certificate.0, &key).map_err(local_failure)
 }
 
 fn trusted(access: &Access) -> impl Iterator<Item = &access::Authority> {
@@ -59,8 +59,8 @@ pub(super) fn behind(access: &Access) -> impl Iterator<Item = (access::HostId, &
 }
 
 /// The nodes that would be refused in the secure mode.
-async fn without_identity(asked: &Asked) -> Done<Vec<String>> {
-    let agents = asked.master.node.inspect(|node: &MasterNode| {
+async fn without_identity(call: &SecurityRequest) -> Outcome<Vec<String>> {
+    let agents = call.master.node.inspect(|node: &MasterNode| {
         let agents = node
             .registry()
             .admitted()
@@ -71,9 +71,9 @@ async fn without_identity(asked: &Asked) -> Done<Vec<String>> {
         agents.collect::<Vec<_>>()
     });
     let mut nodes = Vec::new();
-    for member in asked.master.security.members().await? {
+    for member in call.master.security.members().await? {
         let wire = secure::connect(&member.address, &Expect::Master);
-        let wire = tokio::time::timeout(PATIENCE, wire).await;
+        let wire = tokio::time::timeout(REQUEST_TIMEOUT, wire).await;
         if !wire.is_ok_and(|wire| wire.is_ok_and(|wire| wire.server().is_some())) {
             nodes.push(format!("master {} at {}", member.id.0, member.address));
         }
@@ -81,17 +81,17 @@ async fn without_identity(asked: &Asked) -> Done<Vec<String>> {
     for agent in agents.await.ok_or_else(super::ending)? {
         nodes.push(format!("agent at {}", address(&agent)));
     }
-    let plain = asked.master.connections.plain().into_iter();
+    let plain = call.master.connections.plain().into_iter();
     nodes.extend(plain.filter(|node| node.starts_with("scheduler")));
     Ok(nodes)
 }
 
-pub(super) async fn status(asked: &Asked) -> Done<Status> {
-    let access = &asked.access;
+pub(super) async fn status(call: &SecurityRequest) -> Outcome<Status> {
+    let access = &call.access;
     let latest = latest(access).ok();
     let validity = latest.and_then(|one| certificates::validity(&one.certificate.0).ok());
     let hosts = access.hosts.values().filter(|host| host.revoked.is_none());
-    let behind = behind(access).map(|(id, host)| hosts::shown(id, host));
+    let behind = behind(access).map(|(id, host)| hosts::describe(id, host));
     let status = Status {
         mode: access.mode,
         pin: pin(access).ok().map(|pin| pin.to_string()),
@@ -101,14 +101,14 @@ pub(super) async fn status(asked: &Asked) -> Done<Status> {
         ..Status::default()
     };
     // Any caller may learn the mode and the authority.
-    if !asked.caller.may(Action::ViewCluster, &Object::CLUSTER) {
+    if !call.caller.may(Action::ViewCluster, &Object::CLUSTER) {
         return Ok(status);
     }
     Ok(Status {
         hosts: hosts.count(),
         behind: behind.collect(),
         without_identity: match access.mode {
-            Mode::Securing => without_identity(asked).await?,
+            Mode::Securing => without_identity(call).await?,
             Mode::Open | Mode::Secure => Vec::new(),
         },
         plain_networks: access.plain_networks.to_vec(),
@@ -126,67 +126,72 @@ fn add(access: &Access, new: &Authority, cross: Option<&[u8]>, key: &ClusterKey)
     })
 }
 
-fn wanted(asked: &Asked) -> Done<Authority> {
-    let own = asked.read::<api::NewAuthority>()?.own;
+fn wanted(call: &SecurityRequest) -> Outcome<Authority> {
+    let own = call.read::<api::NewAuthority>()?.own;
     directory::new_authority(own.as_ref()).map_err(invalid)
 }
 
 /// While the cluster is being secured, a repeated call only makes another token, since the first
 /// answer may have been lost.
-pub(super) async fn enable(asked: &Asked) -> Done<Issued> {
-    let keeper = &asked.master.security;
-    let access = &asked.access;
+pub(super) async fn enable(call: &SecurityRequest) -> Outcome<Issued> {
+    let manager = &call.master.security;
+    let access = &call.access;
     let (pin, mut changes) = match access.mode {
         Mode::Secure => return Err(conflict("This cluster is secure already.")),
-        Mode::Securing if asked.read::<api::NewAuthority>()?.own.is_some() => {
+        Mode::Securing if call.read::<api::NewAuthority>()?.own.is_some() => {
             let why = "This cluster has an authority: replace it with `tepui authority rotate`.";
             return Err(conflict(why));
         }
         Mode::Securing => (pin(access)?, Vec::new()),
         Mode::Open => {
-            let new = wanted(asked)?;
-            let add = add(access, &new, None, &keeper.key_in_use().await?);
+            let new = wanted(call)?;
+            let add = add(access, &new, None, &manager.key_in_use().await?);
             (new.pin(), vec![add, Change::SetMode(Mode::Securing)])
         }
     };
     let (issued, [set, add_token]) = directory::operator(pin);
     changes.extend([set, add_token]);
-    asked.change(changes, "Began to secure the cluster").await?;
+    call.change(changes, "Began to secure the cluster").await?;
     Ok(issued)
 }
 
 /// Refuses if there are `nodes`, unless the caller forces the change.
-fn refuse_for(asked: &Asked, nodes: &[String], lack: &str, cure: &str) -> Done {
-    if asked.read::<api::Force>()?.force || nodes.is_empty() {
+fn refuse_unless_forced(
+    call: &SecurityRequest,
+    nodes: &[String],
+    problem: &str,
+    fix: &str,
+) -> Outcome {
+    if call.read::<api::Force>()?.force || nodes.is_empty() {
         return Ok(());
     }
     let named = api::some_of(nodes);
-    Err(conflict(format!("{lack}: {named}. {cure}")))
+    Err(conflict(format!("{problem}: {named}. {fix}")))
 }
 
-pub(super) async fn enforce(asked: &Asked) -> Done {
-    latest(&asked.access)?;
-    if asked.access.mode < Mode::Secure {
-        let nodes = without_identity(asked).await?;
-        let cure = "Run `tepui security join` on each agent's host, and restart each scheduler \
+pub(super) async fn enforce(call: &SecurityRequest) -> Outcome {
+    latest(&call.access)?;
+    if call.access.mode < Mode::Secure {
+        let nodes = without_identity(call).await?;
+        let fix = "Run `tepui security join` on each agent's host, and restart each scheduler \
                     with a token. --force disconnects them: a framework without TLS then returns \
                     with its principal and secret.";
-        refuse_for(asked, &nodes, "These nodes have no identity yet", cure)?;
+        refuse_unless_forced(call, &nodes, "These nodes have no identity yet", fix)?;
         // Masters get their identities by themselves, but only while the cluster is being secured.
         let masters = nodes.iter().filter(|node| node.starts_with("master"));
-        if masters.count() * 2 >= asked.master.security.members().await?.len() {
+        if masters.count() * 2 >= call.master.security.members().await?.len() {
             let why = "No majority of the masters has an identity yet. Start them, and try again.";
             return Err(conflict(why));
         }
         let changes = vec![Change::SetMode(Mode::Secure)];
-        asked.change(changes, "Made the cluster secure").await?;
+        call.change(changes, "Made the cluster secure").await?;
     }
-    tokio::spawn(nudge_agents(asked.master.security.clone(), None));
+    tokio::spawn(nudge_agents(call.master.security.clone(), None));
     Ok(())
 }
 
-pub(super) async fn set_networks(asked: &Asked) -> Done {
-    let all = asked.read::<api::Networks>()?.networks;
+pub(super) async fn set_networks(call: &SecurityRequest) -> Outcome {
+    let all = call.read::<api::Networks>()?.networks;
     if let Some(wrong) = all.iter().find(|one| networks::parse(one).is_none()) {
         let wrong = tepui_http::excerpt(wrong);
         let why = format!("'{wrong}' is no network: write it like 10.0.1.0/24 or 10.0.1.7.");
@@ -194,15 +199,15 @@ pub(super) async fn set_networks(asked: &Asked) -> Done {
     }
     let done = format!("Set the networks without TLS to [{}]", all.join(", "));
     let changes = vec![Change::SetPlainNetworks(all)];
-    asked.change(changes, &done).await
+    call.change(changes, &done).await
 }
 
 /// The cluster key is replaced too: a master that was stolen has the former one.
-pub(super) async fn rotate(asked: &Asked) -> Done {
-    let keeper = &asked.master.security;
-    let access = &asked.access;
-    let former = signer(keeper, access)?;
-    let new = wanted(asked)?;
+pub(super) async fn rotate(call: &SecurityRequest) -> Outcome {
+    let manager = &call.master.security;
+    let access = &call.access;
+    let previous = signer(manager, access)?;
+    let new = wanted(call)?;
     let is_same = |one: &access::Authority| Pin::of(&one.certificate.0) == Some(new.pin());
     if access.authorities.iter().any(is_same) {
         let why = "The cluster has or had an authority with this key: use a new key.";
@@ -210,32 +215,32 @@ pub(super) async fn rotate(asked: &Asked) -> Done {
     }
     // Hosts use only the first certificate with each subject in a chain.
     let subject = certificates::subject(new.certificate());
-    let is_namesake =
+    let has_same_subject =
         |one: &access::Authority| certificates::subject(&one.certificate.0) == subject;
-    if access.authorities.iter().any(is_namesake) {
+    if access.authorities.iter().any(has_same_subject) {
         return Err(conflict(
             "The cluster has or had an authority with this subject: use a new one, for example \
              with the year in its common name.",
         ));
     }
-    let cross = former.cross_sign(&new).map_err(invalid)?;
+    let cross = previous.cross_sign(&new).map_err(invalid)?;
     let more = |key: &ClusterKey| vec![add(access, &new, Some(&cross), key)];
-    keeper.replace_key(access.key, more).await?;
-    asked.record("Began to replace the authority");
+    manager.replace_key(access.key, more).await?;
+    call.record("Began to replace the authority");
     Ok(())
 }
 
-pub(super) async fn retire(asked: &Asked) -> Done {
-    let behind = behind(&asked.access).map(|(id, host)| hosts::shown(id, host));
-    let cure = "Wait for them, or add --force: a host that returns then renews by itself.";
-    let lack = "These hosts have certificates of a former authority";
-    refuse_for(asked, &behind.collect::<Vec<_>>(), lack, cure)?;
-    asked.master.security.retire(&asked.access).await?;
-    asked.record("Retired the former authorities");
+pub(super) async fn retire(call: &SecurityRequest) -> Outcome {
+    let behind = behind(&call.access).map(|(id, host)| hosts::describe(id, host));
+    let fix = "Wait for them, or add --force: a host that returns then renews by itself.";
+    let problem = "These hosts have certificates of a former authority";
+    refuse_unless_forced(call, &behind.collect::<Vec<_>>(), problem, fix)?;
+    call.master.security.retire(&call.access).await?;
+    call.record("Retired the former authorities");
     Ok(())
 }
 
-impl Keeper {
+impl AccessManager {
     /// Stops trusting all but the latest authority of `access`.
     pub(super) async fn retire(&self, access: &Access) -> Result<(), Refusal> {
         let before = latest(access)?.number;

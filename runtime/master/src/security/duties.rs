@@ -1,8 +1,10 @@
 //! What a master does by itself to bring the cluster to what [`Access`] says.
 
-use super::{Keeper, authority, hosts, keys};
+use super::routes::local_failure;
+use super::{AccessManager, authority, hosts, keys};
 use crate::http::leader::LeaderView;
 use std::collections::BTreeSet;
+use std::error::Error;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tepui_core::access::{Access, Change, HostId, Mode};
@@ -24,7 +26,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 
 /// How many agents are nudged at once, and how long each may take.
 const NUDGES_MAX: usize = 64;
-const NUDGE_PATIENCE: Duration = Duration::from_secs(2);
+const NUDGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pause before the hosts that are still behind are nudged again.
 const NUDGE_PAUSE: Duration = Duration::from_secs(5);
@@ -36,17 +38,17 @@ const RESEAL_BYTES_MAX: usize = 256 << 10;
 const RENEWALS_MAX: usize = 4_096;
 
 /// Runs for as long as the master does.
-pub async fn perform_duties(keeper: Keeper) {
-    let mut access = keeper.subscribe();
-    let mut leader = keeper.parts.leader.subscribe();
+pub async fn perform_duties(manager: AccessManager) {
+    let mut access = manager.subscribe();
+    let mut leader = manager.parts.leader.subscribe();
     let mut nudging = None;
     let mut logged = String::new();
     loop {
         let now = access.borrow_and_update().clone();
         let view = leader.borrow_and_update().clone();
-        let mut outcome = keep_up(&keeper, &now, &view).await;
+        let mut outcome = sync_keys_and_identity(&manager, &now, &view).await;
         if view == LeaderView::ThisMaster {
-            outcome = outcome.and(lead(&keeper, &now, &mut nudging).await);
+            outcome = outcome.and(lead(&manager, &now, &mut nudging).await);
         }
         let failure = outcome.err().map(|why| why.to_string());
         if let Some(why) = failure.filter(|why| *why != logged) {
@@ -64,43 +66,49 @@ pub async fn perform_duties(keeper: Keeper) {
 }
 
 /// Gets this master the keys and the identity that it should have.
-async fn keep_up(keeper: &Keeper, access: &Access, leader: &LeaderView) -> Result<(), Refusal> {
+async fn sync_keys_and_identity(
+    manager: &AccessManager,
+    access: &Access,
+    leader: &LeaderView,
+) -> Result<(), Refusal> {
     if access.mode > Mode::Open {
-        keeper.parts.directory.forget_founding();
+        manager.parts.directory.forget_founding();
         match (security::identity(), leader) {
-            (Some(own), _) if is_outdated(keeper, access, &own).await? => security::nudge(),
+            (Some(own), _) if is_outdated(manager, access, &own).await? => security::nudge(),
             (Some(_), _) | (None, LeaderView::Unknown) => {}
             (None, LeaderView::ThisMaster) if access.mode == Mode::Secure => {
-                let stored = keeper
-                    .parts
-                    .directory
-                    .identity()
-                    .map_err(Refusal::Conflict)?;
+                let stored = manager.parts.directory.identity().map_err(local_failure)?;
                 if stored.is_none() {
-                    hosts::certify_leader(keeper).await?;
+                    hosts::certify_leader(manager).await?;
                 }
             }
-            (None, LeaderView::ThisMaster) => enrol(keeper, &keeper.parts.me.address).await?,
-            (None, LeaderView::Other(leader)) => enrol(keeper, &leader.address).await?,
+            (None, LeaderView::ThisMaster) => enrol(manager, &manager.parts.me.address).await?,
+            (None, LeaderView::Other(leader)) => enrol(manager, &leader.address).await?,
         }
     }
     let mut keys = keys::needed(access).into_iter();
-    let Some(lack) = keys.find_map(|id| keeper.keyring.get(id).err()) else {
+    let Some(problem) = keys.find_map(|id| manager.keyring.get(id).err()) else {
         return Ok(());
     };
-    keeper
+    manager
         .post_to_others(api::PUSH_KEYS, &Keys::default())
         .await?;
     let mut keys = keys::needed(access).into_iter();
-    keys.try_for_each(|id| keeper.keyring.get(id).map(drop).map_err(|_| lack.clone()))
+    keys.try_for_each(|id| {
+        manager
+            .keyring
+            .get(id)
+            .map(drop)
+            .map_err(|_| problem.clone())
+    })
 }
 
 async fn is_outdated(
-    keeper: &Keeper,
+    manager: &AccessManager,
     access: &Access,
-    own: &api::Identity,
+    own: &api::HostIdentity,
 ) -> Result<bool, Refusal> {
-    let members = keeper.members().await?.into_iter();
+    let members = manager.members().await?.into_iter();
     let members = members.map(|one| (one.id.0, one.address));
     // Without a leader, a renewal is not recorded.
     let is_behind = match own.name() {
@@ -114,8 +122,8 @@ async fn is_outdated(
 }
 
 /// A member joins without a token, while the cluster is being secured.
-async fn enrol(keeper: &Keeper, leader: &str) -> Result<(), Refusal> {
-    let parts = &keeper.parts;
+async fn enrol(manager: &AccessManager, leader: &str) -> Result<(), Refusal> {
+    let parts = &manager.parts;
     let joining = async {
         // The thread that renews is about to install it.
         if parts.directory.identity()?.is_some() {
@@ -137,9 +145,9 @@ async fn enrol(keeper: &Keeper, leader: &str) -> Result<(), Refusal> {
         })?;
         parts.directory.replace(None, &joined.identity)?;
         security::nudge();
-        Ok(())
+        Ok::<(), Box<dyn Error + Send + Sync>>(())
     };
-    joining.await.map_err(|why: String| {
+    joining.await.map_err(|why| {
         Refusal::Conflict(format!(
             "This master has no identity in {}: {why}. If the cluster is secure already, restore \
              that directory, or add --join_token.",
@@ -149,40 +157,36 @@ async fn enrol(keeper: &Keeper, leader: &str) -> Result<(), Refusal> {
 }
 
 async fn lead(
-    keeper: &Keeper,
+    manager: &AccessManager,
     access: &Access,
     nudging: &mut Option<JoinHandle<()>>,
 ) -> Result<(), Refusal> {
     if access.mode == Mode::Open {
-        let founding = keeper
-            .parts
-            .directory
-            .founding()
-            .map_err(Refusal::Conflict)?;
+        let founding = manager.parts.directory.founding().map_err(local_failure)?;
         return match founding {
-            Some(founding) => keeper.change(founding.changes).await,
+            Some(founding) => manager.change(founding.changes).await,
             // `access` may be from before this master led.
-            None if security::identity().is_some() && keeper.access().mode == Mode::Open => {
+            None if security::identity().is_some() && manager.access().mode == Mode::Open => {
                 Err(Refusal::Conflict(format!(
                     "This master has the identity of a secure cluster, but its log has no such \
                      cluster, so no token works. Restore it with `tepui masters rescue`, or \
                      remove {} to give that cluster up.",
-                    keeper.parts.directory.path().display()
+                    manager.parts.directory.path().display()
                 )))
             }
             None => Ok(()),
         };
     }
-    store_renewals(keeper).await?;
+    store_renewals(manager).await?;
     // This is first, so that a complete rotation has also replaced the cluster key.
-    reseal(keeper, access).await?;
+    reseal(manager, access).await?;
     if authority::is_rotating(access) {
         let behind: BTreeSet<_> = authority::behind(access).map(|(id, _)| id).collect();
         if behind.is_empty() {
-            keeper.retire(access).await?;
+            manager.retire(access).await?;
             tracing::info!("all hosts have renewed, so the former authority is retired");
         } else if nudging.as_ref().is_none_or(JoinHandle::is_finished) {
-            let nudges = nudge_agents(keeper.clone(), Some(behind));
+            let nudges = nudge_agents(manager.clone(), Some(behind));
             *nudging = Some(tokio::spawn(async {
                 nudges.await;
                 sleep(NUDGE_PAUSE).await;
@@ -194,17 +198,17 @@ async fn lead(
 
 /// Stores many renewals in one change, since each change copies the table of hosts on all masters.
 /// A host whose renewal is lost is still behind, and is nudged again.
-async fn store_renewals(keeper: &Keeper) -> Result<(), Refusal> {
-    let access = keeper.access();
-    let renewed = std::iter::from_fn(|| keeper.renewed.lock().pop_first());
+async fn store_renewals(manager: &AccessManager) -> Result<(), Refusal> {
+    let access = manager.access();
+    let renewed = std::iter::from_fn(|| manager.renewed.lock().pop_first());
     let renewed = renewed.filter(|(id, _)| !access.is_revoked(*id));
     let changes = renewed.map(|(id, authority)| Change::Renew { id, authority });
     let changes = changes.take(RENEWALS_MAX).collect();
-    keeper.change(changes).await
+    manager.change(changes).await
 }
 
 /// Seals the secrets with the key in use that still have a former one.
-async fn reseal(keeper: &Keeper, access: &Access) -> Result<(), Refusal> {
+async fn reseal(manager: &AccessManager, access: &Access) -> Result<(), Refusal> {
     let mut changes = Vec::new();
     let mut bytes = 0;
     let values = access.secrets.iter().flat_map(|(name, secret)| {
@@ -217,21 +221,21 @@ async fn reseal(keeper: &Keeper, access: &Access) -> Result<(), Refusal> {
     for (name, version, sealed) in outdated {
         let context = secret_context(name);
         // A secret whose key is lost must not hold up the others. Its tasks report it.
-        let Ok(value) = keeper.unseal(&context, sealed) else {
+        let Ok(value) = manager.unseal(&context, sealed) else {
             continue;
         };
         bytes += name.len() + sealed.bytes.0.len();
         changes.push(Change::Reseal {
             name: name.clone(),
             version,
-            value: keeper.seal(&context, &value).await?,
+            value: manager.seal(&context, &value).await?,
         });
         if bytes >= RESEAL_BYTES_MAX {
-            keeper.change(std::mem::take(&mut changes)).await?;
+            manager.change(std::mem::take(&mut changes)).await?;
             bytes = 0;
         }
     }
-    keeper.change(changes).await
+    manager.change(changes).await
 }
 
 /// The agent's `HOST:PORT`.
@@ -244,8 +248,8 @@ pub(super) fn address(agent: &AgentInfo) -> String {
 
 /// Makes the agents of these hosts, or of all, renew. One that is missed notices when a master
 /// refuses it, or at its next check.
-pub(super) async fn nudge_agents(keeper: Keeper, hosts: Option<BTreeSet<HostId>>) {
-    let agents = keeper.parts.node.inspect(|node: &MasterNode| {
+pub(super) async fn nudge_agents(manager: AccessManager, hosts: Option<BTreeSet<HostId>>) {
+    let agents = manager.parts.node.inspect(|node: &MasterNode| {
         let agents = node.registry().admitted().values();
         agents.map(|one| one.info.clone()).collect::<Vec<_>>()
     });
@@ -265,7 +269,7 @@ pub(super) async fn nudge_agents(keeper: Keeper, hosts: Option<BTreeSet<HostId>>
         nudges.spawn(async move {
             let url = format!("https://{}{}", address(&agent), api::NUDGE);
             // The answer is not read: that of a stolen agent may have no end.
-            drop(timeout(NUDGE_PATIENCE, Expect::Host(host).follow(&url, Some(b"{}"))).await);
+            drop(timeout(NUDGE_TIMEOUT, Expect::Host(host).follow(&url, Some(b"{}"))).await);
         });
     }
     nudges.join_all().await;

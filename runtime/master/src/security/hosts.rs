@@ -1,9 +1,9 @@
 //! Joins, renews and revokes hosts, and certifies instances of schedulers.
 
-use super::Keeper;
+use super::AccessManager;
+use super::authenticator::check_token;
 use super::authority::{self, latest};
-use super::registered::check_token;
-use super::routes::{Asked, Declined, Done, conflict, invalid};
+use super::routes::{Declined, Outcome, SecurityRequest, conflict, invalid, local_failure};
 use crate::http::leader::LeaderView;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tepui_core::ids::MasterId;
 use tepui_core::message::operator::Refusal;
 use tepui_http::secure::{Name, key_digest};
 use tepui_node::net::address;
-use tepui_security::api::{self, Identity, Joined, ListedHost};
+use tepui_security::api::{self, HostIdentity, Joined, ListedHost};
 use tepui_security::bytes::unhex;
 use tepui_security::certificates::{self, Subject};
 use tepui_security::directory::{host_id, new_host};
@@ -23,17 +23,17 @@ use tepui_security::token::{self, Token, seconds};
 use tokio::sync::MutexGuard;
 
 /// How long DNS may take to confirm a name.
-const LOOKUP_PATIENCE: Duration = Duration::from_secs(1);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The public key of a request, and its digest.
-fn public_key(text: &str) -> Done<(Vec<u8>, [u8; 32])> {
+fn public_key(text: &str) -> Outcome<(Vec<u8>, [u8; 32])> {
     let key = unhex(text).ok_or_else(|| invalid("The public key is not hexadecimal."))?;
     let digest = key_digest(&key);
     Ok((key, digest))
 }
 
-fn has_key(asked: &Asked, digest: &[u8; 32]) -> bool {
-    let peer = asked.arrival.peer.as_ref();
+fn has_key(call: &SecurityRequest, digest: &[u8; 32]) -> bool {
+    let peer = call.arrival.peer.as_ref();
     peer.is_some_and(|peer| peer.key == *digest)
 }
 
@@ -47,27 +47,27 @@ fn canonical(name: &str) -> String {
 }
 
 /// The result is kept, since every host asks every half minute while a cluster is being secured.
-fn masters_names(keeper: &Keeper, access: &Access) -> Vec<String> {
-    let mut kept = keeper.masters_names.lock();
-    if kept.0 != access.revision {
+fn masters_names(manager: &AccessManager, access: &Access) -> Vec<String> {
+    let mut cached = manager.masters_names.lock();
+    if cached.0 != access.revision {
         let hosts = access.hosts.values();
         let masters = hosts.filter(|host| host.master.is_some() && host.revoked.is_none());
         let names = masters.flat_map(|host| &host.names).cloned();
-        *kept = (access.revision, names.collect());
+        *cached = (access.revision, names.collect());
     }
-    kept.1.clone()
+    cached.1.clone()
 }
 
 /// The `wanted` names that the caller may have. curl and browsers trust a server by these alone,
 /// so only a caller that comes from a master's address gets that master's name.
-async fn names(asked: &Asked, wanted: &[String], is_master: bool) -> Done<Vec<String>> {
-    let from = asked.caller.address();
+async fn names(call: &SecurityRequest, wanted: &[String], is_master: bool) -> Outcome<Vec<String>> {
+    let from = call.caller.address();
     let mut names = Vec::new();
-    let members = asked.master.security.members().await?;
+    let members = call.master.security.members().await?;
     let members = members
         .iter()
         .filter_map(|one| one.address.rsplit_once(':'));
-    let of_hosts = masters_names(&asked.master.security, &asked.access);
+    let of_hosts = masters_names(&call.master.security, &call.access);
     let taken: Vec<String> = of_hosts
         .iter()
         .map(String::as_str)
@@ -90,40 +90,48 @@ async fn names(asked: &Asked, wanted: &[String], is_master: bool) -> Done<Vec<St
 }
 
 async fn resolves_to(name: &str, ip: IpAddr) -> bool {
-    let found = tokio::time::timeout(LOOKUP_PATIENCE, tokio::net::lookup_host((name, 0))).await;
+    let found = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((name, 0))).await;
     let mut found = found.into_iter().flatten().flatten();
     found.any(|address| address.ip().to_canonical() == ip)
 }
 
-async fn issue(asked: &Asked, name: &Name, key: &[u8], wanted: &[String]) -> Done<Identity> {
-    let names = names(asked, wanted, matches!(name, Name::Master { .. })).await?;
-    Ok(identity(&asked.master.security, &asked.access, (name, key), names).await?)
+async fn issue(
+    call: &SecurityRequest,
+    name: &Name,
+    key: &[u8],
+    wanted: &[String],
+) -> Outcome<HostIdentity> {
+    let names = names(call, wanted, matches!(name, Name::Master { .. })).await?;
+    Ok(identity(&call.master.security, &call.access, name, key, names).await?)
 }
 
 async fn identity(
-    keeper: &Keeper,
+    manager: &AccessManager,
     access: &Access,
-    (name, key): (&Name, &[u8]),
+    name: &Name,
+    key: &[u8],
     names: Vec<String>,
-) -> Result<Identity, Refusal> {
+) -> Result<HostIdentity, Refusal> {
     let is_master = matches!(name, Name::Master { .. });
     let subject = Subject {
         public_key: key,
         name,
         hosts: &names,
     };
-    let signer = authority::signer(keeper, access)?;
-    let lifetime = keeper.parts.lifetime;
+    let signer = authority::signer(manager, access)?;
+    let lifetime = manager.parts.lifetime;
     let own = signer
         .issue(&subject, certificates::now(), lifetime)
-        .map_err(Refusal::Invalid)?;
+        .map_err(|error| Refusal::Invalid(error.to_string()))?;
     let all = access
         .authorities
         .iter()
         .map(|one| (&one.certificate.0, one.cross.as_ref().map(|cross| &cross.0)));
-    let members = keeper.members().await?.into_iter();
-    let sealed = latest(access)?.key.clone().filter(|_| is_master);
-    Ok(Identity {
+    let members = manager.members().await?.into_iter();
+    // Only masters get the CA's sealed key, so that they can renew without a leader.
+    let ca = latest(access)?;
+    let sealed = if is_master { ca.key.clone() } else { None };
+    Ok(HostIdentity {
         chain: certificates::to_pem(&certificates::chain(own, all)),
         authorities: authority::pem(access)?,
         mode: access.mode,
@@ -138,15 +146,15 @@ async fn identity(
 
 /// Gives a leader without an identity a new one, and revokes the lost one. That happens after a
 /// rescue, when only the registry and the cluster key are left. Both together can sign anyway.
-pub(super) async fn certify_leader(keeper: &Keeper) -> Result<(), Refusal> {
-    let access = keeper.access();
-    let parts = &keeper.parts;
+pub(super) async fn certify_leader(manager: &AccessManager) -> Result<(), Refusal> {
+    let access = manager.access();
+    let parts = &manager.parts;
     // A mistyped directory has no cluster key, and must change nothing.
-    authority::signer(keeper, &access)?;
+    authority::signer(manager, &access)?;
     let key = parts
         .directory
         .ensure_key()
-        .map_err(Refusal::Conflict)?
+        .map_err(local_failure)?
         .public();
     let digest = key_digest(&key);
     let master = Some(parts.me.id);
@@ -164,12 +172,9 @@ pub(super) async fn certify_leader(keeper: &Keeper) -> Result<(), Refusal> {
         id,
         host,
     });
-    let own = identity(keeper, &access, (&name_of(id, master), &key), names).await?;
-    keeper.change(changes).await?;
-    parts
-        .directory
-        .replace(None, &own)
-        .map_err(Refusal::Conflict)?;
+    let own = identity(manager, &access, &name_of(id, master), &key, names).await?;
+    manager.change(changes).await?;
+    parts.directory.replace(None, &own).map_err(local_failure)?;
     tracing::warn!("this master had no identity, and has joined as host {id} by its cluster key");
     Ok(())
 }
@@ -182,18 +187,22 @@ fn name_of(HostId(host): HostId, master: Option<MasterId>) -> Name {
 }
 
 /// The number of the member at `address`, or else one that no master ever had.
-async fn number(asked: &Asked, address: &str, must_be_member: bool) -> Done<MasterId> {
-    let members = asked.master.node.inspect(|node| {
+async fn choose_master_id(
+    call: &SecurityRequest,
+    address: &str,
+    must_be_member: bool,
+) -> Outcome<MasterId> {
+    let members = call.master.node.inspect(|node| {
         let removed = node.log().membership().removed().max();
         (node.masters(), removed)
     });
     let (members, removed) = members.await.ok_or_else(super::ending)?;
     // Another master may have joined since the request began.
-    let access = asked.master.security.access();
+    let access = call.master.security.access();
     let mut hosts = access.hosts.iter();
     let Some(member) = members.iter().find(|member| member.address == address) else {
         if must_be_member {
-            return Err(asked.forbid(format!("no master is at {address}: join with a token")));
+            return Err(call.forbid(format!("no master is at {address}: join with a token")));
         }
         let given = hosts.filter_map(|(_, host)| host.master).chain(removed);
         let last = given.chain(members.iter().map(|member| member.id)).max();
@@ -210,79 +219,79 @@ async fn number(asked: &Asked, address: &str, must_be_member: bool) -> Done<Mast
 
 /// The record of a host that is new, the token that admits it, and the lock on a master's number.
 async fn admit<'a>(
-    asked: &'a Asked,
+    call: &'a SecurityRequest,
     join: &api::Join,
     digest: &[u8; 32],
-) -> Done<(Host, Option<Token>, Option<MutexGuard<'a, ()>>)> {
+) -> Outcome<(Host, Option<Token>, Option<MutexGuard<'a, ()>>)> {
     let token = join
         .token
         .as_deref()
         .map(str::parse::<Token>)
         .transpose()
-        .map_err(|why| asked.forbid(why))?;
-    let stored = token.as_ref().map(|one| check_token(&asked.access, one));
-    let stored = stored.transpose().map_err(|why| asked.forbid(why))?;
+        .map_err(|error| call.forbid(error.to_string()))?;
+    let stored = token.as_ref().map(|one| check_token(&call.access, one));
+    let stored = stored.transpose().map_err(|why| call.forbid(why))?;
     let mut numbering = None;
     let master = match stored.map(|stored| &stored.grant) {
         Some(Grant::Agent) => None,
         Some(Grant::Master) | None => {
             address::parse(&join.address).map_err(invalid)?;
-            numbering = Some(asked.master.security.numbering.lock().await);
-            Some(number(asked, &join.address, token.is_none()).await?)
+            numbering = Some(call.master.security.numbering.lock().await);
+            Some(choose_master_id(call, &join.address, token.is_none()).await?)
         }
         Some(_) => {
             let why = "that token does not join hosts: see `tepui token create --help`";
-            return Err(asked.forbid(why.into()));
+            return Err(call.forbid(why.into()));
         }
     };
-    let names = names(asked, &join.names, master.is_some()).await?;
-    let host = new_host(names, master, digest, latest(&asked.access)?.number);
+    let names = names(call, &join.names, master.is_some()).await?;
+    let host = new_host(names, master, digest, latest(&call.access)?.number);
     Ok((host, token, numbering))
 }
 
 /// The host with this key, unless it is revoked.
-fn known<'a>(asked: &'a Asked, digest: &[u8; 32]) -> Done<Option<&'a Host>> {
+fn joined_host<'a>(call: &'a SecurityRequest, digest: &[u8; 32]) -> Outcome<Option<&'a Host>> {
     let id = host_id(digest);
-    let host = asked.access.hosts.get(&id);
+    let host = call.access.hosts.get(&id);
     match host.filter(|host| *host.key.0 == digest[..]) {
-        Some(host) if host.revoked.is_some() => Err(asked.forbid(why_revoked(id))),
+        Some(host) if host.revoked.is_some() => Err(call.forbid(why_revoked(id))),
         host => Ok(host.map(|host| &**host)),
     }
 }
 
-pub(super) async fn join(asked: &Asked) -> Done<Joined> {
-    let join: api::Join = asked.read()?;
+pub(super) async fn join(call: &SecurityRequest) -> Outcome<Joined> {
+    let join: api::Join = call.read()?;
     let (key, digest) = public_key(&join.public_key)?;
-    latest(&asked.access)?;
+    latest(&call.access)?;
     // Public keys are no secret. Without this proof, a repeated join would give a master's keys to
     // any caller.
-    let is_proved = has_key(asked, &digest) && join.token.is_some();
+    let is_proved = has_key(call, &digest) && join.token.is_some();
     let is_enrolment =
-        join.token.is_none() && asked.caller.is_open() && asked.access.mode == Mode::Securing;
+        join.token.is_none() && call.caller.is_open() && call.access.mode == Mode::Securing;
     if !is_proved && !is_enrolment {
         let why = "a join needs a token, and TLS with the host's key: use `tepui join`";
-        return Err(asked.forbid(why.into()));
+        return Err(call.forbid(why.into()));
     }
     let id = host_id(&digest);
-    let repeated = known(asked, &digest)?;
+    let repeated = joined_host(call, &digest)?;
     let (host, token, _numbering) = match repeated {
         Some(host) => (host.clone(), None, None),
-        None => admit(asked, &join, &digest).await?,
+        None => admit(call, &join, &digest).await?,
     };
     // The certificate is first, so that no token is used for a key that cannot be certified.
     let master = host.master;
     let name = name_of(id, host.master);
-    let mut identity = issue(asked, &name, &key, &host.names).await?;
+    let mut identity = issue(call, &name, &key, &host.names).await?;
     if repeated.is_none() {
-        let done = format!("Joined {}", shown(id, &host));
+        let done = format!("Joined {}", describe(id, &host));
         let token = token.map(|one| one.id);
         let changes = vec![Change::Join { token, id, host }];
-        asked.change(changes, &done).await?;
-        asked.caller.record(&done);
+        call.change(changes, &done).await?;
+        call.caller.record(&done);
     }
     let mut keys = api::Keys::default();
-    if let Some(MasterId(number)) = master.filter(|_| is_proved) {
-        keys = asked.master.security.keyring.reveal(&asked.access);
+    if is_proved && let Some(MasterId(number)) = master {
+        keys = call.master.security.keyring.reveal(&call.access);
         if identity.masters.iter().all(|(id, _)| *id != number) {
             identity.masters.push((number, join.address));
         }
@@ -292,18 +301,18 @@ pub(super) async fn join(asked: &Asked) -> Done<Joined> {
 
 /// The caller is identified by its key, so its certificate may be expired or of a retired
 /// authority.
-pub(super) async fn renew(asked: &Asked) -> Done<Identity> {
-    let (key, digest) = public_key(&asked.read::<api::Renew>()?.public_key)?;
-    if !has_key(asked, &digest) {
-        return Err(asked.forbid("only a host can renew, by TLS with its certificate".into()));
+pub(super) async fn renew(call: &SecurityRequest) -> Outcome<HostIdentity> {
+    let (key, digest) = public_key(&call.read::<api::Renew>()?.public_key)?;
+    if !has_key(call, &digest) {
+        return Err(call.forbid("only a host can renew, by TLS with its certificate".into()));
     }
     let id = host_id(&digest);
-    let host = known(asked, &digest)?;
+    let host = joined_host(call, &digest)?;
     // A master that has missed a rotation may be needed to elect a leader.
-    let peer = asked.arrival.peer.as_ref();
+    let peer = call.arrival.peer.as_ref();
     let is_locked_out = peer.is_some_and(|peer| peer.name.is_err())
         && host.is_some_and(|host| host.master.is_some());
-    let leads = match asked.master.leader.view() {
+    let leads = match call.master.leader.view() {
         LeaderView::ThisMaster => true,
         LeaderView::Unknown if is_locked_out => false,
         LeaderView::Unknown => return Err(Refusal::NotLeading { leader: None }.into()),
@@ -313,39 +322,41 @@ pub(super) async fn renew(asked: &Asked) -> Done<Identity> {
         }
     };
     let host = host.ok_or_else(|| {
-        asked.forbid(format!(
+        call.forbid(format!(
             "host {id} has not joined this cluster, or the masters were restored from an earlier \
              backup. Join it with an empty --security_dir"
         ))
     })?;
-    let identity = issue(asked, &name_of(id, host.master), &key, &host.names).await?;
-    let authority = latest(&asked.access)?.number;
+    let identity = issue(call, &name_of(id, host.master), &key, &host.names).await?;
+    let authority = latest(&call.access)?.number;
     if leads && host.authority != authority {
-        asked.master.security.renewed.lock().insert(id, authority);
+        call.master.security.renewed.lock().insert(id, authority);
     }
     Ok(identity)
 }
 
-pub(super) async fn certify(asked: &Asked) -> Done<Identity> {
-    let (instance, caller): (api::Instance, _) = (asked.read()?, &asked.caller);
+pub(super) async fn certify(call: &SecurityRequest) -> Outcome<HostIdentity> {
+    let instance: api::Instance = call.read()?;
+    let caller = &call.caller;
     let action = Action::LeadSchedulers;
     let object = Object::scheduler(&instance.scheduler);
     // An instance asks every few seconds, so only a refusal is audited.
     if !caller.may(action, &object) {
         let decided = caller.decide(action, &object);
-        decided.map_err(Declined::Forbidden)?;
+        decided.map_err(|error| Declined::Forbidden(error.message))?;
     }
-    let needs = || invalid("An instance needs a token, so that it can be revoked with that.");
+    let token_required =
+        || invalid("An instance needs a token, so that it can be revoked with that.");
     let name = Name::Instance {
-        token: caller.known().token.ok_or_else(needs)?.0,
+        token: caller.identity().token.ok_or_else(token_required)?.0,
         scheduler: instance.scheduler.clone(),
     };
     let (key, _) = public_key(&instance.public_key)?;
-    issue(asked, &name, &key, &instance.names).await
+    issue(call, &name, &key, &instance.names).await
 }
 
 /// A host, for people.
-pub(super) fn shown(id: HostId, host: &Host) -> String {
+pub(super) fn describe(id: HostId, host: &Host) -> String {
     let name = host.names.first().map_or("", String::as_str);
     match host.master {
         Some(MasterId(number)) => format!("host {id} ({name}, master {number})"),
@@ -365,32 +376,36 @@ pub(super) fn list(access: &Access) -> Vec<ListedHost> {
     hosts.collect()
 }
 
-pub(super) async fn revoke(asked: &Asked) -> Done {
-    let wanted = canonical(&asked.read::<api::Id>()?.id);
-    let hosts = &asked.access.hosts;
+pub(super) async fn revoke(call: &SecurityRequest) -> Outcome {
+    let wanted = canonical(&call.read::<api::Id>()?.id);
+    let hosts = &call.access.hosts;
     let by_id = wanted.parse().ok().and_then(|id| hosts.get_key_value(&id));
     let is_named = |host: &Host| host.revoked.is_none() && host.names.contains(&wanted);
     let mut named = hosts.iter().filter(|(_, host)| is_named(host));
-    let Some((&id, host)) = by_id.or(named.next().filter(|_| named.next().is_none())) else {
+    let by_name = match (named.next(), named.next()) {
+        (Some(only), None) => Some(only),
+        _ => None,
+    };
+    let Some((&id, host)) = by_id.or(by_name) else {
         return Err(Declined::Refusal(Refusal::NotFound(format!(
             "No host, or more than one, has the name '{}'. Give an id from `tepui hosts`.",
             tepui_http::excerpt(&wanted)
         ))));
     };
     // A revoked master has no vote, and nothing can undo that.
-    let members = asked.master.security.members().await?;
-    let is_left = |one: &&tepui_core::model::MasterInfo| {
+    let members = call.master.security.members().await?;
+    let remains_trusted = |one: &&tepui_core::model::MasterInfo| {
         let mut others = hosts.iter().filter(|(other, _)| **other != id);
         others.any(|(_, other)| other.master == Some(one.id) && other.revoked.is_none())
     };
     let is_member = members.iter().any(|one| Some(one.id) == host.master);
-    if is_member && members.iter().filter(is_left).count() <= members.len() / 2 {
+    if is_member && members.iter().filter(remains_trusted).count() <= members.len() / 2 {
         return Err(conflict(
             "Without this master, the others would be no majority. Add another master first, or \
              remove this one with `tepui masters remove`.",
         ));
     }
     let at = token::now();
-    let done = format!("Revoked {}", shown(id, host));
-    asked.change(vec![Change::Revoke { id, at }], &done).await
+    let done = format!("Revoked {}", describe(id, host));
+    call.change(vec![Change::Revoke { id, at }], &done).await
 }

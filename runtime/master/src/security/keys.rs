@@ -1,6 +1,6 @@
 //! The cluster keys. They are in no log: masters push them to the addresses of the members.
 
-use super::Keeper;
+use super::AccessManager;
 use axum::http::{Request, StatusCode, header};
 use http_body_util::Full;
 use hyper::body::Bytes;
@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 const KEYS_MAX: usize = 1_024;
 
 /// How long another master may take to answer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The keys that this master has.
 #[derive(Debug)]
@@ -43,11 +43,10 @@ pub(super) fn needed(access: &Access) -> BTreeSet<u64> {
 
 impl Keyring {
     pub(super) fn new(directory: Directory) -> Keyring {
-        let (loaded, next) = Default::default();
         Keyring {
             directory,
-            loaded,
-            next,
+            loaded: Mutex::default(),
+            next: tokio::sync::Mutex::default(),
         }
     }
 
@@ -55,7 +54,10 @@ impl Keyring {
         if let Some(key) = self.loaded.lock().get(&id) {
             return Ok(key.clone());
         }
-        let key = self.directory.cluster_key(id).map_err(Refusal::Busy)?;
+        let key = self
+            .directory
+            .cluster_key(id)
+            .map_err(|error| Refusal::Busy(error.to_string()))?;
         let key = key.ok_or_else(|| {
             Refusal::Busy(format!(
                 "This master lacks a cluster key, and asks the others for it. If none has it, \
@@ -87,12 +89,17 @@ impl Keyring {
         let add = move |text: &String| {
             let key = ClusterKey::read(text).ok_or("A cluster key is invalid.")?;
             if directory.cluster_key_count() >= KEYS_MAX
-                && directory.cluster_key(key.id())?.is_none()
+                && directory
+                    .cluster_key(key.id())
+                    .map_err(|error| error.to_string())?
+                    .is_none()
             {
                 let path = directory.path().display();
                 return Err(format!("{path} has {KEYS_MAX} keys: move old ones away."));
             }
-            directory.add_cluster_key(&key)
+            directory
+                .add_cluster_key(&key)
+                .map_err(|error| error.to_string())
         };
         let stored = tokio::task::spawn_blocking(move || keys.iter().try_for_each(add)).await;
         stored.map_err(|_| super::ending())?.map_err(Refusal::Busy)
@@ -104,15 +111,20 @@ async fn post(to: &MasterInfo, access: &Access, path: &str, body: Bytes) -> Opti
     let wire = secure::connect(&to.address, &Expect::Master).await.ok()?;
     let is_member = match wire.server() {
         Some(Name::Master { host, id }) => *id == to.id.0 && !access.is_revoked(HostId(*host)),
-        other => other.is_none() && access.mode < Mode::Secure,
+        Some(_) => false,
+        // Masters may lack certificates until the cluster is secure.
+        None => access.mode < Mode::Secure,
     };
+    if !is_member {
+        return None;
+    }
     let request = Request::post(path).header(header::CONTENT_TYPE, "application/json");
-    let request = request.body(Full::new(body)).ok().filter(|_| is_member)?;
+    let request = request.body(Full::new(body)).ok()?;
     let link = Link::over(wire, &to.address).await.ok()?;
     Some(link.send(request).await.ok()?.status())
 }
 
-impl Keeper {
+impl AccessManager {
     /// Posts `keys` to all other members. The status is `None` for those that do not answer.
     pub(super) async fn post_to_others(
         &self,
@@ -126,7 +138,8 @@ impl Keeper {
             let access = self.access();
             let body = body.clone();
             async move {
-                let status = tokio::time::timeout(PATIENCE, post(&member, &access, path, body));
+                let status =
+                    tokio::time::timeout(REQUEST_TIMEOUT, post(&member, &access, path, body));
                 let status = status.await.ok().flatten();
                 (member, status)
             }
@@ -170,7 +183,7 @@ impl Keeper {
         self.check_releases().await?;
         // The first key precedes the first secret and the authority. Such an agent can use neither.
         if former.is_none()
-            && let Some(ip) = self.parts.connections.former_agent()
+            && let Some(ip) = self.parts.connections.outdated_agent()
         {
             return Err(Refusal::Conflict(format!(
                 "An agent at {ip} runs a former release, which cannot use this. Upgrade all agents \

@@ -1,12 +1,12 @@
 //! The masters as the authority of a secure cluster: they check credentials, issue certificates and
 //! tokens, and keep the cluster keys. What they store is [`Access`].
 
+mod authenticator;
 mod authority;
 mod duties;
 mod hosts;
 mod keys;
 pub(crate) mod networks;
-mod registered;
 mod routes;
 mod tokens;
 
@@ -18,9 +18,9 @@ pub(crate) use tokens::setting;
 use crate::http::leader::Leader;
 use crate::http::operator::Requests;
 use crate::http::ui::releases;
+use authenticator::Authenticator;
 use keys::Keyring;
 use parking_lot::Mutex;
-use registered::Registered;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,10 +53,10 @@ impl Replica {
     }
 }
 
-/// What a [`Keeper`] is made of.
+/// What a [`AccessManager`] is made of.
 #[derive(Debug)]
 #[allow(missing_docs)]
-pub struct KeeperParts {
+pub struct AccessManagerParts {
     pub node: Handle<MasterNode>,
     pub leader: Leader,
     pub requests: Requests,
@@ -76,10 +76,10 @@ pub struct KeeperParts {
 
 /// Reads and changes [`Access`], and seals values. Only the leader can make changes.
 #[derive(Clone, Debug)]
-pub struct Keeper {
-    parts: Arc<KeeperParts>,
+pub struct AccessManager {
+    parts: Arc<AccessManagerParts>,
     keyring: Arc<Keyring>,
-    registered: Arc<Registered>,
+    authenticator: Arc<Authenticator>,
     gate: Gate,
     /// The authority of each host whose renewal is not stored yet.
     renewed: Arc<Mutex<BTreeMap<HostId, u64>>>,
@@ -94,17 +94,17 @@ fn ending() -> Refusal {
     Refusal::Busy(String::from("This master is ending. Try again."))
 }
 
-impl Keeper {
+impl AccessManager {
     /// Starts nothing: see [`perform_duties`].
     #[must_use]
-    pub fn new(parts: KeeperParts) -> Keeper {
+    pub fn new(parts: AccessManagerParts) -> AccessManager {
         let keyring = Arc::new(Keyring::new(parts.directory.clone()));
-        let registered = Arc::new(Registered::new(&parts, Arc::clone(&keyring)));
-        Keeper {
-            gate: Gate::new(registered.clone(), parts.audit.clone()),
+        let authenticator = Arc::new(Authenticator::new(&parts, Arc::clone(&keyring)));
+        AccessManager {
+            gate: Gate::new(authenticator.clone(), parts.audit.clone()),
             parts: Arc::new(parts),
             keyring,
-            registered,
+            authenticator,
             renewed: Arc::default(),
             masters_names: Arc::default(),
             numbering: Arc::default(),
@@ -135,9 +135,10 @@ impl Keeper {
         let addresses = others.map(|one| one.address.as_str().into()).collect();
         let answers = releases::of_all(addresses, RELEASE_TIMEOUT).await;
         let has_earlier = (answers.iter()).any(|(_, one)| WITHOUT_HISTORY.contains(&&*one.version));
-        match has_earlier {
-            true => 0,
-            false => self.parts.secret_history,
+        if has_earlier {
+            0
+        } else {
+            self.parts.secret_history
         }
     }
 
@@ -152,7 +153,7 @@ impl Keeper {
         members.ok_or_else(ending)
     }
 
-    /// Stores all of `changes`, or none. Afterwards [`Keeper::access`] shows them.
+    /// Stores all of `changes`, or none. Afterwards [`AccessManager::access`] shows them.
     ///
     /// # Errors
     /// If this master does not lead, the state rejects a change, or a master may be of a release
@@ -162,7 +163,7 @@ impl Keeper {
             return Ok(());
         }
         self.check_releases().await?;
-        let KeeperParts { node, requests, .. } = &*self.parts;
+        let AccessManagerParts { node, requests, .. } = &*self.parts;
         let busy = || Refusal::Busy(String::from("Too many requests wait. Try again."));
         let mut expected = requests.expect_answer().ok_or_else(busy)?;
         let id = expected.id;
@@ -183,7 +184,7 @@ impl Keeper {
         Ok(self.key_in_use().await?.seal(context, value))
     }
 
-    /// The reverse of [`Keeper::seal`].
+    /// The reverse of [`AccessManager::seal`].
     ///
     /// # Errors
     /// If this master lacks the key, or the value is damaged.

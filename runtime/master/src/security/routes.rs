@@ -12,6 +12,7 @@ use axum::response::Response;
 use axum::routing::any;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::fmt::Display;
 use std::time::Duration;
 use tepui_core::access::{Access, Action, Change, Mode, Object};
 use tepui_core::message::operator::Refusal;
@@ -91,18 +92,23 @@ impl From<Refusal> for Declined {
     }
 }
 
-pub(super) type Done<T = ()> = Result<T, Declined>;
+pub(super) type Outcome<T = ()> = Result<T, Declined>;
 
-pub(super) fn invalid(why: impl Into<String>) -> Declined {
-    Refusal::Invalid(why.into()).into()
+pub(super) fn invalid(why: impl Display) -> Declined {
+    Refusal::Invalid(why.to_string()).into()
 }
 
-pub(super) fn conflict(why: impl Into<String>) -> Declined {
-    Refusal::Conflict(why.into()).into()
+/// A refusal for a failure on this master, such as a damaged file.
+pub(super) fn local_failure(error: impl Display) -> Refusal {
+    Refusal::Conflict(error.to_string())
+}
+
+pub(super) fn conflict(why: impl Display) -> Declined {
+    Refusal::Conflict(why.to_string()).into()
 }
 
 /// A request that has passed the gate.
-pub(super) struct Asked {
+pub(super) struct SecurityRequest {
     pub(super) master: MasterHttp,
     pub(super) caller: Caller,
     pub(super) arrival: Arrival,
@@ -112,8 +118,8 @@ pub(super) struct Asked {
     body: Bytes,
 }
 
-impl Asked {
-    pub(super) fn read<T: DeserializeOwned>(&self) -> Done<T> {
+impl SecurityRequest {
+    pub(super) fn read<T: DeserializeOwned>(&self) -> Outcome<T> {
         // The parser's own text may repeat a secret.
         serde_json::from_slice(&self.body).map_err(|error| {
             let line = error.line();
@@ -125,7 +131,7 @@ impl Asked {
     }
 
     /// Stores `changes`, and adds `done` to the log and the timeline.
-    pub(super) async fn change(&self, changes: Vec<Change>, done: &str) -> Done {
+    pub(super) async fn change(&self, changes: Vec<Change>, done: &str) -> Outcome {
         self.master.security.change(changes).await?;
         self.record(done);
         Ok(())
@@ -153,7 +159,8 @@ pub(crate) async fn json_body(
     master: &MasterHttp,
     head: &Parts,
     body: Body,
-    (bytes_max, timeout): (usize, Duration),
+    bytes_max: usize,
+    timeout: Duration,
 ) -> Result<Bytes, Response> {
     let kind = head.headers.get(header::CONTENT_TYPE);
     let is_json = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
@@ -183,16 +190,17 @@ async fn serve(State(master): State<MasterHttp>, request: Request) -> Answered {
         true => ADMIN_BYTES_MAX,
         false => BODY_BYTES_MAX,
     };
-    let body = json_body(&master, &head, body, (bytes_max, BODY_TIMEOUT)).await?;
+    let body = json_body(&master, &head, body, bytes_max, BODY_TIMEOUT).await?;
     let is_local = need == Need::Master || [api::WHOAMI, api::RENEW].contains(&path);
-    if let Some(elsewhere) = master.elsewhere(path).filter(|_| !is_local) {
-        return Err(elsewhere);
+    // All other routes are handled by the leader.
+    if !is_local && let Some(redirect) = master.elsewhere(path) {
+        return Err(redirect);
     }
     if is_post && need == ADMIN {
         caller.require(Action::Administer, &Object::CLUSTER)?;
     }
     let arrival = head.extensions.get().cloned();
-    let asked = Asked {
+    let call = SecurityRequest {
         arrival: arrival.ok_or_else(tepui_node::http::ending)?,
         access: master.security.access(),
         master,
@@ -200,52 +208,50 @@ async fn serve(State(master): State<MasterHttp>, request: Request) -> Answered {
         head,
         body,
     };
-    answer(&asked, path, is_post)
-        .await
-        .map_err(|why| match why {
-            Declined::Forbidden(why) => text(StatusCode::FORBIDDEN, why),
-            Declined::Refusal(Refusal::NotLeading { leader }) => to_leader(leader.as_ref(), path),
-            Declined::Refusal(why) => why.into_answer(),
-        })
+    answer(&call, path, is_post).await.map_err(|why| match why {
+        Declined::Forbidden(why) => text(StatusCode::FORBIDDEN, why),
+        Declined::Refusal(Refusal::NotLeading { leader }) => to_leader(leader.as_ref(), path),
+        Declined::Refusal(why) => why.into_answer(),
+    })
 }
 
-async fn answer(asked: &Asked, path: &str, is_post: bool) -> Done<Response> {
-    fn with(value: &impl Serialize) -> Done<Response> {
+async fn answer(call: &SecurityRequest, path: &str, is_post: bool) -> Outcome<Response> {
+    fn with(value: &impl Serialize) -> Outcome<Response> {
         Ok(json(value, None))
     }
-    let keeper = &asked.master.security;
+    let manager = &call.master.security;
     // Until then the cluster would look open.
-    if asked.access.revision == 0 && security::identity().is_some() && path != api::KEYS {
+    if call.access.revision == 0 && security::identity().is_some() && path != api::KEYS {
         let why = "This master has not loaded the cluster's state yet. Try again.";
         return Err(Refusal::Busy(why.into()).into());
     }
     match path {
-        api::STATUS => return with(&authority::status(asked).await?),
-        api::AUTHORITY => return Ok(text(StatusCode::OK, authority::pem(&asked.access)?)),
-        api::ENABLE => return with(&authority::enable(asked).await?),
-        api::JOIN => return with(&hosts::join(asked).await?),
-        api::RENEW => return with(&hosts::renew(asked).await?),
-        api::CERTIFICATE => return with(&hosts::certify(asked).await?),
-        api::HOSTS => return with(&hosts::list(&asked.access)),
-        api::WHOIS => return with(&tokens::whois(asked).await?),
-        api::WHOAMI => return with(&tokens::whoami(&asked.caller)),
-        api::TICKET => return with(&tokens::ticket(asked).await?),
-        api::LOGIN => return with(&tokens::login(asked).await?),
-        api::TOKENS if is_post => return with(&tokens::create(asked).await?),
-        api::TOKENS => return with(&tokens::list(&asked.access)),
-        api::PRINCIPALS if !is_post => return with(&tokens::principals(&asked.access)),
-        api::PRINCIPALS => tokens::set_principals(asked).await?,
-        api::DELETE_TOKEN => tokens::delete(asked).await?,
-        api::DELETE_PRINCIPAL => tokens::delete_principal(asked).await?,
-        api::REVOKE => hosts::revoke(asked).await?,
-        api::ENFORCE => authority::enforce(asked).await?,
-        api::PLAIN_NETWORKS => authority::set_networks(asked).await?,
-        api::ROTATE => authority::rotate(asked).await?,
-        api::RETIRE => authority::retire(asked).await?,
-        api::KEYS => keeper.keyring.store(asked.read()?).await?,
+        api::STATUS => return with(&authority::status(call).await?),
+        api::AUTHORITY => return Ok(text(StatusCode::OK, authority::pem(&call.access)?)),
+        api::ENABLE => return with(&authority::enable(call).await?),
+        api::JOIN => return with(&hosts::join(call).await?),
+        api::RENEW => return with(&hosts::renew(call).await?),
+        api::CERTIFICATE => return with(&hosts::certify(call).await?),
+        api::HOSTS => return with(&hosts::list(&call.access)),
+        api::WHOIS => return with(&tokens::whois(call).await?),
+        api::WHOAMI => return with(&tokens::whoami(&call.caller)),
+        api::TICKET => return with(&tokens::ticket(call).await?),
+        api::LOGIN => return with(&tokens::login(call).await?),
+        api::TOKENS if is_post => return with(&tokens::create(call).await?),
+        api::TOKENS => return with(&tokens::list(&call.access)),
+        api::PRINCIPALS if !is_post => return with(&tokens::principals(&call.access)),
+        api::PRINCIPALS => tokens::set_principals(call).await?,
+        api::DELETE_TOKEN => tokens::delete(call).await?,
+        api::DELETE_PRINCIPAL => tokens::delete_principal(call).await?,
+        api::REVOKE => hosts::revoke(call).await?,
+        api::ENFORCE => authority::enforce(call).await?,
+        api::PLAIN_NETWORKS => authority::set_networks(call).await?,
+        api::ROTATE => authority::rotate(call).await?,
+        api::RETIRE => authority::retire(call).await?,
+        api::KEYS => manager.keyring.store(call.read()?).await?,
         api::PUSH_KEYS => {
-            let keys = keeper.keyring.reveal(&asked.access);
-            keeper.post_to_others(api::KEYS, &keys).await?;
+            let keys = manager.keyring.reveal(&call.access);
+            manager.post_to_others(api::KEYS, &keys).await?;
         }
         api::NUDGE => security::nudge(),
         other => unreachable!("{other} has no handler"),

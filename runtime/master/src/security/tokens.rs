@@ -1,16 +1,16 @@
 //! Tokens, logins, tickets and principals.
 
-use super::Keeper;
+use super::AccessManager;
+use super::authenticator::{Ticket, check_token};
 use super::authority::pin;
-use super::registered::{Ticket, check_token};
-use super::routes::{Asked, Declined, Done, conflict, invalid};
+use super::routes::{Declined, Outcome, SecurityRequest, conflict, invalid};
 use std::time::Duration;
 use tepui_core::access::{
     Access, Action, Change, Grant, HostId, Object, Principal, TokenId, why_revoked,
 };
 use tepui_core::message::operator::Refusal;
 use tepui_http::secure::Name;
-use tepui_node::access::{Caller, Denied, Known, Whois};
+use tepui_node::access::{Caller, Denied, Identity, Whois};
 use tepui_security::api::{self, Issued, ListedPrincipal, ListedToken, Purpose};
 use tepui_security::certificates;
 use tepui_security::token::{self, Terms, Token, seconds};
@@ -22,35 +22,40 @@ const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3_600);
 const TICKET_LIFETIME: Duration = Duration::from_secs(300);
 
 /// The note of links and sessions of the page.
-const PAGE: &str = "login to the page";
+const WEB_UI_NOTE: &str = "login to the page";
 
 /// Any principal can make links and sessions, so each keeps only the newest ones.
-const PAGE_TOKENS_MAX: usize = 64;
+const WEB_UI_TOKENS_MAX: usize = 64;
 
 /// The links and sessions of a principal, the newest first.
-fn of_page(access: &Access, name: &str) -> Vec<TokenId> {
+fn web_ui_tokens(access: &Access, name: &str) -> Vec<TokenId> {
     let mut own: Vec<_> = access.tokens.iter().collect();
-    own.retain(|(_, one)| one.note == PAGE && one.grant.principal() == Some(name));
+    own.retain(|(_, one)| one.note == WEB_UI_NOTE && one.grant.principal() == Some(name));
     own.sort_by_key(|(_, one)| std::cmp::Reverse(one.created));
     own.into_iter().map(|(id, _)| *id).collect()
 }
 
-impl Keeper {
+impl AccessManager {
     /// Adds a link or a session of the page, together with `changes`.
-    async fn add_for_page(
+    async fn add_web_ui_token(
         &self,
-        (grant, lifetime): (Grant, Duration),
+        grant: Grant,
+        lifetime: Duration,
         parent: Option<TokenId>,
         mut changes: Vec<Change>,
     ) -> Result<Issued, Refusal> {
         let access = self.access();
-        let own = of_page(&access, grant.principal().unwrap_or_default());
-        let oldest = own.last().filter(|_| own.len() >= PAGE_TOKENS_MAX);
+        let own = web_ui_tokens(&access, grant.principal().unwrap_or_default());
+        let oldest = if own.len() >= WEB_UI_TOKENS_MAX {
+            own.last()
+        } else {
+            None
+        };
         let terms = Terms {
             lifetime: Some(lifetime),
             uses: matches!(grant, Grant::Login(_)).then_some(1),
             parent,
-            ..Terms::new(grant, PAGE)
+            ..Terms::new(grant, WEB_UI_NOTE)
         };
         let (issued, add) = token::make(pin(&access)?, terms);
         changes.push(add);
@@ -63,7 +68,9 @@ impl Keeper {
     /// # Errors
     /// If the code is wrong, expired or used, or this master does not lead.
     pub async fn redeem(&self, code: &str) -> Result<Issued, Refusal> {
-        let code = code.parse().map_err(Refusal::Invalid)?;
+        let code = code
+            .parse::<Token>()
+            .map_err(|error| Refusal::Invalid(error.to_string()))?;
         let access = self.access();
         let stored = check_token(&access, &code).map_err(Refusal::Invalid)?;
         let Grant::Login(name) = &stored.grant else {
@@ -71,9 +78,10 @@ impl Keeper {
         };
         let id = code.id;
         let at = token::now();
-        let session = (Grant::Principal(name.clone()), SESSION_LIFETIME);
+        let grant = Grant::Principal(name.clone());
         let used = vec![Change::UseLogin { id, at }];
-        self.add_for_page(session, stored.parent, used).await
+        self.add_web_ui_token(grant, SESSION_LIFETIME, stored.parent, used)
+            .await
     }
 
     /// A session of the page for a principal that has proved its name. It ends with `parent`.
@@ -85,8 +93,9 @@ impl Keeper {
         principal: &str,
         parent: Option<TokenId>,
     ) -> Result<Issued, Refusal> {
-        let session = (Grant::Principal(principal.to_owned()), SESSION_LIFETIME);
-        self.add_for_page(session, parent, Vec::new()).await
+        let grant = Grant::Principal(principal.to_owned());
+        self.add_web_ui_token(grant, SESSION_LIFETIME, parent, Vec::new())
+            .await
     }
 
     /// Deletes the session with this token. Any other text changes nothing.
@@ -95,7 +104,8 @@ impl Keeper {
     /// If this master does not lead.
     pub async fn end_session(&self, text: &str) -> Result<(), Refusal> {
         let access = self.access();
-        let is_session = |one: &Token| check_token(&access, one).is_ok_and(|it| it.note == PAGE);
+        let is_session =
+            |one: &Token| check_token(&access, one).is_ok_and(|it| it.note == WEB_UI_NOTE);
         match text.parse().ok().filter(is_session) {
             Some(Token { id, .. }) => self.change(vec![Change::DeleteToken { id }]).await,
             None => Ok(()),
@@ -103,23 +113,27 @@ impl Keeper {
     }
 }
 
-pub(super) async fn login(asked: &Asked) -> Done<Issued> {
-    let (login, caller): (api::Login, _) = (asked.read()?, asked.caller.known());
-    let own = Some(&caller.name).filter(|name| asked.access.principals.contains_key(*name));
+pub(super) async fn login(call: &SecurityRequest) -> Outcome<Issued> {
+    let login: api::Login = call.read()?;
+    let caller = call.caller.identity();
+    let own = Some(&caller.name).filter(|name| call.access.principals.contains_key(*name));
     let name = login.principal.as_ref().or(own);
+    // Only an administrator may create a login link for another principal.
     if own.is_none() || name != own {
-        let decided = asked.caller.decide(Action::Administer, &Object::CLUSTER);
-        decided.map_err(Declined::Forbidden)?;
+        let decided = call.caller.decide(Action::Administer, &Object::CLUSTER);
+        decided.map_err(|error| Declined::Forbidden(error.message))?;
     }
     let grant = Grant::Login(name.map_or(api::OPERATOR, String::as_str).to_owned());
     let lifetime = login.ttl_seconds.map(Duration::from_secs);
-    let link = (grant, lifetime.unwrap_or(LOGIN_LIFETIME).min(JOIN_LIFETIME));
-    let keeper = &asked.master.security;
-    Ok(keeper.add_for_page(link, caller.token, Vec::new()).await?)
+    let lifetime = lifetime.unwrap_or(LOGIN_LIFETIME).min(JOIN_LIFETIME);
+    let manager = &call.master.security;
+    Ok(manager
+        .add_web_ui_token(grant, lifetime, caller.token, Vec::new())
+        .await?)
 }
 
-pub(super) async fn create(asked: &Asked) -> Done<Issued> {
-    let new: api::NewToken = asked.read()?;
+pub(super) async fn create(call: &SecurityRequest) -> Outcome<Issued> {
+    let new: api::NewToken = call.read()?;
     let (grant, lifetime, uses) = match (new.purpose, new.principal, new.uses) {
         (Purpose::Agent, None, uses) => (Grant::Agent, Some(JOIN_LIFETIME), uses),
         (Purpose::Master, None, uses) => (Grant::Master, Some(JOIN_LIFETIME), uses.or(Some(1))),
@@ -141,9 +155,9 @@ pub(super) async fn create(asked: &Asked) -> Done<Issued> {
         uses,
         ..Terms::new(grant, &new.note)
     };
-    let (issued, add) = token::make(pin(&asked.access)?, terms);
+    let (issued, add) = token::make(pin(&call.access)?, terms);
     let done = format!("Made token {} for {whose}", issued.id);
-    asked.change(vec![add], &done).await.map(|()| issued)
+    call.change(vec![add], &done).await.map(|()| issued)
 }
 
 pub(super) fn list(access: &Access) -> Vec<ListedToken> {
@@ -160,51 +174,52 @@ pub(super) fn list(access: &Access) -> Vec<ListedToken> {
     tokens.collect()
 }
 
-pub(super) async fn delete(asked: &Asked) -> Done {
-    let text = asked.read::<api::Id>()?.id;
+pub(super) async fn delete(call: &SecurityRequest) -> Outcome {
+    let text = call.read::<api::Id>()?.id;
     let id = text.parse().or(text.parse().map(|token: Token| token.id));
     let id = id.map_err(|_| invalid("That is no id of a token: see `tepui token list`."))?;
     let done = format!("Deleted token {id}");
-    asked.change(vec![Change::DeleteToken { id }], &done).await
+    call.change(vec![Change::DeleteToken { id }], &done).await
 }
 
 pub(super) fn whoami(caller: &Caller) -> api::Whoami {
     api::Whoami {
-        name: caller.known().name.clone(),
-        token: caller.known().token.map(|id| id.to_string()),
+        name: caller.identity().name.clone(),
+        token: caller.identity().token.map(|id| id.to_string()),
         rights: caller.rights().clone(),
     }
 }
 
-pub(super) async fn whois(asked: &Asked) -> Done<Result<Known, Denied>> {
-    let (whois, registered): (Whois, _) = (asked.read()?, &asked.master.security.registered);
-    let server = || asked.caller.node().cloned();
-    let known = registered.identify_at(&whois.credential, whois.plain_from, server);
-    Ok(known.await)
+pub(super) async fn whois(call: &SecurityRequest) -> Outcome<Result<Identity, Denied>> {
+    let whois: Whois = call.read()?;
+    let authenticator = &call.master.security.authenticator;
+    let server = || call.caller.node().cloned();
+    let identity = authenticator.identify_at(&whois.credential, whois.plain_from, server);
+    Ok(identity.await)
 }
 
-pub(super) async fn ticket(asked: &Asked) -> Done<Issued> {
-    let server = Name::from_uri(&asked.read::<api::Ticket>()?.server);
+pub(super) async fn ticket(call: &SecurityRequest) -> Outcome<Issued> {
+    let server = Name::from_uri(&call.read::<api::Ticket>()?.server);
     let server =
         server.ok_or_else(|| invalid("The server must be named as its certificate is."))?;
     // A ticket gets further tickets, so one for a password would outlast that password.
-    let token = asked.caller.known().token;
+    let token = call.caller.identity().token;
     let token = token.ok_or_else(|| invalid("Only a caller with a token gets a ticket."))?;
     // Commands have no list of revocations, but send nothing to such a server without a ticket.
     match server {
         Name::Master { host, .. } | Name::Agent { host }
-            if asked.access.is_revoked(HostId(host)) =>
+            if call.access.is_revoked(HostId(host)) =>
         {
             return Err(conflict(why_revoked(HostId(host))));
         }
         Name::Instance { token, .. } => {
-            let usable = asked.access.usable_token(TokenId(token), token::now());
+            let usable = call.access.usable_token(TokenId(token), token::now());
             usable.map_err(|why| conflict(format!("That instance's {why}")))?;
         }
         _ => {}
     }
     let expires = certificates::now() + TICKET_LIFETIME.as_secs();
-    let key = asked.master.security.key_in_use().await?;
+    let key = call.master.security.key_in_use().await?;
     Ok(Issued {
         id: String::new(),
         token: Ticket { token, expires }.seal(&key, &server),
@@ -228,15 +243,17 @@ pub(crate) fn setting(access: &Access, new: api::SetPrincipal) -> Vec<Change> {
         rights,
         password,
     } = new;
-    let former = access.principals.get(&name);
+    let previous = access.principals.get(&name);
     // The former password may have been stolen, so its sessions end. A session without a
     // parent is not deleted with another one, so none is deleted twice.
-    let mut ended = password
-        .as_ref()
-        .map_or_else(Vec::new, |_| of_page(access, &name));
+    let mut ended = if password.is_some() {
+        web_ui_tokens(access, &name)
+    } else {
+        Vec::new()
+    };
     ended.retain(|id| access.tokens[id].parent.is_none());
     let password = match password.as_deref() {
-        None => former.and_then(|former| former.password.clone()),
+        None => previous.and_then(|previous| previous.password.clone()),
         Some("") => None,
         Some(new) => Some(token::hash_password(new)),
     };
@@ -247,8 +264,9 @@ pub(crate) fn setting(access: &Access, new: api::SetPrincipal) -> Vec<Change> {
         .collect()
 }
 
-pub(super) async fn set_principals(asked: &Asked) -> Done {
-    let (all, access): (Vec<api::SetPrincipal>, _) = (asked.read()?, asked.access.clone());
+pub(super) async fn set_principals(call: &SecurityRequest) -> Outcome {
+    let all: Vec<api::SetPrincipal> = call.read()?;
+    let access = call.access.clone();
     let done = match &all[..] {
         [one] => format!("Set principal {}", one.name),
         _ => format!("Set {} principals", all.len()),
@@ -256,12 +274,12 @@ pub(super) async fn set_principals(asked: &Asked) -> Done {
     let changes = move |one| setting(&access, one);
     let hashing = tokio::task::spawn_blocking(|| all.into_iter().flat_map(changes).collect());
     let changes = hashing.await.map_err(|_| super::ending())?;
-    asked.change(changes, &done).await
+    call.change(changes, &done).await
 }
 
-pub(super) async fn delete_principal(asked: &Asked) -> Done {
-    let name = asked.read::<api::Id>()?.id;
+pub(super) async fn delete_principal(call: &SecurityRequest) -> Outcome {
+    let name = call.read::<api::Id>()?.id;
     let done = format!("Deleted principal {name}");
     let changes = vec![Change::DeletePrincipal { name }];
-    asked.change(changes, &done).await
+    call.change(changes, &done).await
 }

@@ -24,27 +24,36 @@ const SHORT_NANOS: [(&str, f64); 5] = [
     ("s", 1e9),
 ];
 
+/// Why a string is not a duration.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidDuration {
+    /// The unit is missing or unknown.
+    #[error("a duration is a number and one of ns, us, ms, secs, mins, hrs, days, weeks: 15secs")]
+    Unit,
+    /// The number is negative or malformed.
+    #[error("'{0}' is not a number of zero or more")]
+    Number(String),
+}
+
 /// Reads a duration as Mesos writes it: `15secs`, `1.5mins`, `500ms`; also `15s`, `3m`.
 ///
 /// # Errors
 /// Says which units there are.
-pub fn parse(text: &str) -> Result<Duration, String> {
+pub fn parse(text: &str) -> Result<Duration, InvalidDuration> {
     let text = text.trim();
     let found = UNITS_NANOS
         .iter()
         .chain(&SHORT_NANOS)
         .find_map(|(unit, nanos)| text.strip_suffix(unit).map(|number| (number, nanos)));
     let Some((number, nanos)) = found else {
-        return Err(String::from(
-            "a duration is a number and one of ns, us, ms, secs, mins, hrs, days, weeks: 15secs",
-        ));
+        return Err(InvalidDuration::Unit);
     };
     match number.trim().parse::<f64>() {
         Ok(value) if value.is_finite() && value >= 0.0 => {
             let nanos = (value * nanos).min(u64::MAX as f64);
             Ok(Duration::from_nanos(nanos as u64))
         }
-        _ => Err(format!("'{number}' is not a number of zero or more")),
+        _ => Err(InvalidDuration::Number(number.to_owned())),
     }
 }
 

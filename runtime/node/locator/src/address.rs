@@ -1,10 +1,21 @@
 //! Addresses of the form `host:port`, and this host's name.
 
+/// Why a string is not `HOST:PORT`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidAddress {
+    /// The port is not a number from 1 to 65535.
+    #[error("'{0}' is not a port from 1 to 65535")]
+    Port(String),
+    /// The host or the port is missing.
+    #[error("'{0}' must be HOST:PORT")]
+    Format(String),
+}
+
 /// Reads `host:port`, also from the forms `http://host:port/` and `https://host:port/`.
 ///
 /// # Errors
 /// Says what is missing.
-pub fn parse(text: &str) -> Result<String, String> {
+pub fn parse(text: &str) -> Result<String, InvalidAddress> {
     let bare = text
         .strip_prefix("http://")
         .or(text.strip_prefix("https://"));
@@ -14,10 +25,10 @@ pub fn parse(text: &str) -> Result<String, String> {
         Some((host, port)) if !host.is_empty() && !host.contains('/') => {
             match port.parse::<u16>() {
                 Ok(port) if port > 0 => Ok(String::from(text)),
-                _ => Err(format!("'{port}' is not a port from 1 to 65535")),
+                _ => Err(InvalidAddress::Port(port.to_owned())),
             }
         }
-        _ => Err(format!("'{text}' must be HOST:PORT")),
+        _ => Err(InvalidAddress::Format(text.to_owned())),
     }
 }
 

@@ -45,20 +45,43 @@ pub struct Target {
     last: Arc<Mutex<Last>>,
 }
 
-impl FromStr for Masters {
-    type Err = String;
+/// Why a list of masters cannot be parsed.
+#[derive(Debug, thiserror::Error)]
+#[allow(missing_docs)]
+pub enum InvalidMasters {
+    /// An address is not `HOST:PORT`.
+    #[error(transparent)]
+    Address(#[from] crate::address::InvalidAddress),
+    /// The file behind `file://` cannot be read, or its content is invalid.
+    #[error("{path}: {reason}")]
+    File { path: String, reason: String },
+    /// The `zk://` URL is invalid.
+    #[cfg(feature = "zookeeper")]
+    #[error(transparent)]
+    ZooKeeper(zookeeper::AddressError),
+    /// This build has no support for ZooKeeper.
+    #[error("zk:// needs a build with the feature zookeeper; name masters as HOST:PORT")]
+    ZooKeeperUnsupported,
+}
 
-    fn from_str(text: &str) -> Result<Masters, String> {
+impl FromStr for Masters {
+    type Err = InvalidMasters;
+
+    fn from_str(text: &str) -> Result<Masters, InvalidMasters> {
         let Some(path) = text.strip_prefix(FILE) else {
             return Masters::read(text);
         };
-        let held = std::fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?;
-        Masters::read(held.trim()).map_err(|error| format!("{path}: {error}"))
+        let in_file = |reason: String| InvalidMasters::File {
+            path: path.to_owned(),
+            reason,
+        };
+        let content = std::fs::read_to_string(path).map_err(|error| in_file(error.to_string()))?;
+        Masters::read(content.trim()).map_err(|error| in_file(error.to_string()))
     }
 }
 
 impl Masters {
-    fn read(text: &str) -> Result<Masters, String> {
+    fn read(text: &str) -> Result<Masters, InvalidMasters> {
         if text.starts_with("zk://") {
             return Masters::in_zookeeper(text);
         }
@@ -71,7 +94,9 @@ impl Masters {
             }
             Ok(address)
         });
-        addresses.collect::<Result<_, String>>().map(Masters::known)
+        addresses
+            .collect::<Result<_, InvalidMasters>>()
+            .map(Masters::known)
     }
 
     /// Masters at these addresses.
@@ -86,8 +111,8 @@ impl Masters {
     }
 
     #[cfg(feature = "zookeeper")]
-    fn in_zookeeper(text: &str) -> Result<Masters, String> {
-        let address: Address = text.parse().map_err(|error| format!("{error}"))?;
+    fn in_zookeeper(text: &str) -> Result<Masters, InvalidMasters> {
+        let address: Address = text.parse().map_err(InvalidMasters::ZooKeeper)?;
         Ok(Masters {
             addresses: vec![address.to_string()],
             zookeeper: Some(address),
@@ -96,10 +121,8 @@ impl Masters {
     }
 
     #[cfg(not(feature = "zookeeper"))]
-    fn in_zookeeper(_text: &str) -> Result<Masters, String> {
-        Err(String::from(
-            "zk:// needs a build with the feature zookeeper; name masters as HOST:PORT",
-        ))
+    fn in_zookeeper(_text: &str) -> Result<Masters, InvalidMasters> {
+        Err(InvalidMasters::ZooKeeperUnsupported)
     }
 
     /// The addresses that a node may choose from.
@@ -226,7 +249,7 @@ mod tests {
         assert!(!shown.contains("secret"), "{shown}");
         let redirected = masters.target(String::from("c:3"));
         assert!(redirected.zookeeper.is_none());
-        let error = "zk://a:1".parse::<Masters>().unwrap_err();
+        let error = "zk://a:1".parse::<Masters>().unwrap_err().to_string();
         assert!(error.contains("zk://HOST:PORT"), "{error}");
     }
 }

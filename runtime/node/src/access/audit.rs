@@ -24,6 +24,9 @@ const TEXT_CHARS_MAX: usize = 400;
 
 /// Refusals have their own file, so that a flood of them displaces no change.
 const FILES: [&str; 2] = ["audit.jsonl", "refusals.jsonl"];
+/// Indexes into [`FILES`] and into the lines in memory.
+const CHANGES: usize = 0;
+const REFUSALS: usize = 1;
 
 /// One change or refusal. Fields are only ever added.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,7 +97,10 @@ impl Audit {
             text.truncate(end.map_or(text.len(), |(at, _)| at));
         }
         let json = serde_json::to_string(&line).expect("plain data");
-        let kind = usize::from(line.refusal.is_some());
+        let kind = match line.refusal {
+            None => CHANGES,
+            Some(_) => REFUSALS,
+        };
         let mut recent = self.recent.lock();
         if let Some(directory) = &self.directory {
             // A full disk must not stop the operator who wants to clear it.
@@ -127,7 +133,7 @@ impl Audit {
             .directory
             .iter()
             .flat_map(|directory| FILES.map(|name| directory.join(name)));
-        for path in files.flat_map(|path| [former(&path), path]) {
+        for path in files.flat_map(|path| [rotated_path(&path), path]) {
             let bytes = fs::read(path).unwrap_or_default();
             // A line that a crash has cut is skipped.
             let read = bytes
@@ -142,13 +148,13 @@ impl Audit {
     }
 }
 
-fn former(path: &Path) -> PathBuf {
+fn rotated_path(path: &Path) -> PathBuf {
     path.with_extension("jsonl.1")
 }
 
 fn append(path: &Path, json: &str) -> io::Result<()> {
     if fs::metadata(path).is_ok_and(|file| file.len() >= FILE_BYTES_MAX) {
-        fs::rename(path, former(path))?;
+        fs::rename(path, rotated_path(path))?;
     }
     let mut file = OpenOptions::new()
         .create(true)

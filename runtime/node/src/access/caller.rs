@@ -1,6 +1,6 @@
 //! Who sent a request, and what that caller may do.
 
-use super::credential::Known;
+use super::credential::Identity;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
@@ -15,7 +15,7 @@ use tepui_core::access::{Action, HostId, Object, Rights};
 use tepui_http::secure::Name;
 
 /// Carries the caller of a request that a server passes on.
-pub(super) const PASSED_FOR: HeaderName = HeaderName::from_static("x-tepui-for");
+pub(super) const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-tepui-for");
 
 /// How many decisions of one request the audit log names.
 const DECISIONS_MAX: usize = 16;
@@ -23,17 +23,27 @@ const DECISIONS_MAX: usize = 16;
 /// Makes a refusal in the form that a server's clients expect.
 pub type Refuse = fn(StatusCode, &str) -> Response;
 
-pub(super) fn in_text(status: StatusCode, why: &str) -> Response {
+pub(super) fn refuse_in_plain_text(status: StatusCode, why: &str) -> Response {
     (status, format!("{why}\n")).into_response()
+}
+
+/// The caller lacks a permission.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Forbidden {
+    /// The action that was denied.
+    pub action: Action,
+    /// The explanation for the caller, which is also in the audit log.
+    pub message: String,
 }
 
 /// The caller of one request or connection. In an insecure cluster it has all rights and no name.
 #[derive(Clone, Debug)]
-pub struct Caller(Arc<Asking>);
+pub struct Caller(Arc<CallerState>);
 
 #[derive(Debug)]
-struct Asking {
-    known: Known,
+struct CallerState {
+    identity: Identity,
     address: IpAddr,
     node: Option<Name>,
     refuse: Refuse,
@@ -49,11 +59,16 @@ pub(super) struct Decision {
 }
 
 impl Caller {
-    pub(super) fn new(known: Known, address: IpAddr, node: Option<Name>, refuse: Refuse) -> Caller {
+    pub(super) fn new(
+        identity: Identity,
+        address: IpAddr,
+        node: Option<Name>,
+        refuse: Refuse,
+    ) -> Caller {
         let address = address.to_canonical();
         let decisions = Mutex::default();
-        Caller(Arc::new(Asking {
-            known,
+        Caller(Arc::new(CallerState {
+            identity,
             address,
             node,
             refuse,
@@ -63,33 +78,38 @@ impl Caller {
 
     /// A caller that has not come through a gate, such as the server itself.
     #[must_use]
-    pub fn of(known: Known) -> Caller {
-        Caller::new(known, Ipv4Addr::UNSPECIFIED.into(), None, in_text)
+    pub fn of(identity: Identity) -> Caller {
+        Caller::new(
+            identity,
+            Ipv4Addr::UNSPECIFIED.into(),
+            None,
+            refuse_in_plain_text,
+        )
     }
 
     /// The caller of a request. Without a gate in front, it has no rights.
     #[must_use]
     pub fn in_head(head: &Parts) -> Caller {
         let found = head.extensions.get::<Caller>().cloned();
-        found.unwrap_or_else(|| Caller::of(Known::anonymous()))
+        found.unwrap_or_else(|| Caller::of(Identity::anonymous()))
     }
 
     /// The name, the rights and how they were proved.
     #[must_use]
-    pub fn known(&self) -> &Known {
-        &self.0.known
+    pub fn identity(&self) -> &Identity {
+        &self.0.identity
     }
 
     /// The proven name. `None` in an insecure cluster, and for an anonymous caller.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
-        Some(self.0.known.name.as_str()).filter(|name| !name.is_empty())
+        Some(self.0.identity.name.as_str()).filter(|name| !name.is_empty())
     }
 
     /// Whether the cluster has asked this caller for no name.
     #[must_use]
     pub fn is_open(&self) -> bool {
-        self.0.known.how == super::How::Open
+        self.0.identity.how == super::How::Open
     }
 
     /// The client's address, also if another server has passed the request on.
@@ -116,7 +136,7 @@ impl Caller {
     /// What the caller may do.
     #[must_use]
     pub fn rights(&self) -> &Rights {
-        &self.0.known.rights
+        &self.0.identity.rights
     }
 
     /// Whether no view needs a filter.
@@ -138,14 +158,14 @@ impl Caller {
     #[allow(clippy::result_large_err)]
     pub fn require(&self, action: Action, object: &Object<'_>) -> Result<(), Response> {
         let decided = self.decide(action, object);
-        decided.map_err(|why| (self.0.refuse)(StatusCode::FORBIDDEN, &why))
+        decided.map_err(|why| (self.0.refuse)(StatusCode::FORBIDDEN, &why.message))
     }
 
     /// Like [`Caller::require`], for handlers that make their own answers.
     ///
     /// # Errors
     /// The sentence for the caller.
-    pub fn decide(&self, action: Action, object: &Object<'_>) -> Result<(), String> {
+    pub fn decide(&self, action: Action, object: &Object<'_>) -> Result<(), Forbidden> {
         if self.may(action, object) {
             if !action.is_read() {
                 self.note(action, object, None);
@@ -153,16 +173,18 @@ impl Caller {
             return Ok(());
         }
         let verb = action.verbs()[0].name();
-        let as_anybody = Object {
+        let without_user = Object {
             user: None,
             ..*object
         };
-        let lack = match self.may(action, &as_anybody) {
-            true => String::from("that user in its --users"),
-            false => format!("the verb '{verb}' there"),
+        let missing = if self.may(action, &without_user) {
+            String::from("that user in its --users")
+        } else {
+            format!("the verb '{verb}' there")
         };
-        let what = format!("{} on {object}: that needs {lack}", action.name());
-        Err(self.forbid(action, object, &what))
+        let what = format!("{} on {object}: that needs {missing}", action.name());
+        let message = self.forbid(action, object, &what);
+        Err(Forbidden { action, message })
     }
 
     /// Audits a refusal that the handler has decided. `what` continues "NAME may not". Returns the
@@ -210,21 +232,21 @@ impl Caller {
     /// Replaces the credentials in `headers` by this caller's name and rights, so that the next
     /// server acts for the caller without receiving its secret.
     pub fn pass_on(&self, headers: &mut HeaderMap) {
-        headers.remove(PASSED_FOR);
+        headers.remove(FORWARDED_FOR);
         // In an insecure cluster, the schedulers check a password of their own.
         if self.is_open() {
             return;
         }
         headers.remove(header::AUTHORIZATION);
         headers.remove(header::COOKIE);
-        let json = serde_json::to_vec(&(&self.0.known, self.0.address)).expect("plain data");
+        let json = serde_json::to_vec(&(&self.0.identity, self.0.address)).expect("plain data");
         let value = HeaderValue::try_from(STANDARD.encode(json)).expect("base64 is text");
-        headers.insert(PASSED_FOR, value);
+        headers.insert(FORWARDED_FOR, value);
     }
 }
 
 /// Reads what [`Caller::pass_on`] has written.
-pub(super) fn passed_on(value: &HeaderValue) -> Option<(Known, IpAddr)> {
+pub(super) fn parse_forwarded(value: &HeaderValue) -> Option<(Identity, IpAddr)> {
     serde_json::from_slice(&STANDARD.decode(value).ok()?).ok()
 }
 
@@ -248,17 +270,17 @@ mod tests {
             apps: vec!["/shop/%".into()],
             ..Rights::default()
         });
-        let caller = Caller::of(Known {
+        let caller = Caller::of(Identity {
             rights,
-            ..Known::anonymous()
+            ..Identity::anonymous()
         });
-        for (app, lack) in [("/shop/web", "--users"), ("/bank", "the verb 'run'")] {
+        for (app, missing) in [("/shop/web", "--users"), ("/bank", "the verb 'run'")] {
             let object = Object {
                 user: Some("nobody"),
                 ..Object::app(app)
             };
             let why = caller.decide(Action::RunTasks, &object).unwrap_err();
-            assert!(why.contains(lack), "{why}");
+            assert!(why.message.contains(missing), "{why}");
         }
     }
 }

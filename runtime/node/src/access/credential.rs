@@ -60,26 +60,30 @@ impl Credential {
     /// # Errors
     /// If it is neither Bearer nor Basic, or too long.
     pub fn parse(value: &[u8]) -> Result<Credential, Denied> {
-        let text = str::from_utf8(value)
-            .ok()
-            .filter(|_| value.len() <= CREDENTIAL_BYTES_MAX);
-        let found = text.and_then(|text| {
-            let (scheme, rest) = text.trim().split_once(' ')?;
-            if scheme.eq_ignore_ascii_case("bearer") {
-                return Some(Credential::Token(rest.trim().to_owned()));
-            }
-            let basic = Some(rest.trim()).filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
-            let pair = String::from_utf8(STANDARD.decode(basic).ok()?).ok()?;
-            let (name, password) = pair.split_once(':')?;
-            let name = name.to_owned();
-            let password = password.to_owned();
-            Some(Credential::Password { name, password })
-        });
-        found.ok_or_else(|| {
+        Credential::try_parse(value).ok_or_else(|| {
             Denied::Refused(format!(
                 "The Authorization header must be 'Bearer TOKEN', or Basic with a principal and \
                  its secret, in at most {CREDENTIAL_BYTES_MAX} bytes."
             ))
+        })
+    }
+
+    fn try_parse(value: &[u8]) -> Option<Credential> {
+        if value.len() > CREDENTIAL_BYTES_MAX {
+            return None;
+        }
+        let (scheme, rest) = str::from_utf8(value).ok()?.trim().split_once(' ')?;
+        if scheme.eq_ignore_ascii_case("bearer") {
+            return Some(Credential::Token(rest.trim().to_owned()));
+        }
+        if !scheme.eq_ignore_ascii_case("basic") {
+            return None;
+        }
+        let pair = String::from_utf8(STANDARD.decode(rest.trim()).ok()?).ok()?;
+        let (name, password) = pair.split_once(':')?;
+        Some(Credential::Password {
+            name: name.to_owned(),
+            password: password.to_owned(),
         })
     }
 
@@ -125,7 +129,7 @@ pub enum How {
 
 /// A caller whose credential was checked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Known {
+pub struct Identity {
     /// The principal, or `master/HOST` or `agent/HOST`. Empty if there is no name.
     pub name: String,
     /// How the name was proved.
@@ -138,11 +142,11 @@ pub struct Known {
 
 static ALL: LazyLock<Arc<Rights>> = LazyLock::new(|| Arc::new(Rights::all()));
 
-impl Known {
+impl Identity {
     /// Any caller of an insecure cluster.
     #[must_use]
-    pub fn open() -> Known {
-        Known {
+    pub fn open() -> Identity {
+        Identity {
             name: String::new(),
             how: How::Open,
             rights: Arc::clone(&ALL),
@@ -152,22 +156,22 @@ impl Known {
 
     /// A caller without a name and without rights.
     #[must_use]
-    pub fn anonymous() -> Known {
-        Known {
+    pub fn anonymous() -> Identity {
+        Identity {
             how: How::Anonymous,
             rights: Arc::default(),
-            ..Known::open()
+            ..Identity::open()
         }
     }
 
     /// A host that is not revoked. A master has all rights, an agent none.
     #[must_use]
-    pub fn host(id: HostId, is_master: bool) -> Known {
+    pub fn host(id: HostId, is_master: bool) -> Identity {
         let (name, rights) = match is_master {
             true => (format!("master/{id}"), Arc::clone(&ALL)),
             false => (format!("agent/{id}"), Arc::default()),
         };
-        Known {
+        Identity {
             name,
             how: How::Certificate,
             rights,
@@ -189,7 +193,7 @@ pub enum Denied {
 }
 
 /// The result of [`IdentityProvider::identify`].
-pub type Identifying<'a> = Pin<Box<dyn Future<Output = Result<Known, Denied>> + Send + 'a>>;
+pub type Identifying<'a> = Pin<Box<dyn Future<Output = Result<Identity, Denied>> + Send + 'a>>;
 
 /// Checks credentials against what the masters have stored.
 pub trait IdentityProvider: fmt::Debug + Send + Sync {

@@ -1,9 +1,9 @@
 //! The one place through which every request to a server of the cluster passes.
 
 use super::audit::{AUDIT, Audit, AuditLine, LINES_MAX};
-use super::caller::{Caller, PASSED_FOR, Refuse, in_text, passed_on};
-use super::credential::{Credential, Denied, IdentityProvider, Known};
-use super::places::{Client, PLACES_MAX, Place, Places};
+use super::caller::{Caller, FORWARDED_FOR, Refuse, parse_forwarded, refuse_in_plain_text};
+use super::credential::{Credential, Denied, Identity, IdentityProvider};
+use super::permits::{Client, PERMITS_MAX, Permit, Permits};
 use super::streams;
 use crate::http::reply::{Parameters, json};
 use axum::Router;
@@ -57,7 +57,7 @@ pub type Needs = fn(&Parts) -> Option<Need>;
 pub struct Gate {
     provider: Arc<dyn IdentityProvider>,
     audit: Audit,
-    places: Places,
+    permits: Permits,
     refuse: Refuse,
     login: Option<&'static str>,
     scheduler: Option<Arc<str>>,
@@ -71,6 +71,31 @@ pub(super) struct Proof {
     pub(super) credential: Option<Credential>,
 }
 
+/// A request that may proceed to its handler.
+pub(super) struct Admitted {
+    pub(super) caller: Caller,
+    pub(super) proof: Proof,
+    /// `None` if the request does not count towards a client's limit.
+    pub(super) permit: Option<Permit>,
+}
+
+/// A request that the gate refuses.
+struct Rejected {
+    caller: Caller,
+    status: StatusCode,
+    reason: String,
+}
+
+impl Rejected {
+    fn new(caller: Caller, status: StatusCode, reason: String) -> Rejected {
+        Rejected {
+            caller,
+            status,
+            reason,
+        }
+    }
+}
+
 impl Gate {
     /// A gate that refuses in plain text.
     #[must_use]
@@ -78,8 +103,8 @@ impl Gate {
         Gate {
             provider,
             audit,
-            places: Places::default(),
-            refuse: in_text,
+            permits: Permits::default(),
+            refuse: refuse_in_plain_text,
             login: None,
             scheduler: None,
             more_routes: Vec::new(),
@@ -136,37 +161,42 @@ impl Gate {
         let mode = self.mode();
         let address = arrival.from.ip();
         let has_proof = arrival.is_tls && (credential.is_some() || arrival.peer.is_some());
-        if mode == Mode::Open || mode == Mode::Securing && !has_proof {
-            return Ok(Caller::new(Known::open(), address, None, self.refuse));
+        // While a cluster is being secured, nodes without an identity must keep working.
+        if mode == Mode::Open || (mode == Mode::Securing && !has_proof) {
+            return Ok(Caller::new(Identity::open(), address, None, self.refuse));
         }
         let plain_from = (!arrival.is_tls).then(|| address.to_canonical());
         let node = arrival.peer.as_ref().map(|peer| match &peer.name {
             Ok(_) if peer.is_retired() => Err(RETIRED),
             name => name.as_ref().map_err(|why| why.0.as_str()),
         });
-        let (known, node) = match (credential, node) {
+        let (identity, node) = match (credential, node) {
             // An instance sends its token and its certificate, which was issued for that token.
             (_, Some(Ok(name @ Name::Instance { .. }))) | (None, Some(Ok(name))) => {
-                let known = self.provider.identify(&name.into(), None).await?;
-                (known, Some(name.clone()))
+                let identity = self.provider.identify(&name.into(), None).await?;
+                (identity, Some(name.clone()))
             }
             (Some(credential), _) => (self.provider.identify(credential, plain_from).await?, None),
             (None, Some(Err(why))) => return Err(Denied::Refused(why.to_string())),
-            (None, None) => return Err(Denied::Refused(String::from(no_name(arrival)))),
+            (None, None) => {
+                return Err(Denied::Refused(String::from(missing_credential_message(
+                    arrival,
+                ))));
+            }
         };
-        Ok(Caller::new(known, address, node, self.refuse))
+        Ok(Caller::new(identity, address, node, self.refuse))
     }
 
     /// Writes a line for each decision of `caller`, or for `refusal` if there was none. The gate
     /// does this for HTTP; native connections call it themselves.
     pub fn audit(&self, caller: &Caller, request: &str, status: StatusCode, refusal: Option<&str>) {
-        let known = caller.known();
+        let identity = caller.identity();
         let line = |action: &str, object: String, refusal: Option<String>| {
             self.audit.write(AuditLine {
                 time: tepui_security::token::now().0,
-                principal: known.name.clone(),
-                how: known.how,
-                token: known.token.map(|id| id.to_string()),
+                principal: identity.name.clone(),
+                how: identity.how,
+                token: identity.token.map(|id| id.to_string()),
                 address: caller.address(),
                 request: request.to_owned(),
                 action: action.to_owned(),
@@ -176,26 +206,33 @@ impl Gate {
             });
         };
         let decisions = caller.take_decisions();
-        if let Some(why) = refusal.filter(|_| decisions.iter().all(|one| one.refusal.is_none())) {
+        let has_refusal = decisions.iter().any(|decision| decision.refusal.is_some());
+        if let Some(why) = refusal
+            && !has_refusal
+        {
             line("", String::new(), Some(why.to_owned()));
         }
-        // A redirected change is audited by the server that makes it.
-        for one in decisions.into_iter().filter(|_| !is_sent_on(status)) {
-            line(one.action.name(), one.object, one.refusal);
+        // A redirected change is audited by the server that performs it.
+        if is_redirect(status) {
+            return;
+        }
+        for decision in decisions {
+            line(decision.action.name(), decision.object, decision.refusal);
         }
     }
 
     /// A caller at this connection that has proved no name.
     #[must_use]
     pub fn anonymous(&self, arrival: &Arrival) -> Caller {
-        Caller::new(Known::anonymous(), arrival.from.ip(), None, self.refuse)
+        Caller::new(Identity::anonymous(), arrival.from.ip(), None, self.refuse)
     }
 
     /// Puts `routes` behind this gate, and adds [`ROUTES`] and [`AUDIT`].
     pub fn guard(self, routes: Routes, needs: Needs) -> Router {
         let audit = self.audit.clone();
         let lines = async move |RawQuery(query): RawQuery| {
-            let reading = tokio::task::spawn_blocking(move || read(&audit, query.as_deref()));
+            let reading =
+                tokio::task::spawn_blocking(move || read_audit_log(&audit, query.as_deref()));
             json(&reading.await.unwrap_or_default(), None)
         };
         let (router, mut paths) = routes.route(AUDIT, get(lines)).into_parts();
@@ -216,38 +253,50 @@ impl Gate {
                 "The connection has ended.",
             );
         };
-        let asked = format!("{} {}", head.method, head.uri.path());
+        let request_line = format!("{} {}", head.method, head.uri.path());
         let need = match head.uri.path() {
             AUDIT | ROUTES => None,
             _ => needs(&head),
         };
         let need = need.unwrap_or(Need::Whole(Action::Administer));
-        let (caller, proof, place) = match self.admit(&head, &arrival, need).await {
+        let admitted = match self.admit(&head, &arrival, need).await {
             Ok(admitted) => admitted,
-            Err((caller, status, why)) => {
-                self.audit(&caller, &asked, status, Some(&why));
-                return self.refusal(&head, &arrival, status, &why);
+            Err(Rejected {
+                caller,
+                status,
+                reason,
+            }) => {
+                self.audit(&caller, &request_line, status, Some(&reason));
+                return self.refusal(&head, &arrival, status, &reason);
             }
         };
-        head.extensions.insert(caller.clone());
+        head.extensions.insert(admitted.caller.clone());
         let hangup = head.extensions.get().cloned();
         let request = Request::from_parts(head, body);
-        let mut answer = match caller.is_open() {
-            true => next.run(request).await,
-            false => {
-                let mut audited = Audited(&self, &caller, &asked, StatusCode::REQUEST_TIMEOUT);
-                let answer = next.run(request).await;
-                audited.3 = answer.status();
-                answer
-            }
+        let mut response = if admitted.caller.is_open() {
+            next.run(request).await
+        } else {
+            let mut audit = AuditOnDrop {
+                gate: &self,
+                caller: &admitted.caller,
+                request: &request_line,
+                // This status is logged if the client disconnects before the handler returns.
+                status: StatusCode::REQUEST_TIMEOUT,
+            };
+            let response = next.run(request).await;
+            audit.status = response.status();
+            response
         };
-        // Commands choose their token by it, without causing a refusal.
-        if need == Need::Public && !arrival.is_tls {
-            answer.headers_mut().extend(authority());
+        if need == Need::Public {
+            // Commands choose their token by the CA's pin, without causing a refusal first.
+            if !arrival.is_tls {
+                response.headers_mut().extend(ca_pin_header());
+            }
+            return response;
         }
-        match hangup.filter(|_| need != Need::Public) {
-            Some(hangup) => streams::watched(answer, self, (caller, proof), hangup, place),
-            None => answer,
+        match hangup {
+            Some(hangup) => streams::watched(response, self, admitted, hangup),
+            None => response,
         }
     }
 
@@ -256,64 +305,91 @@ impl Gate {
         head: &Parts,
         arrival: &Arrival,
         need: Need,
-    ) -> Result<(Caller, Proof, Option<Place>), (Caller, StatusCode, String)> {
+    ) -> Result<Admitted, Rejected> {
         let mut proof = Proof {
             arrival: arrival.clone(),
             credential: None,
         };
         let mode = self.mode();
         if mode == Mode::Open {
-            let caller = Caller::new(Known::open(), arrival.from.ip(), None, self.refuse);
-            return Ok((caller, proof, None));
+            let caller = Caller::new(Identity::open(), arrival.from.ip(), None, self.refuse);
+            return Ok(Admitted {
+                caller,
+                proof,
+                permit: None,
+            });
         }
-        let nobody = || self.anonymous(arrival);
+        let anonymous = || self.anonymous(arrival);
         if need == Need::Public {
-            return Ok((nobody(), proof, None));
+            return Ok(Admitted {
+                caller: anonymous(),
+                proof,
+                permit: None,
+            });
         }
-        let unknown = self
-            .places
+        // Until the caller is authenticated, the request counts towards its address.
+        let address_permit = self
+            .permits
             .take(Client::Address(arrival.from.ip().to_canonical()))
-            .ok_or_else(|| too_many(nobody()))?;
+            .ok_or_else(|| too_many(anonymous()))?;
+        // The session cookie is accepted only over TLS.
         let port = arrival.is_tls.then(|| arrival.to.port());
         let identified = match Credential::in_headers(&head.headers, port) {
             Ok(credential) => {
                 proof.credential = credential;
                 self.identify(arrival, proof.credential.as_ref()).await
             }
+            // Plain requests need no credential yet, so a malformed one is ignored.
             Err(_) if mode == Mode::Securing && !arrival.is_tls => {
                 self.identify(arrival, None).await
             }
             Err(why) => Err(why),
         };
         let caller = match identified {
-            Ok(caller) => self.behind(caller, head)?,
+            Ok(caller) => self.original_caller(caller, head)?,
             Err(_) if need == Need::Anybody && arrival.is_tls => {
-                return Ok((nobody(), proof, Some(unknown)));
+                return Ok(Admitted {
+                    caller: anonymous(),
+                    proof,
+                    permit: Some(address_permit),
+                });
             }
-            Err(Denied::Refused(why)) => return Err((nobody(), StatusCode::UNAUTHORIZED, why)),
+            Err(Denied::Refused(why)) => {
+                return Err(Rejected::new(anonymous(), StatusCode::UNAUTHORIZED, why));
+            }
             Err(Denied::Unavailable(why)) => {
-                return Err((nobody(), StatusCode::SERVICE_UNAVAILABLE, why));
+                return Err(Rejected::new(
+                    anonymous(),
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    why,
+                ));
             }
         };
         if let Err(why) = check(&caller, need, head.uri.path()) {
-            return Err((caller, StatusCode::FORBIDDEN, why));
+            return Err(Rejected::new(caller, StatusCode::FORBIDDEN, why));
         }
         // Administrators must get through a flood, and masters call for many.
         if caller.rights().is_admin() {
-            return Ok((caller, proof, None));
+            return Ok(Admitted {
+                caller,
+                proof,
+                permit: None,
+            });
         }
-        match self
-            .places
-            .take(Client::Principal(caller.known().name.clone()))
-        {
-            Some(place) => Ok((caller, proof, Some(place))),
+        let client = Client::Principal(caller.identity().name.clone());
+        match self.permits.take(client) {
+            Some(permit) => Ok(Admitted {
+                caller,
+                proof,
+                permit: Some(permit),
+            }),
             None => Err(too_many(caller)),
         }
     }
 
     /// The caller for whom `sender` has passed the request on, or else `sender` itself.
-    fn behind(&self, sender: Caller, head: &Parts) -> Result<Caller, (Caller, StatusCode, String)> {
-        let Some(value) = head.headers.get(PASSED_FOR) else {
+    fn original_caller(&self, sender: Caller, head: &Parts) -> Result<Caller, Rejected> {
+        let Some(value) = head.headers.get(FORWARDED_FOR) else {
             return Ok(sender);
         };
         let is_trusted = match sender.node() {
@@ -325,24 +401,22 @@ impl Gate {
             Some(Name::Agent { .. }) => false,
             None => sender.is_open(),
         };
-        match passed_on(value).filter(|_| is_trusted) {
-            Some((known, address)) => Ok(Caller::new(known, address, None, self.refuse)),
-            None => Err((
-                sender,
-                StatusCode::FORBIDDEN,
-                String::from("Only masters and instances of this scheduler may call for others."),
-            )),
+        if is_trusted && let Some((identity, address)) = parse_forwarded(value) {
+            return Ok(Caller::new(identity, address, None, self.refuse));
         }
+        let reason = "Only masters and instances of this scheduler may call for others.";
+        Err(Rejected::new(sender, StatusCode::FORBIDDEN, reason.into()))
     }
 
     fn refusal(&self, head: &Parts, arrival: &Arrival, status: StatusCode, why: &str) -> Response {
-        let mut answer = (self.refuse)(status, why);
+        let mut response = (self.refuse)(status, why);
         if status != StatusCode::UNAUTHORIZED {
-            return answer;
+            return response;
         }
         let text = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
         let wants_page = text(header::ACCEPT).is_some_and(|kinds| kinds.contains("text/html"));
-        let elsewhere = match (arrival.is_tls, text(header::HOST)) {
+        // Browsers are redirected to HTTPS first, and then to the login form.
+        let location = match (arrival.is_tls, text(header::HOST)) {
             (false, Some(host)) => Some(format!("https://{host}{}", head.uri)),
             _ => self.login.map(|login| {
                 let next = head
@@ -352,28 +426,41 @@ impl Gate {
                 format!("{login}?next={}", tepui_http::encoded(next))
             }),
         };
-        if let Some(place) = elsewhere.filter(|_| wants_page && head.method == Method::GET) {
-            return (StatusCode::FOUND, [(header::LOCATION, place)]).into_response();
+        if wants_page
+            && head.method == Method::GET
+            && let Some(location) = location
+        {
+            return (StatusCode::FOUND, [(header::LOCATION, location)]).into_response();
         }
-        let headers = answer.headers_mut();
-        headers.extend(authority());
+        let headers = response.headers_mut();
+        headers.extend(ca_pin_header());
         // A browser would show its dialog, and then send the password with requests of other sites.
         let scheme = match head.headers.contains_key("sec-fetch-mode") {
             true => "Bearer realm=\"tepui\"",
             false => "Basic realm=\"tepui\"",
         };
         headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(scheme));
-        answer
+        response
     }
 }
 
 /// Audits a request when it ends. A client that leaves before the answer may have changed
 /// something all the same.
-struct Audited<'a>(&'a Gate, &'a Caller, &'a str, StatusCode);
+struct AuditOnDrop<'a> {
+    gate: &'a Gate,
+    caller: &'a Caller,
+    request: &'a str,
+    status: StatusCode,
+}
 
-impl Drop for Audited<'_> {
+impl Drop for AuditOnDrop<'_> {
     fn drop(&mut self) {
-        let Audited(gate, caller, request, status) = *self;
+        let AuditOnDrop {
+            gate,
+            caller,
+            request,
+            status,
+        } = *self;
         let is_refused = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
         gate.audit(
             caller,
@@ -384,18 +471,25 @@ impl Drop for Audited<'_> {
     }
 }
 
-fn authority() -> Option<(HeaderName, HeaderValue)> {
+fn ca_pin_header() -> Option<(HeaderName, HeaderValue)> {
     Some((AUTHORITY, secure::pin()?.to_string().try_into().ok()?))
 }
 
-fn is_sent_on(status: StatusCode) -> bool {
+fn is_redirect(status: StatusCode) -> bool {
     status == StatusCode::TEMPORARY_REDIRECT
 }
 
 fn check(caller: &Caller, need: Need, path: &str) -> Result<(), String> {
-    let only = |holds: bool, who: &str| match holds || caller.is_open() {
-        true => Ok(()),
-        false => Err(format!("Only {who} of the cluster may call this.")),
+    let only = |holds: bool, who: &str| {
+        if holds || caller.is_open() {
+            Ok(())
+        } else {
+            Err(format!("Only {who} of the cluster may call this."))
+        }
+    };
+    let decide = |action, path: &str| {
+        let decision = caller.decide(action, &Object::endpoint(path));
+        decision.map_err(|forbidden| forbidden.message)
     };
     match need {
         Need::Public | Need::Anybody | Need::Named => Ok(()),
@@ -407,7 +501,7 @@ fn check(caller: &Caller, need: Need, path: &str) -> Result<(), String> {
         Need::Partly(action) if caller.rights().allows_some(action) => Ok(()),
         // Only the handler can tell whether an administrator's request changes anything.
         Need::Whole(Action::Administer) if caller.rights().is_admin() => Ok(()),
-        Need::Whole(action) => caller.decide(action, &Object::endpoint(path)),
+        Need::Whole(action) => decide(action, path),
         // To name the cluster here would advise a wider right than is needed.
         Need::Partly(action) => {
             let name = action.name();
@@ -415,33 +509,30 @@ fn check(caller: &Caller, need: Need, path: &str) -> Result<(), String> {
             let what = format!("{name} anywhere: that needs the verb '{verb}' on what it concerns");
             Err(caller.forbid(action, &Object::endpoint(path), &what))
         }
-        Need::Endpoint(path) => caller.decide(Action::GetEndpoints, &Object::endpoint(path)),
+        Need::Endpoint(path) => decide(Action::GetEndpoints, path),
     }
 }
 
-fn no_name(arrival: &Arrival) -> &'static str {
-    match arrival.is_tls {
-        true => {
-            "This cluster is secure: send a token, as 'Authorization: Bearer TOKEN'. \
+fn missing_credential_message(arrival: &Arrival) -> &'static str {
+    if arrival.is_tls {
+        "This cluster is secure: send a token, as 'Authorization: Bearer TOKEN'. \
              Commands read it from TEPUI_TOKEN, or store it with `tepui login`."
-        }
-        false => {
-            "This cluster is secure: use https and a token. Clients without TLS need a \
-             principal with its secret, from a network that `tepui security plain` names."
-        }
+    } else {
+        "This cluster is secure: use https and a token. Clients without TLS need a \
+             principal with its secret, from a network that `tepui security plain` lists."
     }
 }
 
-fn too_many(caller: Caller) -> (Caller, StatusCode, String) {
-    let why = format!("You have {PLACES_MAX} requests in progress. Wait for their answers.");
-    (caller, StatusCode::TOO_MANY_REQUESTS, why)
+fn too_many(caller: Caller) -> Rejected {
+    let why = format!("You have {PERMITS_MAX} requests in progress. Wait for their answers.");
+    Rejected::new(caller, StatusCode::TOO_MANY_REQUESTS, why)
 }
 
-fn read(audit: &Audit, query: Option<&str>) -> Vec<AuditLine> {
-    let asked = Parameters::of(query);
-    let since = asked.get("since").and_then(|text| text.parse().ok());
-    let limit = asked.get("limit").and_then(|text| text.parse().ok());
-    let principal = asked.get("principal");
+fn read_audit_log(audit: &Audit, query: Option<&str>) -> Vec<AuditLine> {
+    let parameters = Parameters::of(query);
+    let since = parameters.get("since").and_then(|text| text.parse().ok());
+    let limit = parameters.get("limit").and_then(|text| text.parse().ok());
+    let principal = parameters.get("principal");
     let wanted = |line: &AuditLine| {
         line.time >= since.unwrap_or(0) && principal.is_none_or(|name| name == line.principal)
     };

@@ -8,16 +8,16 @@ mod caller;
 mod credential;
 mod gate;
 pub mod objects;
-mod places;
+mod permits;
 mod remote;
 mod streams;
 
 pub use audit::{AUDIT, Audit, AuditLine};
-pub use caller::{Caller, Refuse};
+pub use caller::{Caller, Forbidden, Refuse};
 pub use credential::{
-    COOKIE, CREDENTIAL_BYTES_MAX, Credential, Denied, How, Identifying, IdentityProvider, Known,
+    COOKIE, CREDENTIAL_BYTES_MAX, Credential, Denied, How, Identifying, Identity, IdentityProvider,
 };
 pub use gate::{AUTHORITY, Gate, Need, Needs, ROUTES};
-pub use places::PLACES_MAX;
+pub use permits::PERMITS_MAX;
 pub use remote::{Remote, Whois};
 pub use streams::WatchedByHandler;

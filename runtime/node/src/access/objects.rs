@@ -46,27 +46,36 @@ impl<'a> Owner<'a> {
         }
     }
 
-    fn is(self, prefix: &str) -> bool {
+    fn has_principal_prefix(self, prefix: &str) -> bool {
         self.principal.is_some_and(|name| name.starts_with(prefix))
     }
 
     /// Whether the framework's tasks belong to apps or jobs.
     #[must_use]
     pub fn is_built_in(self) -> bool {
-        self.is("service/") || self.is("cron/")
+        self.has_principal_prefix("service/") || self.has_principal_prefix("cron/")
     }
 
     /// A task by its id. Without a role, that of a foreign framework needs rights to
     /// the whole cluster.
     #[must_use]
     pub fn work(self, id: &'a str, role: Option<&'a str>, user: Option<&'a str>) -> Work<'a> {
-        let flat = id.rsplit_once('.').filter(|_| self.is("service/"));
-        let run = id.strip_prefix("ct:").filter(|_| self.is("cron/"));
+        let mut app = None;
+        let mut job = None;
+        if self.has_principal_prefix("service/") {
+            // The ID is `APP.INSTANCE`, with `_` for each `/` of the app's ID.
+            app = id
+                .rsplit_once('.')
+                .map(|(flat, _)| format!("/{}", flat.replace('_', "/")));
+        } else if self.has_principal_prefix("cron/") {
+            // The ID is `ct:TIME:ATTEMPT:JOB:ARGUMENTS`.
+            job = id.strip_prefix("ct:").and_then(|run| run.split(':').nth(2));
+        }
         Work {
-            app: flat.map(|(flat, _)| format!("/{}", flat.replace('_', "/"))),
+            app,
             rest: Object {
-                job: run.and_then(|run| run.split(':').nth(2)),
-                role: role.filter(|_| !self.is_built_in()),
+                job,
+                role: if self.is_built_in() { None } else { role },
                 user: user.or(Some(self.user)),
                 principal: self.principal,
                 ..Object::CLUSTER
@@ -95,7 +104,9 @@ impl<'a> Owner<'a> {
     pub fn sandbox(self, id: &'a str, role: Option<&'a str>, user: Option<&'a str>) -> Work<'a> {
         let mut work = self.work(id, role, user);
         // This starts the id of an app's custom executor, but an app's name may start so too.
-        work.app.take_if(|_| id.starts_with("marathon-"));
+        if id.starts_with("marathon-") {
+            work.app = None;
+        }
         work
     }
 
@@ -107,8 +118,10 @@ impl<'a> Owner<'a> {
             principal: self.principal,
             ..Object::CLUSTER
         };
-        let roles = roles.into_iter().filter(|_| !self.is_built_in());
-        let each = roles.map(|role| Object {
+        if self.is_built_in() {
+            return vec![whole];
+        }
+        let each = roles.into_iter().map(|role| Object {
             role: Some(role),
             ..whole
         });
@@ -120,8 +133,8 @@ impl<'a> Owner<'a> {
     pub fn is_visible(self, rights: &Rights, roles: impl IntoIterator<Item = &'a str>) -> bool {
         let has = |action, names: &[String]| !names.is_empty() && rights.allows_some(action);
         let may_view = |object: &Object<'_>| rights.allows(Action::ViewFrameworks, object);
-        self.is("service/") && has(Action::ViewApps, &rights.apps)
-            || self.is("cron/") && has(Action::ViewJobs, &rights.jobs)
+        self.has_principal_prefix("service/") && has(Action::ViewApps, &rights.apps)
+            || self.has_principal_prefix("cron/") && has(Action::ViewJobs, &rights.jobs)
             || self.objects(roles).iter().any(may_view)
     }
 }

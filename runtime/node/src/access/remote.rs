@@ -1,6 +1,6 @@
 //! How agents and schedulers check credentials: they ask a master, so that they hold no digests.
 
-use super::credential::{Credential, Denied, Identifying, IdentityProvider, Known};
+use super::credential::{Credential, Denied, Identifying, Identity, IdentityProvider};
 use crate::http::client;
 use crate::net::find::Masters;
 use parking_lot::Mutex;
@@ -15,17 +15,17 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 /// How long an answer is used. A deleted token works for this long.
-pub(super) const KEPT_FOR: Duration = Duration::from_secs(5);
+pub(super) const CACHE_TTL: Duration = Duration::from_secs(5);
 /// The most answers that are kept.
-const KEPT_MAX: usize = 4_096;
+const CACHE_ENTRIES_MAX: usize = 4_096;
 /// The most questions to masters at once.
-const QUESTIONS_MAX: usize = 8;
+const QUERIES_MAX: usize = 8;
 /// How long one master may take.
-const PATIENCE: Duration = Duration::from_secs(2);
+const MASTER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the last one may take: a late answer is better than none.
-const LAST_PATIENCE: Duration = Duration::from_secs(10);
+const LAST_MASTER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The body of a request to [`WHOIS`]. A master answers 200 with a `Result<Known, Denied>`.
+/// The body of a request to [`WHOIS`]. A master answers 200 with a `Result<Identity, Denied>`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Whois {
     /// What the caller has presented.
@@ -41,8 +41,8 @@ pub struct Remote {
     mode: fn() -> Mode,
     /// The index of the master that has answered last.
     latest: AtomicUsize,
-    kept: Mutex<HashMap<Whois, (Instant, Known)>>,
-    questions: Semaphore,
+    cache: Mutex<HashMap<Whois, (Instant, Identity)>>,
+    queries: Semaphore,
 }
 
 impl Remote {
@@ -53,37 +53,37 @@ impl Remote {
             masters,
             mode,
             latest: AtomicUsize::new(0),
-            kept: Mutex::default(),
-            questions: Semaphore::new(QUESTIONS_MAX),
+            cache: Mutex::default(),
+            queries: Semaphore::new(QUERIES_MAX),
         }
     }
 
-    fn recall(&self, whois: &Whois) -> Option<Known> {
-        let kept = self.kept.lock();
-        let (since, known) = kept.get(whois)?;
-        (since.elapsed() < KEPT_FOR).then(|| known.clone())
+    fn cached(&self, whois: &Whois) -> Option<Identity> {
+        let cache = self.cache.lock();
+        let (since, identity) = cache.get(whois)?;
+        (since.elapsed() < CACHE_TTL).then(|| identity.clone())
     }
 
-    async fn find(&self, whois: Whois) -> Result<Known, Denied> {
-        if let Some(known) = self.recall(&whois) {
-            return Ok(known);
+    async fn find(&self, whois: Whois) -> Result<Identity, Denied> {
+        if let Some(identity) = self.cached(&whois) {
+            return Ok(identity);
         }
-        let _turn = self.questions.acquire().await;
+        let _turn = self.queries.acquire().await;
         // In a burst, an earlier request has asked the same meanwhile.
-        if let Some(known) = self.recall(&whois) {
-            return Ok(known);
+        if let Some(identity) = self.cached(&whois) {
+            return Ok(identity);
         }
         let since = Instant::now();
-        let known = self.ask(&whois).await?;
-        let mut kept = self.kept.lock();
-        if kept.len() >= KEPT_MAX {
-            kept.clear();
+        let identity = self.ask(&whois).await?;
+        let mut cache = self.cache.lock();
+        if cache.len() >= CACHE_ENTRIES_MAX {
+            cache.clear();
         }
-        kept.insert(whois, (since, known.clone()));
-        Ok(known)
+        cache.insert(whois, (since, identity.clone()));
+        Ok(identity)
     }
 
-    async fn ask(&self, whois: &Whois) -> Result<Known, Denied> {
+    async fn ask(&self, whois: &Whois) -> Result<Identity, Denied> {
         let body = serde_json::to_vec(whois).expect("plain data");
         let addresses = self.masters.addresses();
         let first = self.latest.load(Ordering::Relaxed);
@@ -91,15 +91,21 @@ impl Remote {
         for step in 0..addresses.len() {
             let index = (first + step) % addresses.len();
             let is_last = step + 1 == addresses.len();
-            let patience = if is_last { LAST_PATIENCE } else { PATIENCE };
+            let limit = if is_last {
+                LAST_MASTER_TIMEOUT
+            } else {
+                MASTER_TIMEOUT
+            };
             let target = self.masters.target(addresses[index].clone());
             let asking = async {
                 let address = target.find().await.map_err(|error| error.to_string())?;
-                let answer = client::post(&address, WHOIS, &body).await?;
-                let read = serde_json::from_slice::<Result<Known, Denied>>(&answer.body);
-                read.map_err(|_| answer.excerpt())
+                let response = client::post(&address, WHOIS, &body)
+                    .await
+                    .map_err(|error| error.to_string())?;
+                let read = serde_json::from_slice::<Result<Identity, Denied>>(&response.body);
+                read.map_err(|_| response.excerpt())
             };
-            failure = match timeout(patience, asking).await {
+            failure = match timeout(limit, asking).await {
                 Err(_) => format!("{target} does not answer"),
                 Ok(Err(why) | Ok(Err(Denied::Unavailable(why)))) => why,
                 Ok(Ok(decided)) => {
@@ -109,7 +115,7 @@ impl Remote {
             };
         }
         Err(Denied::Unavailable(format!(
-            "No master can check your name now ({failure}). Try again."
+            "No master can authenticate you now ({failure}). Try again."
         )))
     }
 }

@@ -2,9 +2,9 @@
 
 use super::caller::Caller;
 use super::credential::{Credential, Denied};
-use super::gate::{Gate, Proof};
-use super::places::Place;
-use super::remote::KEPT_FOR;
+use super::gate::{Admitted, Gate, Proof};
+use super::permits::Permit;
+use super::remote::CACHE_TTL;
 use crate::http::hangup::Hangup;
 use axum::body::{Body, HttpBody};
 use axum::response::Response;
@@ -21,7 +21,7 @@ pub struct WatchedByHandler;
 /// Lives as long as the body of the answer.
 struct Watch {
     task: AbortHandle,
-    _place: Option<Place>,
+    _permit: Option<Permit>,
 }
 
 impl Drop for Watch {
@@ -31,33 +31,37 @@ impl Drop for Watch {
 }
 
 pub(super) fn watched(
-    answer: Response,
+    response: Response,
     gate: Arc<Gate>,
-    (caller, mut proof): (Caller, Proof),
+    admitted: Admitted,
     hangup: Hangup,
-    place: Option<Place>,
 ) -> Response {
-    let is_exempt = answer.extensions().get::<WatchedByHandler>().is_some();
-    if is_exempt || answer.body().size_hint().exact().is_some() {
-        return answer;
+    let Admitted {
+        caller,
+        mut proof,
+        permit,
+    } = admitted;
+    let is_exempt = response.extensions().get::<WatchedByHandler>().is_some();
+    if is_exempt || response.body().size_hint().exact().is_some() {
+        return response;
     }
     // A stream outlasts its ticket, but not the token that the ticket was issued for.
-    if let (Some(Credential::Token(text)), Some(id)) = (&proof.credential, caller.known().token)
+    if let (Some(Credential::Token(text)), Some(id)) = (&proof.credential, caller.identity().token)
         && text.starts_with(TICKET_PREFIX)
     {
         proof.credential = Some(Credential::Instance(id));
     }
     let task = tokio::spawn(async move {
         while is_unchanged(&gate, &caller, &proof).await {
-            tokio::time::sleep(KEPT_FOR).await;
+            tokio::time::sleep(CACHE_TTL).await;
         }
         hangup.now();
     });
     let watch = Watch {
         task: task.abort_handle(),
-        _place: place,
+        _permit: permit,
     };
-    answer.map(|body| {
+    response.map(|body| {
         Body::new(body.map_frame(move |frame| {
             let _owned = &watch;
             frame

@@ -25,17 +25,17 @@ pub fn is_open_at(ip: IpAddr) -> bool {
     is_beyond_loopback(ip) && security::mode() < Mode::Secure
 }
 
-/// The `cure` for masters and agents.
+/// The `fix` for masters and agents.
 pub const FIREWALL: &str = "Let a firewall admit only hosts that you trust, or make the cluster \
     secure: a new one with `tepui init`, this one with `tepui security enable`";
 
 /// Logs a warning if `ip` is not a loopback address, unless the process is secure.
-pub fn warn(ip: IpAddr, cure: &str) {
+pub fn warn(ip: IpAddr, fix: &str) {
     if is_open_at(ip) {
         IS_EXPOSED.store(true, Ordering::Relaxed);
         tracing::warn!(
             "listens on {ip} without authentication: every client that reaches it can run \
-             commands. {cure}"
+             commands. {fix}"
         );
     }
 }

@@ -11,21 +11,39 @@ use tepui_core::wire::{self, Format};
 use tepui_mesos::convert::agent::domain_to_core;
 use tepui_mesos::json;
 
+/// Why the value of `--domain` is invalid.
+#[derive(Debug, thiserror::Error)]
+#[allow(missing_docs)]
+pub enum DomainError {
+    /// The file behind `file://` cannot be read.
+    #[error("{path}: {error}")]
+    Read { path: String, error: std::io::Error },
+    /// The value is not a `DomainInfo` in JSON.
+    #[error("{0}")]
+    Json(String),
+    /// The region or the zone is missing.
+    #[error(
+        "a domain is {}",
+        r#"{"fault_domain":{"region":{"name":..},"zone":{"name":..}}}"#
+    )]
+    Incomplete,
+}
+
 /// Reads a domain in Mesos' format: JSON, or `file://` and the path of a file with the JSON.
 ///
 /// # Errors
 /// When the text is not a domain. The message shows what it must be.
-pub fn domain(text: &str) -> Result<Domain, String> {
+pub fn domain(text: &str) -> Result<Domain, DomainError> {
     let held = match text.strip_prefix("file://") {
-        Some(path) => std::fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?,
+        Some(path) => std::fs::read_to_string(path).map_err(|error| DomainError::Read {
+            path: path.to_owned(),
+            error,
+        })?,
         None => String::from(text),
     };
-    let info = json::decode(held.as_bytes()).map_err(|error| error.to_string())?;
-    domain_to_core(&info).ok_or_else(|| {
-        String::from(
-            "a domain is {\"fault_domain\":{\"region\":{\"name\":..},\"zone\":{\"name\":..}}}",
-        )
-    })
+    let info =
+        json::decode(held.as_bytes()).map_err(|error| DomainError::Json(error.to_string()))?;
+    domain_to_core(&info).ok_or(DomainError::Incomplete)
 }
 
 /// Where a master or an agent listens and how others reach it.
@@ -55,9 +73,14 @@ pub struct Listen {
     pub allowed_hosts: Vec<Authority>,
 }
 
+/// An invalid entry of `--allowed_hosts`.
+#[derive(Debug, thiserror::Error)]
+#[error("'{0}' must be HOST or HOST:PORT")]
+pub struct InvalidHost(pub String);
+
 /// Parses one value of `--allowed_hosts`.
-pub fn allowed_host(text: &str) -> Result<Authority, String> {
-    Authority::read(text).ok_or_else(|| format!("'{text}' must be HOST or HOST:PORT"))
+pub fn allowed_host(text: &str) -> Result<Authority, InvalidHost> {
+    Authority::read(text).ok_or_else(|| InvalidHost(text.to_owned()))
 }
 
 impl Listen {

@@ -27,27 +27,53 @@ pub struct Imported {
     pub notes: Vec<String>,
 }
 
+/// Which file cannot be used, and why. The reason never contains a secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MesosFilesError {
+    /// The credentials file is unreadable or invalid.
+    #[error("--credentials: {0}")]
+    Credentials(String),
+    /// The ACLs are unreadable or invalid.
+    #[error("--acls: {0}")]
+    Acls(String),
+}
+
+fn is_inline_json(value: &str) -> bool {
+    value.trim_start().starts_with('{')
+}
+
+fn read_credentials(path: &str) -> Result<BTreeMap<String, String>, String> {
+    if is_inline_json(path) {
+        return Err(String::from("give the path of a file, not its content"));
+    }
+    secrets(&content(path)?)
+}
+
+fn read_acls(path_or_json: &str) -> Result<AclFile, String> {
+    let bytes = if is_inline_json(path_or_json) {
+        path_or_json.as_bytes().to_vec()
+    } else {
+        content(path_or_json)?
+    };
+    let json = json_file::parse(&bytes).map_err(|error| error.to_string())?;
+    AclFile::parse(&json).map_err(|error| error.to_string())
+}
+
 impl MesosFiles {
     /// Reads the values of `--credentials` and `--acls`: a path or `file://PATH`. ACLs may also be
     /// the JSON itself.
     ///
     /// # Errors
     /// If a file is unreadable or invalid. The text contains no secret.
-    pub fn read(credentials: Option<&str>, acls: Option<&str>) -> Result<MesosFiles, String> {
-        let secrets = credentials.map(|place| match place.trim_start().starts_with('{') {
-            true => Err(String::from("give the path of a file, not its content")),
-            false => secrets(&content(place)?),
-        });
-        let acls = acls.map(|place| {
-            let bytes = match place.trim_start().starts_with('{') {
-                true => place.as_bytes().to_vec(),
-                false => content(place)?,
-            };
-            AclFile::parse(&json_file::parse(&bytes)?)
-        });
+    pub fn read(
+        credentials: Option<&str>,
+        acls: Option<&str>,
+    ) -> Result<MesosFiles, MesosFilesError> {
+        let secrets = credentials.map(read_credentials).transpose();
+        let acls = acls.map(read_acls).transpose();
         Ok(MesosFiles {
-            secrets: (secrets.transpose()).map_err(|why| format!("--credentials: {why}"))?,
-            acls: acls.transpose().map_err(|why| format!("--acls: {why}"))?,
+            secrets: secrets.map_err(MesosFilesError::Credentials)?,
+            acls: acls.map_err(MesosFilesError::Acls)?,
         })
     }
 

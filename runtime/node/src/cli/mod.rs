@@ -26,18 +26,18 @@ pub struct Failure {
 impl Failure {
     /// An invalid flag or variable. The exit code is the one that clap uses for its own errors.
     #[must_use]
-    pub fn usage(message: impl Into<String>) -> Failure {
+    pub fn usage(message: impl Display) -> Failure {
         Failure {
-            message: message.into(),
+            message: message.to_string(),
             code: 2,
         }
     }
 
     /// An error while the command runs.
     #[must_use]
-    pub fn run(message: impl Into<String>) -> Failure {
+    pub fn run(message: impl Display) -> Failure {
         Failure {
-            message: message.into(),
+            message: message.to_string(),
             code: 1,
         }
     }

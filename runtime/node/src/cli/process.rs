@@ -231,7 +231,7 @@ fn ignored_signals() -> u64 {
 const LOCK: &str = "lock";
 
 /// How long to wait for the lock of a work directory before the process gives up.
-const LOCK_PATIENCE: Duration = Duration::from_secs(2);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pause between two attempts to take the lock.
 const LOCK_POLL: Duration = Duration::from_millis(20);
@@ -295,12 +295,12 @@ impl WorkDirLock {
     }
 
     fn wait(file: File, directory: &Path) -> Result<WorkDirLock, Failure> {
-        let began = Instant::now();
+        let started = Instant::now();
         loop {
             match file.try_lock() {
                 Ok(()) => return Ok(WorkDirLock { _file: file }),
                 // A process that is ending may hold the lock for a moment.
-                Err(TryLockError::WouldBlock) if began.elapsed() < LOCK_PATIENCE => {}
+                Err(TryLockError::WouldBlock) if started.elapsed() < LOCK_TIMEOUT => {}
                 Err(TryLockError::WouldBlock) => {
                     return Err(Failure::usage(format!(
                         "--work_dir={} is in use by another process: stop it or choose another \

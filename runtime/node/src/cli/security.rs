@@ -15,13 +15,13 @@ use std::sync::Arc;
 use tepui_core::access::Mode;
 use tepui_http::secure::Name;
 use tepui_http::server::Routes;
-use tepui_security::api::{self, Identity, Purpose};
+use tepui_security::api::{self, HostIdentity, Purpose};
 use tepui_security::directory::Directory;
 use tepui_security::token::Token;
 use tokio::sync::Notify;
 
 /// What TLS uses now. Like that, it exists once in a process.
-static INSTALLED: RwLock<Option<Arc<Identity>>> = RwLock::new(None);
+static INSTALLED: RwLock<Option<Arc<HostIdentity>>> = RwLock::new(None);
 static NUDGE: Notify = Notify::const_new();
 
 /// Where a master, an agent or a scheduler gets its identity.
@@ -95,8 +95,11 @@ impl SecurityFlags {
     fn token(&self, part: &Part) -> Result<Option<Token>, String> {
         // Outside of a task, the variable is meant for commands, and perhaps for another cluster.
         let is_task = std::env::var_os("MESOS_TASK_ID").is_some();
-        let is_given = is_task && matches!(part, Part::Scheduler(_));
-        let variable = std::env::var("TEPUI_TOKEN").ok().filter(|_| is_given);
+        let variable = if is_task && matches!(part, Part::Scheduler(_)) {
+            std::env::var("TEPUI_TOKEN").ok()
+        } else {
+            None
+        };
         let (place, text) = match (&self.join_token, &self.token_file, variable) {
             (Some(Hidden(text)), _, _) => ("--join_token", text.clone()),
             (_, Some(path), _) => ("--token_file", read(path)?),
@@ -112,12 +115,12 @@ impl SecurityFlags {
                 "a principal that may run this scheduler",
             ),
         };
-        match token.purpose == purpose {
-            true => Ok(Some(token)),
-            false => Err(format!(
+        if token.purpose != purpose {
+            return Err(format!(
                 "{place} is not a token for {whose}: see `tepui token create --help`"
-            )),
+            ));
         }
+        Ok(Some(token))
     }
 
     /// Installs the identity, after joining if there is a token, and starts a thread that renews
@@ -154,7 +157,8 @@ impl SecurityFlags {
     }
 
     fn check(&self, applicant: &Applicant) -> Result<(), String> {
-        let name = identity().map(|identity| identity.name()).transpose()?;
+        let name = identity().map(|identity| identity.name()).transpose();
+        let name = name.map_err(|error| error.to_string())?;
         match (&applicant.part, name, &self.security_dir) {
             (Part::Master(own), Some(Name::Master { id, .. }), _) if *own != id => Err(format!(
                 "this host has joined as master {id}: start it with --id={id}, and with that \
@@ -202,7 +206,7 @@ impl Security {
 
 /// The identity of this process now. `None` while it is open.
 #[must_use]
-pub fn identity() -> Option<Arc<Identity>> {
+pub fn identity() -> Option<Arc<HostIdentity>> {
     INSTALLED.read().clone()
 }
 

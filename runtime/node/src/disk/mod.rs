@@ -33,7 +33,7 @@ use thiserror::Error;
 pub use mark::Marks;
 pub use replaced::ReplacedFile;
 pub use saved_masters::SavedMasters;
-pub use wal::{Found, Wal};
+pub use wal::{Wal, WalContents};
 
 /// The error that ends a node whose disk fails.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -33,7 +33,7 @@ const PENDING_BYTES_MAX: usize = 256 << 20;
 
 /// What a journal contained when it was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Found {
+pub struct WalContents {
     /// The payloads, in order, up to the first damage.
     pub payloads: Vec<Vec<u8>>,
     /// Acknowledged bytes that cannot be read: where in the file, and what is wrong.
@@ -50,10 +50,10 @@ pub struct Found {
     pub torn_bytes: u64,
 }
 
-impl Found {
+impl WalContents {
     /// Describes what is wrong with a file. The payloads are left empty.
-    pub(super) fn of(scan: &Scan, length: u64, initial_bytes: u64, path: &Path) -> Found {
-        let mut found = Found::default();
+    pub(super) fn of(scan: &Scan, length: u64, initial_bytes: u64, path: &Path) -> WalContents {
+        let mut found = WalContents::default();
         let shown = path.display();
         if length < initial_bytes {
             // Files are filled with zeros up to that length before they get their names.
@@ -113,7 +113,7 @@ impl Wal {
         directory: &Path,
         initial_bytes: u64,
         progress: Arc<Notify>,
-    ) -> Result<(Wal, Found), DiskError> {
+    ) -> Result<(Wal, WalContents), DiskError> {
         Wal::open_marked(directory, initial_bytes, None, progress)
     }
 
@@ -127,7 +127,7 @@ impl Wal {
         initial_bytes: u64,
         marks: Option<&Marks>,
         progress: Arc<Notify>,
-    ) -> Result<(Wal, Found), DiskError> {
+    ) -> Result<(Wal, WalContents), DiskError> {
         fs::create_dir_all(directory).map_err(tried("cannot create", directory))?;
         let (mut writer, mut found) = Writer::open(directory, initial_bytes)?;
         let short = found.short.take();
@@ -299,7 +299,7 @@ struct Writer {
 }
 
 impl Writer {
-    fn open(directory: &Path, initial_bytes: u64) -> Result<(Writer, Found), DiskError> {
+    fn open(directory: &Path, initial_bytes: u64) -> Result<(Writer, WalContents), DiskError> {
         let spare = directory.join(SPARE);
         if spare.exists() {
             fs::remove_file(&spare).map_err(tried("cannot remove", &spare))?;
@@ -329,7 +329,7 @@ impl Writer {
                 };
                 writer.name_file()?;
                 writer.prepare_spare();
-                Ok((writer, Found::default()))
+                Ok((writer, WalContents::default()))
             }
         }
     }
@@ -338,7 +338,7 @@ impl Writer {
         directory: &Path,
         initial_bytes: u64,
         generation: u64,
-    ) -> Result<(Writer, Found), DiskError> {
+    ) -> Result<(Writer, WalContents), DiskError> {
         let path = file_path(directory, generation);
         let bytes = fs::read(&path).map_err(tried("cannot read", &path))?;
         let file = OpenOptions::new()
@@ -346,7 +346,7 @@ impl Writer {
             .open(&path)
             .map_err(tried("cannot open", &path))?;
         let scan = journal::scan(&bytes, generation);
-        let mut found = Found::of(&scan, bytes.len() as u64, initial_bytes, &path);
+        let mut found = WalContents::of(&scan, bytes.len() as u64, initial_bytes, &path);
         // Damage is not removed before a record that replaces all earlier ones starts a new file.
         // If the node dies before that, the next start must find the damage again.
         let behind = scan.behind;

@@ -82,8 +82,12 @@ fn without_label(name: &str) -> (String, Vec<(&str, &str)>) {
         };
         let mut named = Vec::new();
         for label in labels {
-            let known = AFTER_ROLES.iter().find_map(|word| rest.find(word));
-            let Some(end) = known.filter(|_| *label == "role").or(rest.find('/')) else {
+            // A role may contain slashes, so it ends at the next known segment.
+            let role_end = match *label {
+                "role" => AFTER_ROLES.iter().find_map(|word| rest.find(word)),
+                _ => None,
+            };
+            let Some(end) = role_end.or(rest.find('/')) else {
                 break;
             };
             named.push((*label, &rest[..end]));

@@ -4,7 +4,7 @@ use super::connection::{Conversation, Stream, converse, write};
 use super::find::Target;
 use super::framing::opening;
 use super::links::Links;
-use super::socket::Patience;
+use super::socket::TcpTimeouts;
 use super::{FrameError, FrameReader, FrameRoom, Hello, Kind, Wire, refusal};
 use crate::cli::security;
 use crate::driver::Handle;
@@ -62,13 +62,13 @@ async fn open(address: &str, mut hello: Hello) -> io::Result<Wire> {
         Kind::Master(_) => MASTER_CONNECT_TIMEOUT,
         _ => CONNECT_TIMEOUT,
     };
-    // The limit is not for the handshake, which takes longer when a master is busy. `Patience`
+    // The limit is not for the handshake, which takes longer when a master is busy. `TcpTimeouts`
     // notices a network that fails during it.
     let dial = || async move {
         let stream = tokio::time::timeout(timeout, tepui_http::dial(address)).await;
         let stream = stream.map_err(|_| io::ErrorKind::TimedOut)??;
         stream.set_nodelay(true)?;
-        Patience::of(kind).apply(&stream)?;
+        TcpTimeouts::of(kind).apply(&stream)?;
         Ok(stream)
     };
     let mut wire = secure::connect_by(dial, address, &Expect::Master, Protocol::Native).await?;

@@ -73,8 +73,8 @@ impl<Out> Links<Out> {
             queue,
             kill: Some(kill),
         };
-        let former = self.table().insert(peer, link);
-        assert!(former.is_none(), "{peer:?} named two connections");
+        let previous = self.table().insert(peer, link);
+        assert!(previous.is_none(), "{peer:?} named two connections");
         Requests {
             queue: wanted,
             kill: killed,

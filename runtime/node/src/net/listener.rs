@@ -1,7 +1,7 @@
 //! Accepts connections, and finds out whether they are native ones or HTTP.
 
 use super::framing::{FrameError, HELLO_TIMEOUT, PREFACE, PREFACE_NAME_BYTES};
-use super::socket::Patience;
+use super::socket::TcpTimeouts;
 use super::{FrameReader, FrameRoom, Hello, Kind, Wire};
 use socket2::{Domain, Socket, Type};
 use std::future::Future;
@@ -33,30 +33,41 @@ pub enum Incoming {
     Http(Wire),
 }
 
+/// A server cannot listen on its address.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot listen on {address}: {error}; {}", listen_hint(.error))]
+pub struct ListenError {
+    /// The address that was requested.
+    pub address: SocketAddr,
+    /// The error of the operating system.
+    pub error: io::Error,
+}
+
+fn listen_hint(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::AddrInUse => {
+            "another process listens there; choose another port with --port"
+        }
+        io::ErrorKind::PermissionDenied => {
+            "ports below 1024 need root; choose another port with --port"
+        }
+        io::ErrorKind::AddrNotAvailable => {
+            "this host does not have that address; choose another with --ip"
+        }
+        _ => "choose another address with --ip and --port",
+    }
+}
+
 /// Listens on `ip:port`, for the current runtime.
 ///
 /// The backlog is large, because all agents reconnect at once after a failover.
 ///
 /// # Errors
 /// Says which port is taken and what to do.
-pub fn listen(ip: IpAddr, port: u16) -> Result<TcpListener, String> {
+pub fn listen(ip: IpAddr, port: u16) -> Result<TcpListener, ListenError> {
     let address = SocketAddr::new(ip, port);
     let listener = for_many_clients(address).and_then(TcpListener::from_std);
-    listener.map_err(|error| {
-        let remedy = match error.kind() {
-            io::ErrorKind::AddrInUse => {
-                "another process listens there; choose another port with --port"
-            }
-            io::ErrorKind::PermissionDenied => {
-                "ports below 1024 need root; choose another port with --port"
-            }
-            io::ErrorKind::AddrNotAvailable => {
-                "this host does not have that address; choose another with --ip"
-            }
-            _ => "choose another address with --ip and --port",
-        };
-        format!("cannot listen on {address}: {error}; {remedy}")
-    })
+    listener.map_err(|error| ListenError { address, error })
 }
 
 /// Listens on `address`, with a queue for thousands of clients that connect at the same moment.
@@ -130,7 +141,7 @@ async fn introduce(stream: TcpStream, room: FrameRoom) -> Result<Incoming, Frame
         Opening::Nothing => Protocol::Http,
     };
     if protocol == Protocol::Http {
-        Patience::HTTP.apply(wire.tcp())?;
+        TcpTimeouts::HTTP.apply(wire.tcp())?;
         return Ok(Incoming::Http(wire));
     }
     let mut reader = FrameReader::new(wire, room);
@@ -139,7 +150,7 @@ async fn introduce(stream: TcpStream, room: FrameRoom) -> Result<Incoming, Frame
         return Err(FrameError::Refused(PLAIN_REFUSED.into()));
     }
     let hello = reader.hello().await?;
-    Patience::of(hello.kind).apply(reader.stream().tcp())?;
+    TcpTimeouts::of(hello.kind).apply(reader.stream().tcp())?;
     Ok(Incoming::Native(hello, reader))
 }
 
@@ -151,14 +162,14 @@ enum Opening {
     Other,
 }
 
-/// Waits at most `patience` for the first byte, and as long again for the rest of a preface. With
+/// Waits at most `limit` for the first byte, and as long again for the rest of a preface. With
 /// one deadline for both, a request that arrives at that deadline would pass for a cut preface.
-async fn opening(stream: &TcpStream, patience: Duration) -> Result<Opening, FrameError> {
-    match tokio::time::timeout(patience, stream.peek(&mut [0])).await {
+async fn opening(stream: &TcpStream, limit: Duration) -> Result<Opening, FrameError> {
+    match tokio::time::timeout(limit, stream.peek(&mut [0])).await {
         Ok(first) => first?,
         Err(_) => return Ok(Opening::Nothing),
     };
-    let ours = tokio::time::timeout(patience, is_ours(stream)).await;
+    let ours = tokio::time::timeout(limit, is_ours(stream)).await;
     Ok(match ours.map_err(|_| FrameError::Silent)?? {
         true => Opening::Ours,
         false => Opening::Other,
@@ -190,7 +201,7 @@ mod tests {
     use std::io::Write;
     use std::task::Poll;
 
-    const PATIENCE: Duration = Duration::from_millis(5);
+    const TIMEOUT: Duration = Duration::from_millis(5);
 
     async fn pair() -> (std::net::TcpStream, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -201,12 +212,12 @@ mod tests {
     #[tokio::test]
     async fn a_request_that_arrives_at_the_deadline_is_served() {
         let (mut client, server) = pair().await;
-        let mut opened = Box::pin(opening(&server, PATIENCE));
+        let mut opened = Box::pin(opening(&server, TIMEOUT));
         let mut look =
             async || std::future::poll_fn(|at| Poll::Ready(opened.as_mut().poll(at))).await;
         let mut seen = look().await;
         if seen.is_pending() {
-            tokio::time::sleep(PATIENCE).await;
+            tokio::time::sleep(TIMEOUT).await;
             seen = look().await;
         }
         client.write_all(b"GET / HTTP/1.1\r\n").unwrap();
@@ -223,7 +234,7 @@ mod tests {
         let (mut client, server) = pair().await;
         client.write_all(&PREFACE[..2]).unwrap();
         server.peek(&mut [0]).await.unwrap();
-        let opened = opening(&server, PATIENCE).await;
+        let opened = opening(&server, TIMEOUT).await;
         assert!(matches!(opened, Err(FrameError::Silent)), "{opened:?}");
     }
 }

@@ -86,7 +86,7 @@ impl ClusterIdentity {
 
 /// What a master sends to others about itself when it connects.
 #[derive(Clone, Debug)]
-pub struct Myself {
+pub struct LocalMaster {
     /// The master's number.
     pub id: MasterId,
     /// Where others reach it.
@@ -95,7 +95,7 @@ pub struct Myself {
     pub cluster: ClusterIdentity,
 }
 
-impl Myself {
+impl LocalMaster {
     fn hello(&self) -> Hello {
         Hello {
             kind: Kind::Master(self.id),
@@ -123,7 +123,7 @@ impl<T> Drop for Link<T> {
 /// The links from this master to the others.
 #[derive(Debug)]
 pub struct MasterLinks<T> {
-    me: Myself,
+    me: LocalMaster,
     links: BTreeMap<MasterId, Link<T>>,
     broken: mpsc::Sender<MasterId>,
 }
@@ -131,7 +131,7 @@ pub struct MasterLinks<T> {
 impl<T: Serialize + Send + 'static> MasterLinks<T> {
     /// Starts without links. When a link breaks, the id of the other master is sent to `broken`.
     #[must_use]
-    pub fn new(me: Myself, broken: mpsc::Sender<MasterId>) -> MasterLinks<T> {
+    pub fn new(me: LocalMaster, broken: mpsc::Sender<MasterId>) -> MasterLinks<T> {
         MasterLinks {
             me,
             links: BTreeMap::new(),
@@ -142,12 +142,12 @@ impl<T: Serialize + Send + 'static> MasterLinks<T> {
     /// Opens and closes links so that there is exactly one to each of these masters, except this
     /// one.
     pub fn keep(&mut self, members: impl IntoIterator<Item = (MasterId, String)>) {
-        let mut former = std::mem::take(&mut self.links);
+        let mut previous = std::mem::take(&mut self.links);
         for (id, address) in members {
             if id == self.me.id {
                 continue;
             }
-            let link = match former.remove(&id) {
+            let link = match previous.remove(&id) {
                 Some(link) if link.address == address => link,
                 _ => self.open(id, address),
             };
@@ -192,7 +192,7 @@ impl<T: Serialize + Send + 'static> MasterLinks<T> {
 
 /// Keeps a connection to another master open, and writes the messages for that master.
 struct LinkWriter {
-    me: Myself,
+    me: LocalMaster,
     id: MasterId,
     address: String,
     broken: mpsc::Sender<MasterId>,

@@ -12,40 +12,40 @@ use tokio::net::TcpStream;
 
 /// The timeouts of one kind of connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Patience {
+pub struct TcpTimeouts {
     /// How long sent data may stay unacknowledged by the other host.
     pub unacknowledged: Duration,
     /// After how long without traffic the other host is probed, and the time between two probes.
     pub idle: Duration,
 }
 
-impl Patience {
+impl TcpTimeouts {
     /// For links between masters. Short, because a new link costs a few milliseconds, but a dead
     /// one an election.
-    const MASTERS: Patience = Patience {
+    const MASTERS: TcpTimeouts = TcpTimeouts {
         unacknowledged: Duration::from_secs(1),
         idle: Duration::from_secs(1),
     };
     /// For all other native connections. Longer, since losing a connection costs more: masters do
     /// not offer the resources of a disconnected agent, and agents that return report all their
     /// tasks.
-    const NODES: Patience = Patience {
+    const NODES: TcpTimeouts = TcpTimeouts {
         unacknowledged: Duration::from_secs(20),
         idle: Duration::from_secs(10),
     };
     /// For HTTP. Long, since clients may read slowly, and a full receive buffer counts as
     /// unacknowledged.
-    pub const HTTP: Patience = Patience {
+    pub const HTTP: TcpTimeouts = TcpTimeouts {
         unacknowledged: Duration::from_secs(120),
         idle: Duration::from_secs(30),
     };
 
     /// The timeouts of native connections.
     #[must_use]
-    pub const fn of(kind: Kind) -> Patience {
+    pub const fn of(kind: Kind) -> TcpTimeouts {
         match kind {
-            Kind::Master(_) => Patience::MASTERS,
-            Kind::Agent | Kind::Scheduler | Kind::Executor => Patience::NODES,
+            Kind::Master(_) => TcpTimeouts::MASTERS,
+            Kind::Agent | Kind::Scheduler | Kind::Executor => TcpTimeouts::NODES,
         }
     }
 

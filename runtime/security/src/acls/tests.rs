@@ -118,7 +118,7 @@ fn invalid_entries_are_refused_with_their_place() {
             "ANY or NONE",
         ),
     ] {
-        let error = AclFile::parse(&file).unwrap_err();
+        let error = AclFile::parse(&file).unwrap_err().to_string();
         assert!(error.contains(text), "{error}");
     }
 }

@@ -1,5 +1,6 @@
 //! Private keys. They are read by rustls, because rcgen reads only PKCS #8.
 
+use super::CertificateError;
 use rcgen::{PublicKeyData, SignatureAlgorithm, SubjectPublicKeyInfo};
 use rustls::SignatureScheme;
 use rustls::pki_types::PrivateKeyDer;
@@ -37,9 +38,9 @@ impl Key {
     ///
     /// # Errors
     /// If the host has no random numbers.
-    pub fn generate() -> Result<Key, String> {
+    pub fn generate() -> Result<Key, CertificateError> {
         let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
-            .map_err(|error| format!("cannot make a key: {error}"))?;
+            .map_err(|error| CertificateError::KeyGeneration(error.to_string()))?;
         Key::from_der(pair.serialized_der())
     }
 
@@ -47,31 +48,24 @@ impl Key {
     ///
     /// # Errors
     /// If the key is invalid, or of a kind that is not supported.
-    pub fn from_der(der: &[u8]) -> Result<Key, String> {
+    pub fn from_der(der: &[u8]) -> Result<Key, CertificateError> {
         let key = PrivateKeyDer::try_from(der.to_vec())
             .ok()
             .and_then(Key::load);
-        key.ok_or_else(|| {
-            String::from(
-                "the key is invalid, or of a kind that is not supported: use EC with P-256 or \
-                 P-384, or RSA with 2048, 3072 or 4096 bits",
-            )
-        })
+        key.ok_or(CertificateError::UnsupportedKey)
     }
 
     /// Reads the first key in a PEM file.
     ///
     /// # Errors
     /// As for [`Key::from_der`], and if the key has a password.
-    pub fn from_pem(text: &str) -> Result<Key, String> {
+    pub fn from_pem(text: &str) -> Result<Key, CertificateError> {
         if text.contains("ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
-            return Err(String::from(
-                "the key has a password: remove it with 'openssl pkey -in FILE -out NEW'",
-            ));
+            return Err(CertificateError::EncryptedKey);
         }
         // The parser's errors quote the text.
         let der = PrivateKeyDer::from_pem_slice(text.as_bytes())
-            .map_err(|_| "no valid key was found: one begins with 'BEGIN PRIVATE KEY'")?;
+            .map_err(|_| CertificateError::MissingKey)?;
         Key::from_der(der.secret_der())
     }
 

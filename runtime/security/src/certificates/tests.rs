@@ -124,15 +124,15 @@ fn an_agent_cannot_issue_a_certificate_of_a_master() {
 /// The chain of a master after each of `authorities` has replaced the one before it.
 fn after_rotations(authorities: &[Authority], now: u64) -> Vec<Vec<u8>> {
     let stored = authorities.iter().enumerate().map(|(index, new)| {
-        let former = index.checked_sub(1).map(|index| &authorities[index]);
-        let cross = former.map(|former| former.cross_sign(new).unwrap());
+        let previous = index.checked_sub(1).map(|index| &authorities[index]);
+        let cross = previous.map(|previous| previous.cross_sign(new).unwrap());
         (new.certificate.clone(), cross)
     });
     chain(of_master(authorities.last().unwrap(), now), stored)
 }
 
 #[test]
-fn former_authorities_and_their_pins_verify_the_newest_one() {
+fn previous_cas_and_their_pins_verify_the_newest_one() {
     let all: Vec<_> = (0..=AUTHORITIES_MAX)
         .map(|_| Authority::new(ISSUED).unwrap())
         .collect();
@@ -146,9 +146,9 @@ fn former_authorities_and_their_pins_verify_the_newest_one() {
         &["another cluster"],
     );
     // A replaced authority may be in other hands.
-    let former = after_rotations(&all[..2], ISSUED);
+    let previous = after_rotations(&all[..2], ISSUED);
     assert_fails(
-        trusting(&all[2]).verify(&former, ISSUED),
+        trusting(&all[2]).verify(&previous, ISSUED),
         &["another cluster"],
     );
 }
@@ -233,7 +233,7 @@ fn own_authorities_issue_what_openssl_accepts_in_its_strict_mode() {
 }
 
 #[test]
-fn an_own_authority_that_cannot_be_used_is_rejected_with_the_cure() {
+fn an_unusable_custom_ca_is_rejected_with_the_fix() {
     if !has_openssl() {
         return;
     }

@@ -1,9 +1,9 @@
 //! Makes a secure cluster before its first master runs.
 
-use super::{Directory, json};
-use crate::api::{Identity, Issued, OPERATOR, OwnAuthority, Signer};
+use super::{Directory, DirectoryError, json};
+use crate::api::{HostIdentity, Issued, OPERATOR, OwnAuthority, Signer};
 use crate::bytes::id_of;
-use crate::certificates::{self, Authority, Pin, Subject, key_digest};
+use crate::certificates::{self, Authority, CertificateError, Pin, Subject, key_digest};
 use crate::seal::{self, ClusterKey};
 use crate::token::{self, Terms};
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,7 @@ pub struct Founding {
 
 impl Directory {
     /// The founding, until a master has stored it.
-    pub fn founding(&self) -> Result<Option<Founding>, String> {
+    pub fn founding(&self) -> Result<Option<Founding>, DirectoryError> {
         self.read_json(FOUNDING)
     }
 
@@ -61,7 +61,7 @@ pub fn new_host(
 }
 
 /// The operator's own authority, or else a new one.
-pub fn new_authority(own: Option<&OwnAuthority>) -> Result<Authority, String> {
+pub fn new_authority(own: Option<&OwnAuthority>) -> Result<Authority, CertificateError> {
     match own {
         Some(own) => Authority::from_pem(&own.certificate, &own.key, certificates::now()),
         None => Authority::new(certificates::now()),
@@ -93,11 +93,11 @@ pub fn found(
     names: &[String],
     own: Option<&OwnAuthority>,
     lifetime: Duration,
-) -> Result<String, String> {
+) -> Result<String, DirectoryError> {
     if directory.identity()?.is_some() {
-        let path = directory.path().display();
+        let path = directory.path().to_owned();
         let token = directory.founding()?.map(|founding| founding.token);
-        return token.ok_or_else(|| format!("{path} belongs to a cluster already"));
+        return token.ok_or(DirectoryError::AlreadyInCluster { path });
     }
     let authority = new_authority(own)?;
     let public_key = directory.ensure_key()?.public();
@@ -126,14 +126,14 @@ pub fn found(
     changes.extend(more);
     // A founding that the master rejects would lock everybody out.
     let tried = access::Access::default().apply(&changes);
-    tried.map_err(|why| format!("the host's names cannot be used: {why}"))?;
+    tried.map_err(|why| DirectoryError::InvalidNames(why.to_string()))?;
     let subject = Subject {
         public_key: &public_key,
         name: &Name::Master { host: id.0, id: 1 },
         hosts: names,
     };
     let certificate = authority.issue(&subject, certificates::now(), lifetime)?;
-    let identity = Identity {
+    let identity = HostIdentity {
         chain: certificates::to_pem(&[&certificate[..], authority.certificate()]),
         authorities: certificates::to_pem(&[authority.certificate()]),
         mode: Mode::Secure,

@@ -1,9 +1,9 @@
 //! Requests for an identity. They use a setup of their own, since the process may have none yet.
 
-use super::{Directory, host_id, json};
-use crate::api::{self, Identity, Join, Joined};
+use super::{Directory, DirectoryError, host_id, json};
+use crate::api::{self, HostIdentity, Join, Joined};
 use crate::bytes::hex;
-use crate::certificates::{self, Authority, Key, Subject, key_digest};
+use crate::certificates::{self, Authority, CertificateError, Key, Subject, key_digest};
 use crate::seal::ClusterKey;
 use crate::token::Token;
 use http_body_util::{BodyExt, Full, Limited};
@@ -21,11 +21,11 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const REDIRECTS_MAX: usize = 4;
 
 /// How long a join waits for a leader, and the pause between its attempts.
-const JOIN_PATIENCE: Duration = Duration::from_secs(30);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 const JOIN_PAUSE: Duration = Duration::from_millis(200);
 
 /// How long a host that has joined waits to learn whether the masters still accept it.
-const CONFIRM_PATIENCE: Duration = Duration::from_secs(10);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why the masters have not granted a request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,7 +45,19 @@ impl From<String> for Refused {
     }
 }
 
-fn for_now(why: impl std::fmt::Display) -> Refused {
+impl From<CertificateError> for Refused {
+    fn from(error: CertificateError) -> Refused {
+        error.to_string().into()
+    }
+}
+
+impl From<DirectoryError> for Refused {
+    fn from(error: DirectoryError) -> Refused {
+        error.to_string().into()
+    }
+}
+
+fn temporary(why: impl std::fmt::Display) -> Refused {
     let why = why.to_string();
     let is_final = false;
     Refused { why, is_final }
@@ -61,19 +73,20 @@ pub fn public_key(key: &Key) -> String {
 pub async fn ask<T: DeserializeOwned>(
     setup: Setup,
     masters: &[String],
-    (path, request): (&str, &impl Serialize),
+    path: &str,
+    request: &impl Serialize,
     token: Option<&Token>,
 ) -> Result<T, Refused> {
-    let context = Context::new(setup)?;
+    let context = Context::new(setup).map_err(CertificateError::from)?;
     let body = Bytes::from(json(request));
     let mut failure: Option<Refused> = None;
     for first in masters {
         let mut address = first.clone();
-        let mut refused = for_now("the masters redirect in circles");
+        let mut refused = temporary("the masters redirect in a loop");
         for _ in 0..REDIRECTS_MAX {
             let posted = post(&context, &address, path, body.clone(), token);
             let answer = tokio::time::timeout(TIMEOUT, posted).await;
-            match answer.unwrap_or_else(|_| Err(for_now("it does not answer"))) {
+            match answer.unwrap_or_else(|_| Err(temporary("it does not answer"))) {
                 Ok(answer) if answer.status().is_success() => {
                     let read = serde_json::from_slice(answer.body());
                     return read.map_err(|_| format!("{address} sends an invalid answer").into());
@@ -87,30 +100,30 @@ pub async fn ask<T: DeserializeOwned>(
                         address = leader;
                         continue;
                     }
-                    None => refused = for_now(String::from_utf8_lossy(answer.body())),
+                    None => refused = temporary(String::from_utf8_lossy(answer.body())),
                 },
                 Err(why) => refused = why,
             }
             break;
         }
         // One master with a bad certificate must not hide that the others are only busy.
-        if failure.as_ref().is_none_or(|former| former.is_final) {
-            refused.why = format!("cannot ask {address}: {refused}");
+        if failure.as_ref().is_none_or(|previous| previous.is_final) {
+            refused.why = format!("cannot query {address}: {refused}");
             failure = Some(refused);
         }
     }
-    Err(failure.unwrap_or_else(|| for_now("no master is known")))
+    Err(failure.unwrap_or_else(|| temporary("no master is known")))
 }
 
 /// Repeats a request for half a minute, unless the refusal is final.
-pub async fn patiently<T, F>(ask: impl Fn() -> F) -> Result<T, Refused>
+pub async fn with_retries<T, F>(ask: impl Fn() -> F) -> Result<T, Refused>
 where
     F: Future<Output = Result<T, Refused>>,
 {
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
         match ask().await {
-            Err(why) if !why.is_final && began.elapsed() < JOIN_PATIENCE => {}
+            Err(why) if !why.is_final && started.elapsed() < JOIN_TIMEOUT => {}
             answer => return answer,
         }
         tokio::time::sleep(JOIN_PAUSE).await;
@@ -139,13 +152,13 @@ async fn post(
     if let Some(token) = token {
         request = request.header(header::AUTHORIZATION, format!("Bearer {}", token.reveal()));
     }
-    let request = request.body(Full::new(body)).map_err(for_now)?;
-    let link = Link::over(wire, address).await.map_err(for_now)?;
-    let (head, body) = link.send(request).await.map_err(for_now)?.into_parts();
+    let request = request.body(Full::new(body)).map_err(temporary)?;
+    let link = Link::over(wire, address).await.map_err(temporary)?;
+    let (head, body) = link.send(request).await.map_err(temporary)?.into_parts();
     let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
     Ok(Response::from_parts(
         head,
-        body.map_err(for_now)?.to_bytes(),
+        body.map_err(temporary)?.to_bytes(),
     ))
 }
 
@@ -153,15 +166,15 @@ async fn post(
 /// master leads, `own` is returned: the host may be needed to elect one.
 pub async fn confirm(
     directory: &Directory,
-    own: Identity,
+    own: HostIdentity,
     masters: &[String],
-) -> Result<Identity, Refused> {
+) -> Result<HostIdentity, Refused> {
     let key = directory.key()?;
     let request = api::Renew {
         public_key: public_key(&key),
     };
-    let asked = ask::<Identity>(own.setup(&key)?, masters, (api::RENEW, &request), None);
-    match tokio::time::timeout(CONFIRM_PATIENCE, asked).await {
+    let asked = ask::<HostIdentity>(own.setup(&key)?, masters, api::RENEW, &request, None);
+    match tokio::time::timeout(CONFIRM_TIMEOUT, asked).await {
         Ok(Ok(mut new)) => {
             // A master without a leader may answer from an old state.
             new.mode = new.mode.max(own.mode);
@@ -189,7 +202,7 @@ pub async fn join(
     token: &Token,
     address: &str,
     names: &[String],
-) -> Result<Identity, Refused> {
+) -> Result<HostIdentity, Refused> {
     if let Some(identity) = directory.identity()? {
         return confirm(directory, identity, masters).await;
     }
@@ -203,7 +216,7 @@ pub async fn join(
         name: &Name::Agent { host },
         hosts: &[],
     };
-    let unsigned = Authority::new(now)?.issue(&subject, now, JOIN_PATIENCE)?;
+    let unsigned = Authority::new(now)?.issue(&subject, now, JOIN_TIMEOUT)?;
     let setup = Setup {
         pin: Some(token.pin),
         own: Some((vec![unsigned], key.to_der())),
@@ -215,8 +228,9 @@ pub async fn join(
         names: names.to_vec(),
         address: address.to_owned(),
     };
-    let request = (api::JOIN, &request);
-    let joined: Joined = patiently(|| ask(setup.clone(), masters, request, None)).await?;
+
+    let joined: Joined =
+        with_retries(|| ask(setup.clone(), masters, api::JOIN, &request, None)).await?;
     let keys = joined.keys.keys.iter();
     for key in keys.filter_map(|text| ClusterKey::read(text)) {
         directory.add_cluster_key(&key)?;

@@ -27,7 +27,7 @@ const REREAD: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Follows `server` until the connection fails or the leader changes.
-pub async fn read(
+pub(crate) async fn read(
     scheduler: &Scheduler,
     server: &Server,
     apps: &mut Apps,

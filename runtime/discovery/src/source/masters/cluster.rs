@@ -126,7 +126,10 @@ impl Cluster {
     }
 
     fn add_task(&mut self, task: &v1::Task) -> Option<()> {
-        let entry = Entry::new(task).filter(|_| task.state.is_some_and(may_serve))?;
+        if !task.state.is_some_and(may_serve) {
+            return None;
+        }
+        let entry = Entry::new(task)?;
         let framework_id = task.framework_id.as_ref()?.value.clone()?;
         self.tasks
             .insert((framework_id, entry.task.id.clone()), entry);

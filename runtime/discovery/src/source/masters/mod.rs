@@ -18,7 +18,7 @@ const BATCH: Duration = Duration::from_millis(10);
 const RESUBSCRIBE: Duration = Duration::from_secs(1);
 
 /// Follows the leader that `server` names. Returns `Ok` if the caller should subscribe again.
-pub async fn read(
+pub(crate) async fn read(
     client: &Client,
     server: &Server,
     cluster: &mut Cluster,

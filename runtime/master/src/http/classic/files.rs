@@ -21,12 +21,10 @@ async fn with_log<T: Send + 'static>(
     path: &str,
     read: impl FnOnce(File) -> io::Result<T> + Send + 'static,
 ) -> Result<T, Response> {
-    let log = master
-        .about
-        .log_file
-        .clone()
-        .filter(|_| path.trim_end_matches('/') == LOG)
-        .ok_or_else(|| text(StatusCode::NOT_FOUND, ""))?;
+    let log = match &master.about.log_file {
+        Some(log) if path.trim_end_matches('/') == LOG => log.clone(),
+        _ => return Err(text(StatusCode::NOT_FOUND, "")),
+    };
     let read = tokio::task::spawn_blocking(move || read(File::open(log)?)).await;
     read.map_err(|_| ending())?.map_err(|error| failed(&error))
 }

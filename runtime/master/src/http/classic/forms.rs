@@ -5,7 +5,7 @@ use super::tasks::List;
 use crate::http::master::MasterHttp;
 use crate::http::operator::{calls, settings};
 use crate::http::visible;
-use axum::extract::{Request as Asked, State};
+use axum::extract::{Request as FormRequest, State};
 use axum::http::Method;
 use axum::http::request::Parts;
 use axum::response::Response;
@@ -32,13 +32,17 @@ struct Form {
     /// The path and the query.
     whole: String,
     path: String,
-    asked: Parameters,
+    form_request: Parameters,
     body: Vec<u8>,
 }
 
 /// Reads a request. Returns an error answer if another master leads or the method is not allowed.
-async fn form(master: &MasterHttp, asked: Asked, allowed: &[&str]) -> Result<Form, Response> {
-    let (head, body) = asked.into_parts();
+async fn form(
+    master: &MasterHttp,
+    form_request: FormRequest,
+    allowed: &[&str],
+) -> Result<Form, Response> {
+    let (head, body) = form_request.into_parts();
     let whole = head.uri.path_and_query();
     let whole = whole.map_or("/", |whole| whole.as_str()).to_owned();
     if let Some(elsewhere) = master.elsewhere(&whole) {
@@ -52,7 +56,7 @@ async fn form(master: &MasterHttp, asked: Asked, allowed: &[&str]) -> Result<For
         method: head.method.clone(),
         whole,
         path: head.uri.path().to_owned(),
-        asked: Parameters::read(head.uri.query().unwrap_or_default()),
+        form_request: Parameters::read(head.uri.query().unwrap_or_default()),
         body: body.to_vec(),
         head,
     })
@@ -78,13 +82,13 @@ impl Form {
         let read = |node: &MasterNode| node.leading().map(|_| node.registry().operator().clone());
         let mut state = master.read_as_leader(&self.whole, read).await?;
         visible::filter_settings(Caller::in_head(&self.head).rights(), &mut state);
-        Ok(page(&state, self.asked.jsonp()))
+        Ok(page(&state, self.form_request.jsonp()))
     }
 }
 
 /// `/quota`, `/quota/{role}`
-pub async fn quota(State(master): State<MasterHttp>, asked: Asked) -> Answered {
-    let form = form(&master, asked, &["GET", "POST", "DELETE"]).await?;
+pub async fn quota(State(master): State<MasterHttp>, form_request: FormRequest) -> Answered {
+    let form = form(&master, form_request, &["GET", "POST", "DELETE"]).await?;
     match form.method {
         Method::POST => {
             let meant = match codec::decode::<QuotaRequest>(&form.body) {
@@ -125,8 +129,8 @@ fn role_of(path: &str) -> Result<String, Refusal> {
 }
 
 /// `/weights`
-pub async fn weights(State(master): State<MasterHttp>, asked: Asked) -> Answered {
-    let form = form(&master, asked, &["GET", "PUT"]).await?;
+pub async fn weights(State(master): State<MasterHttp>, form_request: FormRequest) -> Answered {
+    let form = form(&master, form_request, &["GET", "PUT"]).await?;
     if form.method == Method::PUT {
         let meant = match codec::decode_list::<v1::WeightInfo>(&form.body) {
             Ok(weights) => Ok(calls::update_weights(&weights)),
@@ -149,8 +153,8 @@ fn unreadable(error: &JsonError) -> Refusal {
 }
 
 /// `/maintenance/schedule`
-pub async fn schedule(State(master): State<MasterHttp>, asked: Asked) -> Answered {
-    let form = form(&master, asked, &["GET", "POST"]).await?;
+pub async fn schedule(State(master): State<MasterHttp>, form_request: FormRequest) -> Answered {
+    let form = form(&master, form_request, &["GET", "POST"]).await?;
     if form.method == Method::POST {
         let meant = codec::decode::<v1::maintenance::Schedule>(&form.body)
             .map(|schedule| calls::schedule(&schedule));
@@ -165,18 +169,18 @@ pub async fn schedule(State(master): State<MasterHttp>, asked: Asked) -> Answere
 }
 
 /// `/maintenance/status`
-pub async fn machines(State(master): State<MasterHttp>, asked: Asked) -> Answered {
-    let form = form(&master, asked, &["GET"]).await?;
+pub async fn machines(State(master): State<MasterHttp>, form_request: FormRequest) -> Answered {
+    let form = form(&master, form_request, &["GET"]).await?;
     let caller = Caller::in_head(&form.head);
     let read = move |node: &MasterNode| Some(visible::maintenance(&caller, node.leading()?));
     let status = master.read_as_leader(&form.whole, read).await?;
     let shown = settings::machines(&status);
-    Ok(json(&Shown(&shown), form.asked.jsonp()))
+    Ok(json(&Shown(&shown), form.form_request.jsonp()))
 }
 
 /// `/machine/down`, `/machine/up`
-pub async fn machine(State(master): State<MasterHttp>, asked: Asked) -> Answered {
-    let form = form(&master, asked, &["POST"]).await?;
+pub async fn machine(State(master): State<MasterHttp>, form_request: FormRequest) -> Answered {
+    let form = form(&master, form_request, &["POST"]).await?;
     let meant = codec::decode_list::<v1::MachineId>(&form.body).map(|machines| {
         let machines = machines.iter().map(settings::machine_to_core).collect();
         match form.path.ends_with("/down") {
@@ -189,8 +193,8 @@ pub async fn machine(State(master): State<MasterHttp>, asked: Asked) -> Answered
 }
 
 /// `/teardown`
-pub async fn teardown(State(master): State<MasterHttp>, asked: Asked) -> Answered {
-    let form = form(&master, asked, &["POST"]).await?;
+pub async fn teardown(State(master): State<MasterHttp>, form_request: FormRequest) -> Answered {
+    let form = form(&master, form_request, &["POST"]).await?;
     let values = Parameters::read(&form.text());
     let meant = field(&values, "frameworkId").and_then(|id| {
         let id = v1::FrameworkId {
@@ -210,8 +214,8 @@ fn field<'a>(values: &'a Parameters, name: &str) -> Result<&'a str, Refusal> {
 }
 
 /// `/reserve`, `/unreserve`, `/create-volumes`, `/destroy-volumes`
-pub async fn operation(State(master): State<MasterHttp>, asked: Asked) -> Answered {
-    let form = form(&master, asked, &["POST"]).await?;
+pub async fn operation(State(master): State<MasterHttp>, form_request: FormRequest) -> Answered {
+    let form = form(&master, form_request, &["POST"]).await?;
     let meant = operation_of(&form.path, &Parameters::read(&form.text()));
     form.ask(&master, meant).await
 }

@@ -26,7 +26,8 @@ pub fn id_of(info: &FrameworkInfo) -> &FrameworkId {
 fn summary<M: SerializeMap>(
     info: &FrameworkInfo,
     sums: &UsageSums,
-    (connected, recovered): (bool, bool),
+    connected: bool,
+    recovered: bool,
     map: &mut M,
 ) -> Result<(), M::Error> {
     map.serialize_entry("id", id_of(info).as_str())?;
@@ -111,7 +112,7 @@ impl Serialize for Living<'_> {
         let sums = &self.cluster.frameworks[self.at];
         let info = &*part.info;
         let mut map = serializer.serialize_map(None)?;
-        summary(info, sums, (part.connected, part.recovered), &mut map)?;
+        summary(info, sums, part.connected, part.recovered, &mut map)?;
         if self.summary {
             count_entries(sums, &mut map)?;
             let agents = &self.cluster.snapshot.agents;
@@ -159,7 +160,7 @@ impl Serialize for Ended<'_> {
             ended: Some(part.at),
         };
         let mut map = serializer.serialize_map(None)?;
-        summary(info, &sums, (false, false), &mut map)?;
+        summary(info, &sums, false, false, &mut map)?;
         described(info, &sums, &times, &mut map)?;
         map.serialize_entry("tasks", &NONE)?;
         map.serialize_entry("unreachable_tasks", &NONE)?;

@@ -281,8 +281,11 @@ fn subject(leading: &Leading, happened: &Happened) -> Option<Subject> {
 fn said(known: Option<&KnownTask>, state: TaskState, reason: Option<Reason>) -> Option<TaskStatus> {
     let statuses = known?.statuses();
     let mut newest_first = statuses.iter().rev();
-    let so = newest_first.find(|status| status.state == state);
-    let status = so.or_else(|| statuses.last().filter(|_| reason.is_none()))?;
+    let status = match newest_first.find(|status| status.state == state) {
+        Some(status) => status,
+        None if reason.is_none() => statuses.last()?,
+        None => return None,
+    };
     Some(TaskStatus::clone(status))
 }
 
@@ -443,9 +446,9 @@ mod tests {
     async fn a_listener_receives_no_notices_from_before_it_joined() {
         let events = Events::default();
         let agent_id = AgentId::new("S1").unwrap();
-        let former = events.place();
+        let previous = events.place();
         events.noticed(&Notice::Cluster(Of::AgentGone { agent_id }));
-        drop(former);
+        drop(previous);
         let (records, _queue) = mpsc::channel(1);
         events.join(Listener {
             limited: None,

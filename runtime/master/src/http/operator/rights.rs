@@ -61,25 +61,29 @@ pub const fn of_call(kind: Type) -> Option<(Action, Object<'static>)> {
 }
 
 /// The sentence for a caller who lacks a right.
-type Decided = Result<(), String>;
+type Decision = Result<(), String>;
+
+fn decide(caller: &Caller, action: Action, object: &Object<'_>) -> Decision {
+    caller.decide(action, object).map_err(|error| error.message)
+}
 
 impl MasterHttp {
     /// Checks the right to each object of a change, and notes the result for the audit log.
     ///
     /// # Errors
     /// The sentence for the caller.
-    pub async fn authorize(&self, caller: &Caller, request: &Request) -> Decided {
+    pub(crate) async fn authorize(&self, caller: &Caller, request: &Request) -> Decision {
         if caller.is_open() {
             return Ok(());
         }
-        let whole = |action| caller.decide(action, &Object::CLUSTER);
+        let whole = |action| decide(caller, action, &Object::CLUSTER);
         match request {
             Request::UpdateQuota { configs, .. } => {
                 let roles = configs.iter().map(|one| Object::role(&one.role));
                 each(caller, Action::UpdateQuotas, roles.collect())
             }
             Request::SetQuota { role, .. } | Request::RemoveQuota { role, .. } => {
-                caller.decide(Action::UpdateQuotas, &Object::role(role))
+                decide(caller, Action::UpdateQuotas, &Object::role(role))
             }
             Request::UpdateWeights { weights } => {
                 let roles = weights.iter().map(|one| Object::role(&one.role));
@@ -111,7 +115,7 @@ impl MasterHttp {
             } => match self.described(framework_id, task_id).await {
                 Some((framework, task)) => {
                     let work = Owner::stamped(&framework).task(&task);
-                    caller.decide(Action::KillTasks, &work.object())
+                    decide(caller, Action::KillTasks, &work.object())
                 }
                 None => whole(Action::KillTasks),
             },
@@ -119,7 +123,7 @@ impl MasterHttp {
         }
     }
 
-    async fn of_framework(&self, caller: &Caller, action: Action, id: &FrameworkId) -> Decided {
+    async fn of_framework(&self, caller: &Caller, action: Action, id: &FrameworkId) -> Decision {
         let id = id.clone();
         let info = self
             .node
@@ -131,7 +135,7 @@ impl MasterHttp {
                 Owner::stamped(&info).objects(roles_of(&info)),
             ),
             // It may appear before the node handles the request, and have any role.
-            None => caller.decide(action, &Object::CLUSTER),
+            None => decide(caller, action, &Object::CLUSTER),
         }
     }
 
@@ -152,17 +156,17 @@ impl MasterHttp {
 }
 
 /// A change that names nothing needs the right to the whole cluster.
-fn each(caller: &Caller, action: Action, mut objects: Vec<Object<'_>>) -> Decided {
+fn each(caller: &Caller, action: Action, mut objects: Vec<Object<'_>>) -> Decision {
     objects.dedup();
     if objects.is_empty() {
         objects.push(Object::CLUSTER);
     }
     objects
         .iter()
-        .try_for_each(|object| caller.decide(action, object))
+        .try_for_each(|object| decide(caller, action, object))
 }
 
-fn of_operation(caller: &Caller, operation: &ResourceOperation) -> Decided {
+fn of_operation(caller: &Caller, operation: &ResourceOperation) -> Decision {
     let (action, resources) = Action::of_operation(operation);
     let objects = match operation {
         // This can replace every reservation of the source, not only the last one.

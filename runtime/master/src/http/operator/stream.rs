@@ -39,7 +39,7 @@ pub async fn subscribe(master: &MasterHttp, head: &Parts, codec: Codec) -> Respo
     let cut = Arc::new(Notify::new());
     let caller = Caller::in_head(head);
     let listener = Listener {
-        limited: (!caller.sees_all()).then(|| Arc::clone(&caller.known().rights)),
+        limited: (!caller.sees_all()).then(|| Arc::clone(&caller.identity().rights)),
         codec,
         records,
         cut: Arc::clone(&cut),
@@ -60,7 +60,7 @@ pub async fn subscribe(master: &MasterHttp, head: &Parts, codec: Codec) -> Respo
     tokio::spawn(async move {
         let _place = place;
         tokio::select! {
-            () = feed((taken, caller), codec, queue, out) => {}
+            () = feed(taken, caller, codec, queue, out) => {}
             // Do not wait for a client that does not read: close its connection.
             () = cut.notified() => {
                 if let Some(hangup) = hangup {
@@ -97,7 +97,8 @@ fn heartbeat(codec: Codec) -> Bytes {
 
 /// Sends records to a listener until it disconnects or its queue is closed.
 async fn feed(
-    (taken, caller): (Taken, Caller),
+    taken: Taken,
+    caller: Caller,
     codec: Codec,
     mut queue: mpsc::Receiver<Bytes>,
     out: mpsc::Sender<Bytes>,

@@ -158,8 +158,8 @@ impl Streams {
             principal: None,
             waiting: BTreeMap::new(),
         };
-        let former = self.table().streams.insert(peer, stream);
-        assert!(former.is_none(), "{peer:?} named two subscriptions");
+        let previous = self.table().streams.insert(peer, stream);
+        assert!(previous.is_none(), "{peer:?} named two subscriptions");
         Reading {
             events: reading,
             backlog,

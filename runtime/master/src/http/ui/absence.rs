@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long a request waits for the end of an election.
-const ELECTION_PATIENCE: Duration = Duration::from_secs(3);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The result of the last round of requests. It is empty while a master leads.
 #[derive(Clone, Debug, Default)]
@@ -92,7 +92,7 @@ pub(super) async fn leader_soon(master: &MasterHttp) -> LeaderView {
         biased;
         _ = leader.wait_for(|view| *view != LeaderView::Unknown) => {}
         _ = survey.wait_for(|survey| survey.is_stuck) => {}
-        () = sleep(ELECTION_PATIENCE) => {}
+        () = sleep(ELECTION_TIMEOUT) => {}
     }
     master.leader.view()
 }

@@ -1,7 +1,7 @@
 //! Carries out what operators ask for on a page.
 
 use super::mirror::copy::host_alone;
-use super::{Asked, audit};
+use super::{UiRequest, audit};
 use crate::http::master::MasterHttp;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +22,11 @@ const OTHERS_FIRST: Duration = Duration::from_secs(5);
 const KNOWN: [&str; 4] = ["cpus", "gpus", "mem", "disk"];
 
 /// Lets the leader do it. Returns what was done, in one sentence.
-pub async fn carry_out(master: &MasterHttp, asked: &Asked, act: &Act) -> Result<String, String> {
+pub(crate) async fn carry_out(
+    master: &MasterHttp,
+    asked: &UiRequest,
+    act: &Act,
+) -> Result<String, String> {
     let requests = match act {
         Act::Rescind { offers } => rescind(master, offers)?,
         Act::ForgetScheduler { name } => vec![remove_scheduler(master, name).await?],

@@ -21,7 +21,7 @@ pub const PATH: &str = "/tepui/v1/disk";
 const INTERVAL: Duration = Duration::from_secs(15);
 
 /// How long a master may take to answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The disk of a master.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -71,7 +71,8 @@ impl Disks {
         for model::Master { id, address, .. } in masters.cloned() {
             let known = Arc::clone(&self.known);
             tokio::spawn(async move {
-                let answer = tokio::time::timeout(PATIENCE, client::get(&address, PATH)).await;
+                let answer =
+                    tokio::time::timeout(REQUEST_TIMEOUT, client::get(&address, PATH)).await;
                 let answer = answer.ok().and_then(Result::ok);
                 let disk = answer.and_then(|answer| serde_json::from_slice(&answer.body).ok());
                 known.lock().insert(id, disk.unwrap_or_default());

@@ -82,14 +82,18 @@ async fn get(address: &str, caller: &Caller, url: &str) -> Result<Response, Stri
         .header(header::HOST, address)
         .header(header::CONNECTION, "close")
         .body(Full::default())
-        .map_err(|error| format!("cannot ask {address}: {error}"))?;
+        .map_err(|error| format!("cannot query {address}: {error}"))?;
     caller.pass_on(request.headers_mut());
-    let answer = client::Expect::Agent.send(address, request).await?;
+    let answer = client::Expect::Agent
+        .send(address, request)
+        .await
+        .map_err(|error| error.to_string())?;
     Ok(answer.map(Body::new))
 }
 
 async fn ask(
-    (address, caller): (&str, &Caller),
+    address: &str,
+    caller: &Caller,
     what: &str,
     path: &str,
     more: &str,
@@ -102,7 +106,7 @@ async fn ask(
     let asked = async {
         let (head, body) = get(address, caller, &url).await?.into_parts();
         let body = axum::body::to_bytes(body, ANSWER_BYTES_MAX).await;
-        let body = body.map_err(|error| format!("cannot ask {address}: {error}"))?;
+        let body = body.map_err(|error| format!("cannot query {address}: {error}"))?;
         Ok((head.status, body))
     };
     let answer = tokio::time::timeout(TIMEOUT, asked).await;
@@ -118,9 +122,13 @@ async fn ask(
 }
 
 /// The entries of a directory.
-pub async fn list(mirror: &Mirror, caller: &Caller, place: &Place) -> Result<Vec<Entry>, String> {
+pub(crate) async fn list(
+    mirror: &Mirror,
+    caller: &Caller,
+    place: &Place,
+) -> Result<Vec<Entry>, String> {
     let (address, path) = locate(mirror, place)?;
-    let body = ask((&address, caller), "browse", &path, "").await?;
+    let body = ask(&address, caller, "browse", &path, "").await?;
     let entries: Vec<Browsed> = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
     let entries = entries.into_iter().map(|entry| Entry {
         name: entry.path.rsplit('/').next().unwrap_or_default().to_owned(),
@@ -132,7 +140,7 @@ pub async fn list(mirror: &Mirror, caller: &Caller, place: &Place) -> Result<Vec
 }
 
 /// A part of a file.
-pub async fn read(
+pub(crate) async fn read(
     mirror: &Mirror,
     caller: &Caller,
     place: &Place,
@@ -140,7 +148,7 @@ pub async fn read(
 ) -> Result<Text, String> {
     let (address, path) = locate(mirror, place)?;
     let read = async |more: String| {
-        let body = ask((&address, caller), "read", &path, &more).await?;
+        let body = ask(&address, caller, "read", &path, &more).await?;
         serde_json::from_slice::<Read>(&body).map_err(|error| error.to_string())
     };
     let size = read(String::from("&offset=-1")).await?.offset;

@@ -1,6 +1,6 @@
 //! Passes requests on to the leader.
 
-use super::Asked;
+use super::UiRequest;
 use super::audit::PASSED_ON;
 use crate::http::leader::{Leader, LeaderView};
 use axum::body::{Body, Bytes};
@@ -43,7 +43,11 @@ fn unavailable(why: String) -> Response {
 
 /// As [`pass_on`], for a caller whom this master has authenticated. In a secure cluster the leader
 /// then sees only this host's certificate. If it refuses that, the caller can ask another master.
-pub async fn pass_on_authenticated(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Response {
+pub async fn pass_on_authenticated(
+    view: &Leader,
+    leader: &MasterInfo,
+    asked: &UiRequest,
+) -> Response {
     let answer = pass_on(view, leader, asked).await;
     if asked.caller.is_open() || answer.status() != StatusCode::UNAUTHORIZED {
         return answer;
@@ -57,7 +61,7 @@ pub async fn pass_on_authenticated(view: &Leader, leader: &MasterInfo, asked: &A
 }
 
 /// The request that the leader receives.
-fn request_for(leader: &MasterInfo, asked: &Asked) -> Result<Request<Full<Bytes>>, String> {
+fn request_for(leader: &MasterInfo, asked: &UiRequest) -> Result<Request<Full<Bytes>>, String> {
     let head = &asked.head;
     let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
     let mut request = Request::builder().method(&head.method).uri(path);
@@ -79,7 +83,7 @@ fn request_for(leader: &MasterInfo, asked: &Asked) -> Result<Request<Full<Bytes>
 /// Answers with what the leader answers.
 ///
 /// The leader may fall silent. Once another one is known, there is no more waiting for it.
-pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Response {
+pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &UiRequest) -> Response {
     // Two masters that take each other for the leader must not pass it on forever.
     if asked.head.headers.contains_key(PASSED_ON) {
         return unavailable(String::from("The leader is changing. Try again.\n"));
@@ -118,7 +122,7 @@ pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Respo
             leader.address
         )),
         Ok(Err(why)) => lost(format!(
-            "The leader does not answer: cannot ask {}: {why}\n",
+            "The leader does not answer: cannot query {}: {why}\n",
             leader.address
         )),
         Ok(Ok(answer)) => answer.map(|body| {

@@ -2,7 +2,7 @@
 //! a password nor a lasting token.
 
 use super::absence::leader_soon;
-use super::{Asked, NAMELESS_BYTES_MAX, forward, sent, serve};
+use super::{NAMELESS_BYTES_MAX, UiRequest, forward, sent, serve};
 use crate::http::leader::LeaderView;
 use crate::http::master::MasterHttp;
 use axum::body::Bytes;
@@ -31,7 +31,7 @@ pub async fn answer(State(master): State<MasterHttp>, request: Request) -> Respo
         Mode::Securing => return sent(Page::redirect(String::from("/ui/"))),
         Mode::Secure => {}
     }
-    let mut asked = match Asked::read(&master, request, NAMELESS_BYTES_MAX).await {
+    let mut asked = match UiRequest::read(&master, request, NAMELESS_BYTES_MAX).await {
         Ok(asked) => asked,
         Err(refused) => return refused,
     };
@@ -58,7 +58,7 @@ pub async fn answer(State(master): State<MasterHttp>, request: Request) -> Respo
     answer
 }
 
-fn show(asked: &Asked) -> Response {
+fn show(asked: &UiRequest) -> Response {
     let query = Parameters::of(asked.head.uri.query());
     let next = query.get("next").unwrap_or_default();
     if asked.caller.name().is_some() {
@@ -72,7 +72,7 @@ fn show(asked: &Asked) -> Response {
     ))
 }
 
-async fn lead(master: &MasterHttp, asked: &Asked, arrival: Arrival) -> Response {
+async fn lead(master: &MasterHttp, asked: &UiRequest, arrival: Arrival) -> Response {
     let fields = Parameters::read(&String::from_utf8_lossy(&asked.body));
     let next = fields.get("next").unwrap_or_default();
     let port = arrival.to.port();
@@ -129,7 +129,7 @@ async fn begin(
     let name = caller.name().ok_or("This is no principal's credential.")?;
     let session = master
         .security
-        .new_session(name, caller.known().token)
+        .new_session(name, caller.identity().token)
         .await;
     session.map_err(|why| why.to_string())
 }

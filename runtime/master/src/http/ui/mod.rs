@@ -175,7 +175,7 @@ pub async fn faults(master: &MasterHttp) -> String {
 
 /// A request with its body, which is needed several times.
 #[derive(Clone, Debug)]
-struct Asked {
+struct UiRequest {
     head: Arc<Parts>,
     method: routes::Method,
     body: Bytes,
@@ -192,7 +192,7 @@ async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
     } else {
         BODY_BYTES_MAX
     };
-    let asked = match Asked::read(&master, request, bytes_max).await {
+    let asked = match UiRequest::read(&master, request, bytes_max).await {
         Ok(asked) => asked,
         Err(refused) => return refused,
     };
@@ -228,7 +228,7 @@ fn ending() -> Response {
     ([(header::RETRY_AFTER, "1")], tepui_node::http::ending()).into_response()
 }
 
-async fn answer_under(master: &MasterHttp, leader: &LeaderView, asked: &Asked) -> Response {
+async fn answer_under(master: &MasterHttp, leader: &LeaderView, asked: &UiRequest) -> Response {
     match leader {
         LeaderView::Other(leader) => {
             forward::pass_on_authenticated(&master.leader, leader, asked).await
@@ -238,19 +238,19 @@ async fn answer_under(master: &MasterHttp, leader: &LeaderView, asked: &Asked) -
     }
 }
 
-impl Asked {
+impl UiRequest {
     async fn read(
         master: &MasterHttp,
         request: Request,
         bytes_max: usize,
-    ) -> Result<Asked, Response> {
+    ) -> Result<UiRequest, Response> {
         let method = match *request.method() {
             Method::GET | Method::HEAD => routes::Method::Get,
             Method::POST => routes::Method::Post,
             _ => return Err(method_not_allowed(request.method(), &["GET", "POST"])),
         };
         let (head, body) = request.into_parts();
-        Ok(Asked {
+        Ok(UiRequest {
             body: master
                 .bodies
                 .read_within(body, bytes_max, BODY_TIMEOUT)
@@ -296,7 +296,7 @@ fn now() -> Moment {
 }
 
 /// Answers as the leader. A read outlasts the change of a scheduler's leading instance.
-async fn lead(master: &MasterHttp, asked: &Asked) -> Response {
+async fn lead(master: &MasterHttp, asked: &UiRequest) -> Response {
     let began = Instant::now();
     loop {
         let mut replies = Vec::new();
@@ -315,7 +315,7 @@ async fn lead(master: &MasterHttp, asked: &Asked) -> Response {
 /// Adds what the schedulers have answered to `replies`.
 async fn lead_once(
     master: &MasterHttp,
-    asked: &Asked,
+    asked: &UiRequest,
     replies: &mut Vec<Result<Reply, String>>,
 ) -> Response {
     let mut given = None;
@@ -383,7 +383,7 @@ async fn lead_once(
 /// It goes on if the client leaves: half a change is worse than all of it.
 async fn act_to_the_end(
     master: &MasterHttp,
-    asked: &Asked,
+    asked: &UiRequest,
     act: Act,
     turn: impl Send + 'static,
 ) -> Result<String, String> {
@@ -399,7 +399,7 @@ async fn act_to_the_end(
 }
 
 /// Updates what the answer to `asked` reads.
-async fn bring_up_to_date(master: &MasterHttp, asked: &Asked, is_change: bool) {
+async fn bring_up_to_date(master: &MasterHttp, asked: &UiRequest, is_change: bool) {
     let mirror = &master.mirror;
     match is_change {
         true => mirror.catch_up().await,
@@ -411,7 +411,7 @@ async fn bring_up_to_date(master: &MasterHttp, asked: &Asked, is_change: bool) {
 }
 
 /// Shows the masters while none leads.
-async fn without_leader(master: &MasterHttp, asked: &Asked) -> Response {
+async fn without_leader(master: &MasterHttp, asked: &UiRequest) -> Response {
     let Some(cluster) = absence::cluster(master).await else {
         return ending();
     };

@@ -40,7 +40,7 @@ struct Understood {
 }
 
 /// Why something waits.
-pub async fn why(
+pub(crate) async fn why(
     master: &MasterHttp,
     caller: &Caller,
     question: &WhyQuestion,
@@ -77,8 +77,9 @@ pub async fn why(
     });
     let (explanation, now) = explained.await.flatten().ok_or_else(lost)?;
     let explanation = explanation.ok_or("This framework has ended.")?;
-    let is_content = matches!(explanation.main().cause, CoreCause::Suppressed { .. });
-    if let Some(framework) = framework.as_ref().filter(|_| is_content)
+    let is_suppressed = matches!(explanation.main().cause, CoreCause::Suppressed { .. });
+    if is_suppressed
+        && let Some(framework) = framework.as_ref()
         && let Some(cause) = seen.read(|all| has_all(framework, all)).flatten()
     {
         causes.push(cause);
@@ -101,9 +102,10 @@ pub async fn why(
     let offers = framework.as_ref().map(|framework| &framework.offers);
     Ok(Why {
         asked,
-        waits_since: offers
-            .filter(|_| newest.is_none())
-            .and_then(|offers| offers.last_offered_at),
+        waits_since: match newest {
+            None => offers.and_then(|offers| offers.last_offered_at),
+            Some(_) => None,
+        },
         causes,
         ruled_out: ruled_out(&explanation, has_shape),
         is_asking: false,
@@ -398,7 +400,7 @@ fn state_of(task: &Task) -> Cause {
 static FITTING: Semaphore = Semaphore::const_new(2);
 
 /// How many tasks of a shape fit.
-pub async fn fit(master: &MasterHttp, shape: &Shape) -> Result<Fit, String> {
+pub(crate) async fn fit(master: &MasterHttp, shape: &Shape) -> Result<Fit, String> {
     let turn = tokio::time::timeout(TURN_MAX, FITTING.acquire()).await;
     let _turn = turn.map_err(|_| "Others ask the same. Try again in a moment.")?;
     let count = shape.count.clamp(1, COUNT_MAX);
@@ -410,7 +412,9 @@ pub async fn fit(master: &MasterHttp, shape: &Shape) -> Result<Fit, String> {
     let runtime = tokio::runtime::Handle::current();
     let planning = tokio::task::spawn_blocking(move || {
         let ask = |address: &str, path: &str| {
-            let answer = runtime.block_on(client::get(address, path))?;
+            let answer = runtime
+                .block_on(client::get(address, path))
+                .map_err(|error| error.to_string())?;
             Ok(answer.body.to_vec())
         };
         fit_now(&address, &wanted, "*", &ask)

@@ -13,7 +13,7 @@ use tepui_page::view::explain;
 
 /// How long an event waits for the task's last status. An agent reports the new state at once, but
 /// sends the status only after the scheduler has acknowledged the one before.
-const PATIENCE: Duration = Duration::from_secs(1);
+const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// With more events than this in the queue, none waits.
 const WAITING_MAX: usize = 1_024;
@@ -37,7 +37,7 @@ impl Unexplained {
     /// The next event that is complete, or has waited long enough.
     pub fn take(&mut self, node: &MasterNode) -> Option<Event> {
         let (since, first) = self.0.front()?;
-        let may_wait = self.0.len() <= WAITING_MAX && since.elapsed() < PATIENCE;
+        let may_wait = self.0.len() <= WAITING_MAX && since.elapsed() < WAIT_MAX;
         let reason = match reason(first, node) {
             Some(None) if may_wait => return None,
             reason => reason.flatten().filter(|reason| !reason.is_empty()),

@@ -16,10 +16,10 @@ use tokio::time::timeout;
 const REQUESTS_MAX: usize = 128;
 
 /// How long a node may take to answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long readers wait for nodes that are asked for the first time.
-const FIRST_PATIENCE: Duration = Duration::from_millis(200);
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// How often masters are asked, whose restart the leader may not notice.
 const MASTER_INTERVAL: Duration = Duration::from_secs(1);
@@ -43,7 +43,7 @@ pub(super) fn own() -> Release {
 
 /// The latest request to a node.
 #[derive(Debug)]
-struct Asked {
+struct LastRequest {
     /// When the agent had registered last. `None` for a master.
     registration: Option<Moment>,
     /// When to ask again; `None` if the answer is valid until the next registration.
@@ -53,7 +53,7 @@ struct Asked {
 /// Asks the nodes, and collects their answers. Nodes are identified by their addresses.
 #[derive(Debug, Default)]
 pub(super) struct Releases {
-    asked: HashMap<Arc<str>, Asked>,
+    asked: HashMap<Arc<str>, LastRequest>,
     requests: JoinSet<(Arc<str>, Option<Release>)>,
     answers: Vec<(Arc<str>, Option<Release>)>,
     /// Whether a node was asked for the first time since the last wait.
@@ -92,13 +92,13 @@ impl Releases {
             let again = Some(now + interval);
             self.asked.insert(
                 Arc::clone(&address),
-                Asked {
+                LastRequest {
                     registration,
                     again,
                 },
             );
             self.requests.spawn(async move {
-                let release = timeout(PATIENCE, request(&address)).await;
+                let release = timeout(REQUEST_TIMEOUT, request(&address)).await;
                 (address, release.ok().flatten())
             });
         }
@@ -113,7 +113,7 @@ impl Releases {
                 }
             };
             // Later answers are stored in a later turn.
-            let _ = timeout(FIRST_PATIENCE, all).await;
+            let _ = timeout(FIRST_REQUEST_TIMEOUT, all).await;
         }
     }
 
@@ -143,9 +143,9 @@ impl Releases {
 }
 
 /// Requests the releases of these nodes, all at once. Returns those that arrive in time.
-pub async fn of_all(addresses: Vec<Arc<str>>, patience: Duration) -> Vec<(Arc<str>, Release)> {
+pub async fn of_all(addresses: Vec<Arc<str>>, limit: Duration) -> Vec<(Arc<str>, Release)> {
     let ask = |address: Arc<str>| async move {
-        let release = timeout(patience, request(&address)).await.ok()??;
+        let release = timeout(limit, request(&address)).await.ok()??;
         Some((address, release))
     };
     let requests: JoinSet<_> = addresses.into_iter().map(ask).collect();

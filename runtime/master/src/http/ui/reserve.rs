@@ -22,7 +22,7 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_FACTOR: u32 = 20;
 
 /// How long a request waits for a check, unless the previous one took longer.
-const PATIENCE: Duration = Duration::from_millis(500);
+const WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// How long definitions are assumed to be the same. An `upgradeStrategy` changes no task.
 const DEFINITIONS_AGE_MAX: Duration = Duration::from_secs(30);
@@ -58,7 +58,7 @@ pub async fn refresh(master: &MasterHttp) {
         });
     }
     if !watch.is_slow.load(Ordering::Relaxed) {
-        drop(timeout(PATIENCE, watch.last.lock()).await);
+        drop(timeout(WAIT_MAX, watch.last.lock()).await);
     }
 }
 
@@ -104,7 +104,7 @@ async fn check(master: &MasterHttp, last: &mut Checked) -> Option<()> {
     let own = mirror.clone();
     let storing = spawn_blocking(move || own.write(|cluster| cluster.reserve = reserve));
     storing.await.ok()??;
-    (mirror.reserve().is_slow).store(began.elapsed() > PATIENCE, Ordering::Relaxed);
+    (mirror.reserve().is_slow).store(began.elapsed() > WAIT_MAX, Ordering::Relaxed);
     Some(())
 }
 

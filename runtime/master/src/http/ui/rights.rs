@@ -55,9 +55,11 @@ fn work<'a>(framework: &'a Framework, id: &'a str, task: Option<&'a Task>) -> Wo
         Some((task, info)) => owner(framework).work(id, Some(&task.role), info.user()),
         // The leader has no record of it. Its role is certain only if the framework has just one.
         None => {
-            let role = roles(framework)
-                .next()
-                .filter(|_| framework.roles.len() == 1);
+            let role = if framework.roles.len() == 1 {
+                roles(framework).next()
+            } else {
+                None
+            };
             owner(framework).sandbox(id, role, None)
         }
     }

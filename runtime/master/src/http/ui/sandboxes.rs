@@ -19,7 +19,7 @@ use tokio::time::timeout;
 const REQUESTS_MAX: usize = 128;
 
 /// How long an agent may take to answer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a search may take. A master that has passed the request on waits for 30 s.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -119,7 +119,7 @@ async fn search(mirror: &Mirror, sought: &Sought, found: &mut Vec<Sandbox>) {
 /// `None` if the agent does not answer, or is of a release without this path.
 async fn ask(id: Arc<str>, address: Arc<str>, path: String) -> Option<Vec<Sandbox>> {
     let answer = timeout(
-        PATIENCE,
+        REQUEST_TIMEOUT,
         client::Expect::Agent.get_start(&address, &path, ANSWER_BYTES_MAX),
     )
     .await;

@@ -7,7 +7,7 @@
 //! masters have no accounts: if they had a scheduler's password, all their clients could use it. So
 //! a scheduler that requires one receives the client's own `Authorization`, and no other header.
 
-use super::{Asked, Mirror, audit};
+use super::{Mirror, UiRequest, audit};
 use axum::body::Bytes;
 use axum::http::{HeaderValue, Request, header};
 use http_body_util::{BodyExt, Full, Limited};
@@ -33,19 +33,22 @@ const REQUESTS_MAX: usize = 16;
 static REQUESTS: Semaphore = Semaphore::const_new(REQUESTS_MAX);
 
 /// Sends one call after another, and adds those that changed something to the timeline.
-pub async fn call(mirror: &Mirror, asked: &Asked, calls: Calls) -> Vec<Result<Reply, String>> {
+pub(crate) async fn call(
+    mirror: &Mirror,
+    asked: &UiRequest,
+    calls: Calls,
+) -> Vec<Result<Reply, String>> {
     let mirror = mirror.clone();
     let actor = asked.actor.clone();
     let count = calls.calls.len();
     let caller = asked.caller.clone();
     // Any client of the masters can start a scheduler. It must not receive the password of every
     // user who opens the overview.
-    let login = asked
-        .head
-        .headers
-        .get(header::AUTHORIZATION)
-        .filter(|_| !calls.is_optional && caller.is_open())
-        .cloned();
+    let login = if !calls.is_optional && caller.is_open() {
+        asked.head.headers.get(header::AUTHORIZATION).cloned()
+    } else {
+        None
+    };
     // It goes on if the client leaves, so that the timeline does not miss a change.
     let calling = tokio::spawn(async move {
         let timeout = match calls.is_optional {
@@ -65,7 +68,9 @@ pub async fn call(mirror: &Mirror, asked: &Asked, calls: Calls) -> Vec<Result<Re
                     ..
                 })
             );
-            if let Some(done) = call.done.as_ref().filter(|_| succeeded) {
+            if let Some(done) = &call.done
+                && succeeded
+            {
                 audit::record(&mirror, &actor, done);
             }
             replies.push(reply);
@@ -89,7 +94,7 @@ async fn exchange(
     }
 }
 
-pub async fn send(
+pub(crate) async fn send(
     address: &str,
     caller: &Caller,
     call: &Call,

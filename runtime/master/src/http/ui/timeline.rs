@@ -73,7 +73,7 @@ impl Timeline {
     ///
     /// # Errors
     /// When the file cannot be opened. Then events are only kept in memory.
-    pub fn open(&self, path: &Path, (me, run): (u32, u64)) -> io::Result<()> {
+    pub fn open(&self, path: &Path, me: u32, run: u64) -> io::Result<()> {
         let mut events = self.0.lock();
         (events.me, events.run) = (me, run);
         for path in [old(path), path.to_owned()] {
@@ -410,7 +410,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("timeline");
         let timeline = Timeline::default();
-        timeline.open(&path, (1, 1)).unwrap();
+        timeline.open(&path, 1, 1).unwrap();
         add_unreachable(&timeline, 1);
         add_unreachable(&timeline, 2);
         let first = timeline.after("")[0].id.to_string();
@@ -421,7 +421,7 @@ mod tests {
             thread::yield_now();
         }
         let next = Timeline::default();
-        next.open(&path, (1, 2)).unwrap();
+        next.open(&path, 1, 2).unwrap();
         add_unreachable(&next, 3);
         let agents: Vec<_> = next
             .after("")

@@ -21,7 +21,7 @@ const AGENTS_MAX: usize = 128;
 const SPAN: Duration = Duration::from_secs(1);
 
 /// How long an agent may take for both samples. Less than [`INTERVAL`], so turns do not overlap.
-const PATIENCE: Duration = Duration::from_millis(3_500);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(3_500);
 
 /// Enough for some thousand executors. An agent with a longer answer counts as not measured.
 const SAMPLE_BYTES_MAX: usize = 4 << 20;
@@ -118,7 +118,7 @@ impl Usage {
             }
             let address = Arc::clone(&agent.address);
             tokio::spawn(async move {
-                let measured = tokio::time::timeout(PATIENCE, measure(&address)).await;
+                let measured = tokio::time::timeout(REQUEST_TIMEOUT, measure(&address)).await;
                 answers.lock().push((id, measured.ok().flatten()));
             });
         }

@@ -20,29 +20,46 @@ const CHECK_AFTER: Duration = Duration::from_millis(300);
 /// How long a server may take to accept a connection. A lost packet is sent again after a second.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 
-const WITHOUT: &str = "Tepui needs none: name the masters with --master=HOST:PORT,HOST:PORT";
+const NOT_REQUIRED: &str = "Tepui needs none: name the masters with --master=HOST:PORT,HOST:PORT";
+
+/// Why ZooKeeper did not return a leader. Each variant has the `zk://` URL, without passwords.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs)]
+pub enum LookupError {
+    /// No server accepts connections.
+    #[error("no ZooKeeper accepts connections at {0}. {hint}", hint = NOT_REQUIRED)]
+    Unreachable(String),
+    /// No master has published itself.
+    #[error("no master leads, according to {0}: masters publish their leader there only with --zk")]
+    NoLeader(String),
+    /// ZooKeeper returned an error.
+    #[error("cannot query {address}: {reason}. {hint}", hint = NOT_REQUIRED)]
+    Failed { address: String, reason: String },
+    /// ZooKeeper did not respond in time.
+    #[error("{0} does not answer: is ZooKeeper running there? {hint}", hint = NOT_REQUIRED)]
+    Timeout(String),
+}
 
 /// Reads the leader's address from ZooKeeper once.
 ///
 /// # Errors
 /// Says what is wrong and what to do.
-pub async fn leader(address: &Address, patience: Duration) -> Result<String, String> {
-    let asked = tokio::select! {
-        asked = timeout(patience, ask(address)) => asked,
+pub async fn leader(address: &Address, limit: Duration) -> Result<String, LookupError> {
+    let result = tokio::select! {
+        result = timeout(limit, read_leader(address)) => result,
         // The client itself would try repeatedly, until the time is over.
         () = until_absent(address) => {
-            return Err(format!("no ZooKeeper accepts connections at {address}. {WITHOUT}"));
+            return Err(LookupError::Unreachable(address.to_string()));
         }
     };
-    match asked {
+    match result {
         Ok(Ok(Some(leader))) => Ok(leader),
-        Ok(Ok(None)) => Err(format!(
-            "no master leads, by {address}: masters publish their leader there only with --zk"
-        )),
-        Ok(Err(error)) => Err(format!("{address} cannot be asked: {error}. {WITHOUT}")),
-        Err(_) => Err(format!(
-            "{address} does not answer: is ZooKeeper running there? {WITHOUT}"
-        )),
+        Ok(Ok(None)) => Err(LookupError::NoLeader(address.to_string())),
+        Ok(Err(error)) => Err(LookupError::Failed {
+            address: address.to_string(),
+            reason: error.to_string(),
+        }),
+        Err(_) => Err(LookupError::Timeout(address.to_string())),
     }
 }
 
@@ -56,7 +73,7 @@ async fn until_absent(address: &Address) {
     }
 }
 
-async fn ask(address: &Address) -> Result<Option<String>, Error> {
+async fn read_leader(address: &Address) -> Result<Option<String>, Error> {
     let client = address.sign_in(Client::connector());
     let client = client.connect(&address.servers).await?;
     let mut children = match client.list_children(&address.path).await {

@@ -6,9 +6,9 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 use tepui_core::access::Mode;
 use tepui_http::secure::{self, Setup};
-use tepui_security::api::{self, Identity};
-use tepui_security::certificates::{self, Key};
-use tepui_security::directory::{self, Directory, Refused};
+use tepui_security::api::{self, HostIdentity};
+use tepui_security::certificates::{self, CertificateError, Key};
+use tepui_security::directory::{self, Directory, DirectoryError, Refused};
 use tepui_security::token::Token;
 
 /// How often the directory and the certificate's age are looked at, and the shortest time between
@@ -35,7 +35,7 @@ pub(super) enum Source {
 }
 
 impl Source {
-    pub(super) fn instance(name: &str, token: Token) -> Result<Source, String> {
+    pub(super) fn instance(name: &str, token: Token) -> Result<Source, CertificateError> {
         let key = Box::new(Key::generate()?);
         Ok(Source::Instance(name.to_owned(), token, key))
     }
@@ -45,10 +45,10 @@ pub(super) struct Renewal {
     source: Source,
     applicant: Applicant,
     /// What the directory had at the latest look.
-    seen: Mutex<Option<Identity>>,
+    last_read: Mutex<Option<HostIdentity>>,
 }
 
-fn install(identity: Identity, key: &Key) -> Result<(), String> {
+fn install(identity: HostIdentity, key: &Key) -> Result<(), CertificateError> {
     secure::install(identity.setup(key)?)?;
     let name = identity.name()?.uri();
     let until = identity.validity()?.until;
@@ -59,7 +59,7 @@ fn install(identity: Identity, key: &Key) -> Result<(), String> {
 }
 
 /// From half-life on, and if a clock that was ahead has dated the certificate.
-fn is_due(identity: &Identity) -> bool {
+fn is_due(identity: &HostIdentity) -> bool {
     let now = certificates::now();
     let valid = identity.validity();
     !valid.is_ok_and(|valid| (valid.from..valid.half_life()).contains(&now))
@@ -68,17 +68,18 @@ fn is_due(identity: &Identity) -> bool {
 impl Renewal {
     /// Returns when the first identity is installed, or at once if the host has no identity.
     pub(super) fn start(source: Source, applicant: Applicant) -> Result<(), String> {
-        let (seen, (report, started)) = (Mutex::default(), mpsc::channel());
+        let last_read = Mutex::default();
+        let (report, started) = mpsc::channel();
         let renewal = Renewal {
             source,
             applicant,
-            seen,
+            last_read,
         };
         let failed = |error: std::io::Error| format!("cannot start to renew certificates: {error}");
         let work = async move {
-            let begun = renewal.begin().await.map_err(|refused| refused.why);
-            if report.send(begun.clone()).is_ok() && begun.is_ok() {
-                renewal.keep().await;
+            let result = renewal.bootstrap().await.map_err(|refused| refused.why);
+            if report.send(result.clone()).is_ok() && result.is_ok() {
+                renewal.run().await;
             }
         };
         let mut builder = tokio::runtime::Builder::new_current_thread();
@@ -89,7 +90,7 @@ impl Renewal {
         started.recv().expect("the thread reports before it ends")
     }
 
-    async fn begin(&self) -> Result<(), Refused> {
+    async fn bootstrap(&self) -> Result<(), Refused> {
         let Applicant { address, names, .. } = &self.applicant;
         match &self.source {
             Source::Host(directory, Some(token)) => {
@@ -100,15 +101,15 @@ impl Renewal {
             }
             Source::Host(..) => {}
             Source::Instance(.., key) => {
-                install(directory::patiently(|| self.ask(None)).await?, key)?;
+                install(directory::with_retries(|| self.ask(None)).await?, key)?;
             }
         }
-        Ok(self.look()?)
+        Ok(self.reload()?)
     }
 
     /// Installs what another process has written into the directory. A master renews its own
     /// certificate first, so that it never needs a leader for that.
-    fn look(&self) -> Result<(), String> {
+    fn reload(&self) -> Result<(), DirectoryError> {
         let Source::Host(directory, _) = &self.source else {
             return Ok(());
         };
@@ -117,10 +118,10 @@ impl Renewal {
             return Ok(());
         };
         let own = identity();
-        let mut seen = self.seen.lock();
+        let mut last_read = self.last_read.lock();
         let mut wanted = match own.as_deref() {
             // On a full disk the file stays behind, and must not undo a renewal.
-            Some(own) if seen.as_ref() == Some(&stored) => own.clone(),
+            Some(own) if last_read.as_ref() == Some(&stored) => own.clone(),
             _ => stored.clone(),
         };
         wanted.mode = wanted.mode.max(super::mode());
@@ -130,29 +131,30 @@ impl Renewal {
         if own.as_deref() != Some(&wanted) {
             install(wanted, &directory.key()?)?;
         }
-        *seen = Some(stored);
+        *last_read = Some(stored);
         Ok(())
     }
 
     /// Writes the installed identity, if the directory has an older one.
-    fn save(&self) -> Result<(), String> {
-        match (&self.source, identity(), &*self.seen.lock()) {
-            (Source::Host(directory, _), Some(own), Some(seen)) if *own != *seen => {
-                directory.replace(Some(seen), &own).map(drop)
+    fn save(&self) -> Result<(), DirectoryError> {
+        match (&self.source, identity(), &*self.last_read.lock()) {
+            (Source::Host(directory, _), Some(own), Some(last_read)) if *own != *last_read => {
+                directory.replace(Some(last_read), &own).map(drop)
             }
             _ => Ok(()),
         }
     }
 
-    async fn keep(&self) {
+    async fn run(&self) {
         // The cluster may have changed while this process did not run.
         let mut check_at = Instant::now();
         let mut not_before = Instant::now();
         let mut pause = TICK;
         let mut logged = String::new();
         loop {
-            let mut outcome = self.look().and_then(|()| self.save());
-            let is_wanted = |own: &Arc<Identity>| is_due(own) || check_at <= Instant::now();
+            let synced = self.reload().and_then(|()| self.save());
+            let mut outcome = synced.map_err(|error| error.to_string());
+            let is_wanted = |own: &Arc<HostIdentity>| is_due(own) || check_at <= Instant::now();
             let own = identity().filter(|own| not_before <= Instant::now() && is_wanted(own));
             if let Some(own) = own {
                 let renewed = self.renew(&own).await;
@@ -187,52 +189,51 @@ impl Renewal {
         }
     }
 
-    async fn renew(&self, own: &Identity) -> Result<(), Refused> {
-        let former = match &self.source {
+    async fn renew(&self, own: &HostIdentity) -> Result<(), Refused> {
+        let previous = match &self.source {
             Source::Host(directory, _) => directory.identity()?,
             Source::Instance(..) => None,
         };
         let mut new = self.ask(Some(own)).await?;
         // A master without a leader may answer from an old state.
         new.mode = new.mode.max(own.mode);
-        let chain = own.chain.clone();
-        if !is_due(own)
-            && *own
-                == (Identity {
-                    chain,
-                    ..new.clone()
-                })
-        {
+        // Every response has a new certificate. If nothing else differs, the current one will do.
+        let with_current_chain = HostIdentity {
+            chain: own.chain.clone(),
+            ..new.clone()
+        };
+        if !is_due(own) && *own == with_current_chain {
             return Ok(());
         }
         let directory = match &self.source {
             Source::Instance(.., key) => return Ok(install(new, key)?),
             Source::Host(directory, _) => directory,
         };
-        let stored = directory.replace(former.as_ref(), &new);
+        let stored = directory.replace(previous.as_ref(), &new);
         // Even if the disk is full, the process needs the certificate.
         if stored != Ok(false) {
             install(new, &directory.key()?)?;
         }
-        let overtaken = || String::from("another process of this host has renewed meanwhile");
-        match stored {
-            Ok(true) => Ok(()),
-            other => Err(Refused {
-                why: other.err().unwrap_or_else(overtaken),
-                is_final: false,
-            }),
-        }
+        let why = match stored {
+            Ok(true) => return Ok(()),
+            Ok(false) => String::from("another process of this host has renewed meanwhile"),
+            Err(error) => error.to_string(),
+        };
+        Err(Refused {
+            why,
+            is_final: false,
+        })
     }
 
-    async fn ask(&self, own: Option<&Identity>) -> Result<Identity, Refused> {
+    async fn ask(&self, own: Option<&HostIdentity>) -> Result<HostIdentity, Refused> {
         let masters = self.masters(own).await;
         match &self.source {
             Source::Host(directory, _) => {
                 let key = directory.key()?;
                 let own = own.expect("only a host that has joined asks");
                 let public_key = directory::public_key(&key);
-                let request = (api::RENEW, &api::Renew { public_key });
-                directory::ask(own.setup(&key)?, &masters, request, None).await
+                let request = api::Renew { public_key };
+                directory::ask(own.setup(&key)?, &masters, api::RENEW, &request, None).await
             }
             Source::Instance(scheduler, token, key) => {
                 let request = api::Instance {
@@ -242,24 +243,27 @@ impl Renewal {
                 };
                 let trusted = own.map(|own| certificates::from_pem(&own.authorities));
                 let setup = Setup {
-                    authorities: trusted.transpose()?.unwrap_or_default(),
+                    authorities: trusted
+                        .transpose()
+                        .map_err(CertificateError::from)?
+                        .unwrap_or_default(),
                     // The token's authority may have been retired since.
                     pin: own.is_none().then_some(token.pin),
                     ..Setup::default()
                 };
-                directory::ask(setup, &masters, (api::CERTIFICATE, &request), Some(token)).await
+                directory::ask(setup, &masters, api::CERTIFICATE, &request, Some(token)).await
             }
         }
     }
 
     /// The masters of the flags, and those of the last renewal: either list may be out of date.
-    async fn masters(&self, own: Option<&Identity>) -> Vec<String> {
+    async fn masters(&self, own: Option<&HostIdentity>) -> Vec<String> {
         let given = &self.applicant.masters;
         let mut all = Vec::new();
         for address in given.addresses() {
             all.extend(given.target(address.clone()).find().await);
         }
-        let mut stored = own.map(Identity::addresses).unwrap_or_default();
+        let mut stored = own.map(HostIdentity::addresses).unwrap_or_default();
         stored.retain(|address| !all.contains(address));
         all.extend(stored);
         all

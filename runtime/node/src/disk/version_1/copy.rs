@@ -2,7 +2,7 @@
 
 use super::wrote;
 use crate::disk::files::{file_path, generations};
-use crate::disk::{DiskError, Found, sync_directory, tried};
+use crate::disk::{DiskError, WalContents, sync_directory, tried};
 use std::fs::{self, File};
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// When the disk refuses. Then the old files are still as they were.
-pub fn keep_copy(directory: &Path, found: &Found) -> Result<(), DiskError> {
+pub fn keep_copy(directory: &Path, found: &WalContents) -> Result<(), DiskError> {
     let records = || found.payloads.iter().chain(found.behind.iter().flatten());
     let is_old = records().next().is_some() && records().all(|record| wrote(record));
     let copy = directory.with_extension("1cf39c78");

@@ -17,7 +17,7 @@ enum Input {
 
 #[derive(Debug, PartialEq)]
 enum Effect {
-    Said(&'static str),
+    Observation(&'static str),
     Ticked(u32),
     Durable(u64),
     Done,
@@ -30,7 +30,7 @@ impl Machine for Counter {
     fn handle(&mut self, now: Now, input: Input, fx: &mut Outbox<Effect>) {
         match input {
             Input::Say(what) => {
-                fx.push(Effect::Said(what));
+                fx.push(Effect::Observation(what));
                 self.next = Some(now.mono + Duration::from_millis(1));
             }
             Input::Persisted(up_to) => fx.push(Effect::Durable(up_to)),
@@ -102,7 +102,7 @@ fn effects_reach_the_ports_in_order() {
     assert!(node.handle(at(1), Input::Tick).is_continue());
     assert_eq!(
         node.ports().effects,
-        [Effect::Said("a"), Effect::Ticked(1)],
+        [Effect::Observation("a"), Effect::Ticked(1)],
         "an early tick does nothing"
     );
 }
@@ -144,7 +144,7 @@ async fn the_disk_is_heard_before_the_queue_and_its_failure_ends_the_node() {
     assert_eq!(ended, Ended::Stopped);
     assert_eq!(
         node.ports().effects[..2],
-        [Effect::Durable(7), Effect::Said("later")]
+        [Effect::Durable(7), Effect::Observation("later")]
     );
 
     let (_handle, inputs) = Handle::queue();

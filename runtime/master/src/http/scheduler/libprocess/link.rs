@@ -5,7 +5,7 @@ use super::refusals::Cause;
 use std::io;
 use std::time::Duration;
 use tepui_libprocess::ToDriver;
-use tepui_node::net::socket::Patience;
+use tepui_node::net::socket::TcpTimeouts;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy, sink};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -18,7 +18,7 @@ impl Driver {
         let link = timeout(TIMEOUT, TcpStream::connect(self.pid.address())).await??;
         link.set_nodelay(true)?;
         // libprocess has no heartbeats, so only the kernel's probes find a host that has vanished.
-        Patience::HTTP.apply(&link)?;
+        TcpTimeouts::HTTP.apply(&link)?;
         Ok(link)
     }
 

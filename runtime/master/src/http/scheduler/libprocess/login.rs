@@ -112,12 +112,12 @@ async fn check(
 }
 
 fn secrets(translator: &Translator, principal: &str) -> Result<Vec<String>, Denied> {
-    let Translator { files, keeper, .. } = translator;
+    let Translator { files, manager, .. } = translator;
     let in_file = files.as_ref().and_then(|files| files.secret(principal));
     let mut all = Vec::from_iter(in_file.map(str::to_owned));
     let name = format!("{STORED}{principal}");
-    if let Some(stored) = keeper.access().secrets.get(&name) {
-        let opened = keeper
+    if let Some(stored) = manager.access().secrets.get(&name) {
+        let opened = manager
             .unseal(&secret_context(&name), &stored.value)
             .map_err(|why| Denied::Unavailable(why.to_string()))?;
         // A token that was piped into `tepui secret set` may end with a line break.

@@ -17,7 +17,7 @@ use crate::http::leader::LeaderView;
 use crate::http::master::MasterHttp;
 use crate::http::operator::Requests;
 use crate::http::ui::Mirror;
-use crate::security::{Keeper, networks};
+use crate::security::{AccessManager, networks};
 use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
@@ -85,7 +85,7 @@ pub struct Translator {
     flags: LibprocessFlags,
     listen: Listen,
     api: SchedulerHttp,
-    keeper: Keeper,
+    manager: AccessManager,
     /// Mesos' credentials file.
     files: Option<Arc<MesosFiles>>,
     mirror: Mirror,
@@ -131,7 +131,7 @@ impl Translator {
             flags,
             listen,
             api,
-            keeper: master.security.clone(),
+            manager: master.security.clone(),
             files,
             mirror: master.mirror.clone(),
             requests: master.requests.clone(),

@@ -161,11 +161,11 @@ impl Session {
         let mut since = Instant::now();
         let mut has_called = false;
         loop {
-            let patience = match has_called {
+            let limit = match has_called {
                 true => UNSUBSCRIBED_TIMEOUT,
                 false => SUBSCRIBE_TIMEOUT,
             };
-            let delivery = match timeout_at(since + patience, self.inbox.recv()).await {
+            let delivery = match timeout_at(since + limit, self.inbox.recv()).await {
                 Ok(Some(delivery)) => delivery,
                 _ if has_called && self.driver.translator.leads() => {
                     return Err(DISCONNECTED.into());
@@ -216,7 +216,11 @@ impl Session {
         let api = self.api();
         let caller = self.caller().await?;
         let called = called?;
-        let returning = called.framework_id.clone().filter(|_| !force);
+        let returning = if force {
+            None
+        } else {
+            called.framework_id.clone()
+        };
         let is_return = AtomicBool::new(returning.is_some());
         // A scheduler that was replaced, and has missed that, must not take its framework back.
         if let Some(id) = returning {

@@ -6,17 +6,16 @@
 mod changes;
 pub mod copy;
 mod facts;
-mod keeper;
 mod missing;
 mod roles;
 mod settled;
+mod updater;
 
 use super::reserve::Watch;
 use super::timeline::Timeline;
 use crate::http::master::MasterHttp;
 use crate::http::scheduler::libprocess::Refusals;
 use changes::Changes;
-use keeper::Keeper;
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -24,6 +23,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 use tepui_page::model::{Cluster, Event, EventKind};
 use tokio::sync::{Notify, OwnedMutexGuard, watch};
+use updater::Updater;
 
 /// How long a reader waits at most for the newest changes.
 const HURRY_MAX: Duration = Duration::from_millis(100);
@@ -114,7 +114,7 @@ impl Mirror {
     /// is read seldom.
     pub async fn catch_up(&self) {
         self.0.is_all_wanted.store(true, Ordering::Release);
-        self.read_anew(CATCH_UP_MAX).await;
+        self.refresh(CATCH_UP_MAX).await;
     }
 
     /// Waits until the copy contains what had changed when this was called. Readers expect to find
@@ -122,16 +122,16 @@ impl Mirror {
     pub async fn refresh(&self) {
         if self.0.changes.are_pending() || self.0.is_reading.load(Ordering::Acquire) {
             // In a busy cluster there is always something new.
-            self.read_anew(HURRY_MAX).await;
+            self.refresh(HURRY_MAX).await;
         }
     }
 
-    async fn read_anew(&self, patience: Duration) {
+    async fn refresh(&self, limit: Duration) {
         let mut reads = self.0.reads.subscribe();
         let number = self.0.wanted.fetch_add(1, Ordering::AcqRel) + 1;
         self.0.hurry.notify_one();
         let read = reads.wait_for(|read| *read >= number);
-        let _ = tokio::time::timeout(patience, read).await;
+        let _ = tokio::time::timeout(limit, read).await;
     }
 
     /// Waits until no other operator changes anything. What is changed next may depend on it.
@@ -152,11 +152,11 @@ impl Mirror {
         let starts = self.0.used.lock().replace(Instant::now()).is_none();
         if starts {
             self.0.updates.send_replace(Update::default());
-            let keeper = Keeper::new(self.clone(), master.clone());
+            let updater = Updater::new(self.clone(), master.clone());
             let runtime = tokio::runtime::Handle::current();
             // It waits for locks, which threads that serve clients must not do.
             let thread = thread::Builder::new().name(String::from("mirror"));
-            if let Err(error) = thread.spawn(move || runtime.block_on(keeper.run())) {
+            if let Err(error) = thread.spawn(move || runtime.block_on(updater.run())) {
                 tracing::error!(%error, "cannot start a thread for the web interface");
                 *self.0.used.lock() = None;
             }

@@ -15,7 +15,7 @@ pub struct Seen<'a> {
 
 impl<'a> Seen<'a> {
     /// Fails if the question names a role that the caller may not view.
-    pub async fn new(
+    pub(crate) async fn new(
         mirror: &'a Mirror,
         caller: &Caller,
         question: &WhyQuestion,
@@ -24,7 +24,9 @@ impl<'a> Seen<'a> {
             return Ok(Seen { mirror, own: None });
         }
         if !question.role.is_empty() {
-            caller.decide(Action::ViewRoles, &Object::role(&question.role))?;
+            caller
+                .decide(Action::ViewRoles, &Object::role(&question.role))
+                .map_err(|error| error.message)?;
         }
         let copied = mirror.clone();
         let caller = caller.clone();

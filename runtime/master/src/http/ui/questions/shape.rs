@@ -30,13 +30,13 @@ pub fn like(task: &Task) -> Wanted {
 }
 
 /// Resources as Mesos writes them, such as `cpus:1;mem:2048`.
-pub fn of_resources(text: &str) -> Result<Wanted, String> {
+pub(crate) fn of_resources(text: &str) -> Result<Wanted, String> {
     let resources = Resources::parse(text, &Role::any()).map_err(|error| format!("{error}."))?;
     Ok(Wanted::exactly(&resources))
 }
 
 /// A shape such as `cpus=1,mem=2048`.
-pub fn of_text(text: &str) -> Result<Wanted, String> {
+pub(crate) fn of_text(text: &str) -> Result<Wanted, String> {
     let mut list = Vec::new();
     let mut models = Vec::new();
     for part in text.split(',') {

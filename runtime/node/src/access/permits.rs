@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 /// The most requests of one client at once, including its open streams.
-pub const PLACES_MAX: usize = 512;
+pub const PERMITS_MAX: usize = 512;
 
 /// Whose requests are counted together.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -17,31 +17,39 @@ pub(super) enum Client {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Places(Arc<Mutex<HashMap<Client, usize>>>);
+pub(super) struct Permits(Arc<Mutex<HashMap<Client, usize>>>);
 
 /// A request counts until this is dropped.
 #[derive(Debug)]
-pub(super) struct Place(Places, Client);
+pub(super) struct Permit {
+    permits: Permits,
+    client: Client,
+}
 
-impl Places {
-    pub(super) fn take(&self, client: Client) -> Option<Place> {
+impl Permits {
+    pub(super) fn take(&self, client: Client) -> Option<Permit> {
         let mut counts = self.0.lock();
         let count = counts.entry(client.clone()).or_default();
-        if *count == PLACES_MAX {
+        if *count == PERMITS_MAX {
             return None;
         }
         *count += 1;
-        Some(Place(self.clone(), client))
+        Some(Permit {
+            permits: self.clone(),
+            client,
+        })
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
-        let mut counts = self.0.0.lock();
-        let count = counts.get_mut(&self.1).expect("a place is counted");
+        let mut counts = self.permits.0.lock();
+        let count = counts
+            .get_mut(&self.client)
+            .expect("every permit is counted");
         *count -= 1;
         if *count == 0 {
-            counts.remove(&self.1);
+            counts.remove(&self.client);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Checks credentials against the registry.
 
 use super::keys::Keyring;
-use super::{KeeperParts, Replica, networks};
+use super::{AccessManagerParts, Replica, networks};
 use crate::http::leader::{Leader, LeaderView};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::access::{self, Access, Bytes, Grant, HostId, Mode, Sealed, TokenId};
 use tepui_http::secure::{Name, Pin};
-use tepui_node::access::{Credential, Denied, How, Identifying, IdentityProvider, Known};
+use tepui_node::access::{Credential, Denied, How, Identifying, Identity, IdentityProvider};
 use tepui_node::cli::security;
 use tepui_security::bytes::{digest, hex, unhex};
 use tepui_security::certificates;
@@ -25,7 +25,7 @@ const LAG: Duration = Duration::from_secs(1);
 
 /// How long a password waits for its turn. Only one is hashed at a time, so wrong ones cost at
 /// most one core.
-const HASH_PATIENCE: Duration = Duration::from_secs(5);
+const HASH_QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The most results of hashes that are kept.
 const VERDICTS_MAX: usize = 4_096;
@@ -35,7 +35,7 @@ const CHECKED_MAX: usize = 1_024;
 
 /// The masters' [`IdentityProvider`].
 #[derive(Debug)]
-pub(super) struct Registered {
+pub(super) struct Authenticator {
     replica: Replica,
     leader: Leader,
     keyring: Arc<Keyring>,
@@ -44,7 +44,7 @@ pub(super) struct Registered {
     hashing: Arc<Semaphore>,
     /// Valid tokens by the digest of their text, with the revision at which they were checked. A
     /// scheduler sends its token with each acknowledgement.
-    checked: Mutex<HashMap<[u8; 32], (u64, Known)>>,
+    checked: Mutex<HashMap<[u8; 32], (u64, Identity)>>,
 }
 
 /// What a ticket contains. It has no rights, so these end with the token.
@@ -98,20 +98,24 @@ pub(super) fn check_token<'a>(
     }
 }
 
-fn principal(access: &Access, name: &str, token: Option<TokenId>) -> Result<Known, Denied> {
+fn principal(access: &Access, name: &str, token: Option<TokenId>) -> Result<Identity, Denied> {
     let found = access
         .principals
         .get(name)
         .ok_or_else(|| refused(format!("The principal {name} was deleted.")))?;
-    Ok(Known {
+    Ok(Identity {
         name: name.to_owned(),
-        how: token.map_or(How::Password, |_| How::Token),
+        how: if token.is_some() {
+            How::Token
+        } else {
+            How::Password
+        },
         rights: Arc::new(found.rights.clone()),
         token,
     })
 }
 
-fn of_token(access: &Access, id: TokenId) -> Result<Known, Denied> {
+fn identify_token(access: &Access, id: TokenId) -> Result<Identity, Denied> {
     let token = access.usable_token(id, token::now()).map_err(refused)?;
     match &token.grant {
         Grant::Principal(name) => principal(access, name, Some(id)),
@@ -122,16 +126,16 @@ fn of_token(access: &Access, id: TokenId) -> Result<Known, Denied> {
     }
 }
 
-fn of_host(access: &Access, id: HostId, is_master: bool) -> Result<Known, Denied> {
+fn identify_host(access: &Access, id: HostId, is_master: bool) -> Result<Identity, Denied> {
     match access.is_revoked(id) {
         true => Err(refused(access::why_revoked(id))),
-        false => Ok(Known::host(id, is_master)),
+        false => Ok(Identity::host(id, is_master)),
     }
 }
 
-impl Registered {
-    pub(super) fn new(parts: &KeeperParts, keyring: Arc<Keyring>) -> Registered {
-        Registered {
+impl Authenticator {
+    pub(super) fn new(parts: &AccessManagerParts, keyring: Arc<Keyring>) -> Authenticator {
+        Authenticator {
             replica: parts.replica.clone(),
             leader: parts.leader.clone(),
             keyring,
@@ -155,12 +159,13 @@ impl Registered {
             drop(timeout(LAG, self.replica.0.subscribe().wait_for(&lists)).await);
         }
         let access = self.access();
-        match lists(&access) || access.revision > 0 && self.leader.view() != LeaderView::Unknown {
-            true => Ok(access),
-            false => Err(Denied::Unavailable(String::from(
-                "This master cannot check your name until a master leads. Try again.",
-            ))),
+        let has_leader = self.leader.view() != LeaderView::Unknown;
+        if lists(&access) || (access.revision > 0 && has_leader) {
+            return Ok(access);
         }
+        Err(Denied::Unavailable(String::from(
+            "This master cannot authenticate you until a leader is elected. Try again.",
+        )))
     }
 
     /// Like [`IdentityProvider::identify`], for a credential that was presented to `server`.
@@ -169,7 +174,7 @@ impl Registered {
         credential: &Credential,
         plain_from: Option<IpAddr>,
         server: impl FnOnce() -> Option<Name>,
-    ) -> Result<Known, Denied> {
+    ) -> Result<Identity, Denied> {
         if let Some(from) = plain_from {
             let access = self.caught_up(|access| access.revision > 0).await?;
             let mut allowed = access.plain_networks.iter();
@@ -182,45 +187,47 @@ impl Registered {
             }
         }
         let text = match credential {
-            Credential::Host { id, is_master } => return of_host(&self.access(), *id, *is_master),
+            Credential::Host { id, is_master } => {
+                return identify_host(&self.access(), *id, *is_master);
+            }
             Credential::Instance(id) => {
                 let access = self.caught_up(|access| access.tokens.contains_key(id));
-                return of_token(&access.await?, *id);
+                return identify_token(&access.await?, *id);
             }
             Credential::Password { name, password } if password.parse::<Token>().is_err() => {
-                return self.of_password(name, password).await;
+                return self.identify_password(name, password).await;
             }
             Credential::Token(text) | Credential::Password { password: text, .. } => text,
         };
         if let Some(ticket) = text.strip_prefix(TICKET_PREFIX) {
-            return self.of_ticket(ticket, server().as_ref());
+            return self.identify_ticket(ticket, server().as_ref());
         }
         let key = digest(text.as_bytes());
-        if let Some(known) = self.recall(&key) {
-            return Ok(known);
+        if let Some(identity) = self.cached(&key) {
+            return Ok(identity);
         }
         let token: Token = text.parse().map_err(refused)?;
         let access = self.caught_up(|access| access.tokens.contains_key(&token.id));
         let access = access.await?;
         check_token(&access, &token).map_err(refused)?;
-        let known = of_token(&access, token.id)?;
+        let identity = identify_token(&access, token.id)?;
         let mut checked = self.checked.lock();
         if checked.len() >= CHECKED_MAX {
             checked.clear();
         }
-        checked.insert(key, (access.revision, known.clone()));
-        Ok(known)
+        checked.insert(key, (access.revision, identity.clone()));
+        Ok(identity)
     }
 
     /// The owner of a token that was checked, unless it has expired or any right has changed since.
-    fn recall(&self, key: &[u8; 32]) -> Option<Known> {
-        let (revision, known) = self.checked.lock().get(key)?.clone();
+    fn cached(&self, key: &[u8; 32]) -> Option<Identity> {
+        let (revision, identity) = self.checked.lock().get(key)?.clone();
         let access = self.replica.0.borrow();
-        let is_usable = access.usable_token(known.token?, token::now()).is_ok();
-        (is_usable && access.revision == revision).then_some(known)
+        let is_usable = access.usable_token(identity.token?, token::now()).is_ok();
+        (is_usable && access.revision == revision).then_some(identity)
     }
 
-    fn of_ticket(&self, text: &str, server: Option<&Name>) -> Result<Known, Denied> {
+    fn identify_ticket(&self, text: &str, server: Option<&Name>) -> Result<Identity, Denied> {
         let access = self.access();
         // Only the key in use counts: a revoked master may have the former ones.
         let key = access
@@ -233,14 +240,14 @@ impl Registered {
             .and_then(|(key, server)| Ticket::open(text, &key, server));
         let ticket = ticket.filter(|ticket| certificates::now() < ticket.expires);
         match ticket {
-            Some(ticket) => of_token(&access, ticket.token),
+            Some(ticket) => identify_token(&access, ticket.token),
             None => Err(refused(
                 "The ticket is for another server, or has expired. Run the command again.",
             )),
         }
     }
 
-    async fn of_password(&self, name: &str, password: &str) -> Result<Known, Denied> {
+    async fn identify_password(&self, name: &str, password: &str) -> Result<Identity, Denied> {
         let access = self.caught_up(|access| access.principals.contains_key(name));
         let access = access.await?;
         let stored = access.principals.get(name);
@@ -256,29 +263,34 @@ impl Registered {
 
     async fn verify(&self, password: &str, stored: Bytes) -> Result<bool, Denied> {
         let key = digest(&[&stored.0, password.as_bytes()].concat());
-        let recall = || self.verdicts.lock().get(&key).copied();
-        if let Some(verdict) = recall() {
+        let cached = || self.verdicts.lock().get(&key).copied();
+        if let Some(verdict) = cached() {
             return Ok(verdict);
         }
         let busy = || {
             let why = "Too many passwords wait to be checked. Try again, or use a token.";
             Denied::Unavailable(why.into())
         };
-        let turn = timeout(HASH_PATIENCE, Arc::clone(&self.hashing).acquire_owned()).await;
+        let turn = timeout(
+            HASH_QUEUE_TIMEOUT,
+            Arc::clone(&self.hashing).acquire_owned(),
+        )
+        .await;
         let turn = turn.map_err(|_| busy())?;
         // In a burst, an earlier request had the same password.
-        if let Some(verdict) = recall() {
+        if let Some(verdict) = cached() {
             return Ok(verdict);
         }
         let password = password.to_owned();
         let verdicts = Arc::clone(&self.verdicts);
         // The thread keeps the turn and stores the result, since the client may leave before.
         let hashing = move || {
-            let (_turn, verdict) = (turn, token::is_password(&password, &stored));
+            let _turn = turn;
+            let verdict = token::is_password(&password, &stored);
             let mut verdicts = verdicts.lock();
             if verdicts.len() >= VERDICTS_MAX {
                 // Wrong passwords must not push out the right ones.
-                verdicts.retain(|_, is_right| *is_right);
+                verdicts.retain(|_, is_correct| *is_correct);
             }
             if verdicts.len() >= VERDICTS_MAX {
                 verdicts.clear();
@@ -292,7 +304,7 @@ impl Registered {
     }
 }
 
-impl IdentityProvider for Registered {
+impl IdentityProvider for Authenticator {
     /// The identity counts too, because the log is empty before the founding and after a disk was
     /// replaced.
     fn mode(&self) -> Mode {

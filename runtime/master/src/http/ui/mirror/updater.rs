@@ -37,7 +37,7 @@ const AWAITING_MAX: usize = 10_000;
 const ENDED_MAX: usize = 1_000;
 
 /// Fills the copy, and keeps it up to date.
-pub struct Keeper {
+pub struct Updater {
     mirror: Mirror,
     master: MasterHttp,
     texts: Texts,
@@ -58,10 +58,10 @@ pub struct Keeper {
     releases: Releases,
 }
 
-impl Keeper {
+impl Updater {
     /// A keeper without a copy.
-    pub fn new(mirror: Mirror, master: MasterHttp) -> Keeper {
-        Keeper {
+    pub fn new(mirror: Mirror, master: MasterHttp) -> Updater {
+        Updater {
             mirror,
             master,
             texts: Texts::default(),
