@@ -1,6 +1,7 @@
-//! How the program `tepui` is linked, and the commit that it is built from.
+//! How the `tepui` binary is linked, and the commit that it is built from.
 //!
-//! Only this package has the commit, so that a new commit compiles no other one again.
+//! Only this package contains the commit, so that a new commit does not recompile the other
+//! packages.
 
 use std::path::Path;
 use std::process::Command;

@@ -16,7 +16,7 @@ pub(super) struct DnsFlags {
     #[command(flatten)]
     own: dns::Flags,
     #[command(flatten)]
-    proof: Proof,
+    credentials: Credentials,
     #[command(flatten)]
     logging: Logging,
 }
@@ -26,15 +26,15 @@ pub(super) struct HaproxyFlags {
     #[command(flatten)]
     own: haproxy::Flags,
     #[command(flatten)]
-    proof: Proof,
+    credentials: Credentials,
     #[command(flatten)]
     logging: Logging,
 }
 
-/// How these processes prove their name to a secure cluster.
+/// How `tepui dns` and `tepui haproxy` authenticate in a secure cluster.
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case")]
-struct Proof {
+struct Credentials {
     /// For a secure cluster: the file with the token of a principal that may view all tasks.
     /// Without it: the variable TEPUI_TOKEN.
     #[arg(
@@ -49,8 +49,8 @@ struct Proof {
     security_dir: Option<PathBuf>,
 }
 
-impl Proof {
-    /// Returns the host's directory, if that is used.
+impl Credentials {
+    /// Installs the credentials. Returns the host's security directory if its identity is used.
     fn install(&self) -> Result<Option<Directory>, Failure> {
         let reach = Reach {
             // The masters issue the tickets for a scheduler that runs as a task.
@@ -66,20 +66,21 @@ impl Proof {
         match identity.and_then(|identity| identity.signer) {
             Some(_) => Ok(Some(directory)),
             None => Err(Failure::usage(format!(
-                "--security_dir: {} has no master's identity, and an agent's may not view tasks. \
-                 Use --token_file, with a token from `tepui principal add NAME --may view`",
+                "--security_dir: {} does not contain a master's identity, and agents may not \
+                 view tasks. Use --token_file, with a token from `tepui principal add NAME --may \
+                 view`",
                 path.display()
             ))),
         }
     }
 }
 
-/// The host's master renews the certificate in the directory.
+/// Loads the host's certificate again whenever its master has renewed it.
 async fn follow_renewals(directory: Directory) {
     let mut installed = None;
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        // After an error the former certificate stays in use, and the next round tries again.
+        // After an error the previous certificate stays in use, and the next round tries again.
         if directory.identity().is_ok_and(|stored| stored != installed) {
             installed = directory.install().unwrap_or_default();
         }
@@ -88,19 +89,19 @@ async fn follow_renewals(directory: Directory) {
 
 pub(super) fn dns(flags: DnsFlags) -> Result<ExitCode, Failure> {
     logging::start(&flags.logging, "dns")?;
-    until_signal(&flags.proof, dns::run(flags.own))
+    until_signal(&flags.credentials, dns::run(flags.own))
 }
 
 pub(super) fn haproxy(flags: HaproxyFlags) -> Result<ExitCode, Failure> {
     logging::start(&flags.logging, "haproxy")?;
-    until_signal(&flags.proof, haproxy::run(flags.own))
+    until_signal(&flags.credentials, haproxy::run(flags.own))
 }
 
 fn until_signal(
-    proof: &Proof,
+    credentials: &Credentials,
     work: impl Future<Output = Result<(), String>>,
 ) -> Result<ExitCode, Failure> {
-    let directory = proof.install()?;
+    let directory = credentials.install()?;
     process::block_on(2, async {
         let mut signals = Signals::listen(&EndWithParent {
             end_with_parent: false,
@@ -113,7 +114,7 @@ fn until_signal(
             signals.next().await
         };
         tokio::select! {
-            // The work checks its flags and opens its ports before it first waits.
+            // Poll the work first, so that it reports invalid flags and busy ports right away.
             biased;
             result = work => result.map_err(Failure::run)?,
             _ = stopped => {}

@@ -3,8 +3,25 @@
 use clap::Command;
 use std::fmt::Write;
 
-/// The commands by what a user wants to do. A test checks that none is missing.
-const GROUPS: [(&str, &str); 9] = [
+/// The commands of daily work, which `tepui --help` shows.
+const DAILY_GROUPS: [(&str, &str); 3] = [
+    ("Start here", "local init join run status logs why"),
+    (
+        "Apps and jobs",
+        "apps jobs tasks scale restart rollback destroy exec secret volumes",
+    ),
+    (
+        "The cluster",
+        "login agents events top drain doctor rehearse",
+    ),
+];
+
+/// Ends the list of [`DAILY_GROUPS`].
+const HOW_TO_LIST_ALL: &str =
+    "\nThese are the most common commands. `tepui help --all` lists all.\n";
+
+/// All commands, by what a user wants to do. A test checks that none is missing.
+pub(super) const ALL_GROUPS: [(&str, &str); 9] = [
     ("Start here", "local init join run status logs why"),
     (
         "Apps and jobs",
@@ -13,11 +30,11 @@ const GROUPS: [(&str, &str); 9] = [
     ),
     ("Tasks", "tasks execute exec kill ls cat cp"),
     (
-        "Watch the cluster",
+        "Monitor the cluster",
         "top events search check metrics agents frameworks roles offers",
     ),
     (
-        "Steer the cluster",
+        "Manage the cluster",
         "drain rebalance deactivate reactivate mark-gone maintenance quota weights teardown \
          rescind forget-filters forget-scheduler api",
     ),
@@ -34,7 +51,7 @@ const GROUPS: [(&str, &str); 9] = [
 ];
 
 /// Words of Mesos, Marathon and other tools, and the command for each.
-const ELSEWHERE: [(&str, &str); 9] = [
+const FOREIGN_COMMANDS: [(&str, &str); 9] = [
     ("slave", "agent"),
     ("marathon", "service"),
     ("chronos", "cron"),
@@ -51,11 +68,28 @@ const WIDTH: usize = 100;
 /// Where the descriptions of commands begin.
 const INDENT: usize = 20;
 
-/// Lists the program's commands in groups.
-pub(super) fn grouped(program: Command) -> Command {
+/// Whether the first arguments ask for the list of all commands.
+pub(super) fn asks_for_all(words: &[String]) -> bool {
+    match words {
+        [first, second] => ["help", "--help", "-h"].contains(&first.as_str()) && second == "--all",
+        _ => false,
+    }
+}
+
+/// Makes the help list the commands of daily work.
+pub(super) fn with_daily_commands(program: Command) -> Command {
+    grouped(program, &DAILY_GROUPS, HOW_TO_LIST_ALL).after_long_help(None)
+}
+
+/// Makes the help list all commands, and the exit codes.
+pub(super) fn with_all_commands(program: Command) -> Command {
+    grouped(program, &ALL_GROUPS, "")
+}
+
+fn grouped(program: Command, groups: &[(&str, &str)], footer: &str) -> Command {
     let mut text = String::from("{about}\n\n{usage-heading} {usage}\n");
     let heading = *program.get_styles().get_header();
-    for (title, names) in GROUPS {
+    for (title, names) in groups {
         let commands = names
             .split(' ')
             .filter_map(|name| program.find_subcommand(name));
@@ -67,7 +101,7 @@ pub(super) fn grouped(program: Command) -> Command {
     }
     let _ = write!(
         text,
-        "\n{heading}Options:{heading:#}\n{{options}}{{after-help}}"
+        "{footer}\n{heading}Options:{heading:#}\n{{options}}{{after-help}}"
     );
     program.help_template(text)
 }
@@ -108,7 +142,9 @@ pub(super) fn advice(words: &[String]) -> Option<String> {
         );
     }
     let first = words.first()?;
-    let (_, ours) = ELSEWHERE.iter().find(|(theirs, _)| theirs == first)?;
+    let (_, ours) = FOREIGN_COMMANDS
+        .iter()
+        .find(|(theirs, _)| theirs == first)?;
     Some(format!(
         "there is no command '{first}': did you mean 'tepui {ours}'?"
     ))
@@ -118,11 +154,14 @@ pub(super) fn advice(words: &[String]) -> Option<String> {
 fn every_command_is_in_one_group_and_advice_hides_none() {
     let program = <super::Arguments as clap::CommandFactory>::command();
     for command in program.get_subcommands().filter(|one| !one.is_hide_set()) {
-        let names = GROUPS.iter().flat_map(|(_, names)| names.split(' '));
+        let names = ALL_GROUPS.iter().flat_map(|(_, names)| names.split(' '));
         let count = names.filter(|name| *name == command.get_name()).count();
         assert_eq!(count, 1, "{}", command.get_name());
     }
-    for (theirs, ours) in ELSEWHERE {
+    for name in DAILY_GROUPS.iter().flat_map(|(_, names)| names.split(' ')) {
+        assert!(program.find_subcommand(name).is_some(), "{name}");
+    }
+    for (theirs, ours) in FOREIGN_COMMANDS {
         assert!(program.find_subcommand(theirs).is_none(), "{theirs}");
         assert!(program.find_subcommand(ours).is_some(), "{ours}");
     }

@@ -5,14 +5,14 @@
 //! | `node.toml` | the configuration. It is written last, so a host that has it is complete |
 //! | `security/` | the host's identity |
 //! | `masters` | the leader's latest list of masters, which the agent keeps |
-//! | `master/`, `agent/`, `logs/` | the files of the parts |
+//! | `master/`, `agent/`, `logs/` | the files of the components |
 
-mod config;
+mod components;
+pub(super) mod config;
 mod here;
 mod init;
 mod join;
 mod owners;
-mod parts;
 mod running;
 mod setup;
 mod shared;
@@ -22,8 +22,8 @@ pub use init::{Flags as InitFlags, run as init};
 pub use join::{Flags as JoinFlags, run as join};
 
 use clap::{Args, ValueEnum};
+use components::Host;
 use config::Role;
-use parts::Host;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -34,16 +34,16 @@ use tepui_node::cli::process::{self, WorkDirLock};
 use tepui_node::disk::replaced;
 use tepui_node::http::secure::Name;
 
-/// Where a host has its files.
+/// The flag that selects a host's work directory.
 #[derive(Clone, Debug, Args)]
-struct Place {
+struct WorkDirFlag {
     /// The directory for all files of this host [default: /var/lib/tepui/node for root, else
     /// ~/.local/state/tepui/node].
     #[arg(long = "work_dir", env = "TEPUI_WORK_DIR")]
     work_dir: Option<PathBuf>,
 }
 
-impl Place {
+impl WorkDirFlag {
     fn directory(&self) -> Result<PathBuf, Failure> {
         let usual = || process::default_state_dir().join("node");
         std::path::absolute(self.work_dir.clone().unwrap_or_else(usual))
@@ -59,8 +59,8 @@ impl Place {
     }
 }
 
-/// If `work_dir` is that of a host's master, makes `master` the host's only one, and returns the
-/// command that starts the host.
+/// If `work_dir` belongs to a host's master, makes `master` the only master that the host lists,
+/// and returns the command that starts the host.
 pub(super) fn keep_only(
     master: &Member,
     work_dir: &Path,
@@ -77,7 +77,8 @@ pub(super) fn keep_only(
         return Ok(None);
     };
     let shown = host.directory.display();
-    // Such a master would lead, but neither its schedulers nor new masters could work with it.
+    // A master with a revoked identity could lead, but its schedulers and new masters could not
+    // work with it.
     if let Ok(Some(identity)) = host.security.identity()
         && let Ok(Name::Master { host, .. }) = identity.name()
         && access.is_revoked(HostId(host))
@@ -94,7 +95,7 @@ pub(super) fn keep_only(
             "{shown} runs master {id} at {address}: use --master={id}={address}"
         )));
     }
-    // The agent would write the former list again.
+    // A running agent would write the previous list of masters again.
     units::check_stopped(&host.directory)?;
     let _lock = WorkDirLock::take(&host.directory)?;
     replaced::write_public(&host.masters_file(), format!("{id}={address}\n").as_bytes())
@@ -105,10 +106,10 @@ pub(super) fn keep_only(
     }))
 }
 
-/// Adds the file and the line to the failure of a part that `tepui start` has started.
-pub(super) fn located(part: Option<&str>, failure: Failure) -> Failure {
-    match part.zip(std::env::var_os(config::VARIABLE)) {
-        Some((part, file)) => config::located(Path::new(&file), part, failure),
+/// Adds the file and the line to the failure of a component that `tepui start` has started.
+pub(super) fn located(component: Option<&str>, failure: Failure) -> Failure {
+    match component.zip(std::env::var_os(config::VARIABLE)) {
+        Some((component, file)) => config::located(Path::new(&file), component, failure),
         None => failure,
     }
 }
@@ -116,24 +117,25 @@ pub(super) fn located(part: Option<&str>, failure: Failure) -> Failure {
 /// Flags of `tepui start`.
 #[derive(Clone, Debug, Args)]
 pub struct StartFlags {
-    /// Run only this part, with its log on standard error. This is for a service manager. The
-    /// flags of dns and haproxy are read from /etc/tepui/PART.toml.
+    /// Run only this component, and log to standard error. This is for a service manager. The flags
+    /// of dns and haproxy are read from /etc/tepui/NAME.toml.
     #[arg(value_parser = ["master", "agent", "service", "cron", "dns", "haproxy"])]
-    part: Option<String>,
-    /// Only set the owners of the part's files, and fail if the host does not run the part.
+    component: Option<String>,
+    /// Only set the owners of the component's files, and fail if the host does not run the
+    /// component.
     #[arg(long, hide = true, requires = "part")]
     prepare: bool,
     #[command(flatten)]
-    place: Place,
+    place: WorkDirFlag,
 }
 
 /// Runs the host until a signal stops it.
 ///
 /// # Errors
-/// When the host is in no cluster, its configuration is wrong, or a part cannot start.
+/// When the host is not in a cluster, its configuration is invalid, or a component cannot start.
 pub fn start(flags: &StartFlags) -> Result<ExitCode, Failure> {
     let directory = flags.place.directory()?;
-    let Some(name) = &flags.part else {
+    let Some(name) = &flags.component else {
         let host = Host::open(&directory)?;
         let _lock = WorkDirLock::take(&directory)?;
         return process::block_on(1, running::run(&host, async || ()));
@@ -146,7 +148,7 @@ pub fn start(flags: &StartFlags) -> Result<ExitCode, Failure> {
     }
     let host = Host::open(&directory)?;
     host.config
-        .parts
+        .components
         .contains_key(&role)
         .then_some(())
         .ok_or_else(|| {
@@ -160,7 +162,7 @@ pub fn start(flags: &StartFlags) -> Result<ExitCode, Failure> {
     if role == Role::Master && !host.is_member() {
         return here::new_master(host);
     }
-    let error = host.part(role).command().exec();
+    let error = host.component(role).command().exec();
     Err(Failure::run(format!(
         "cannot start the {}: {error}",
         role.name()

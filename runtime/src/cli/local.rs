@@ -2,6 +2,7 @@
 
 mod cluster;
 mod directory;
+mod examples;
 mod exposure;
 mod ports;
 
@@ -20,19 +21,23 @@ use tepui_node::cli::flags::Logging;
 use tepui_node::cli::process::{self, WorkDirLock};
 use tepui_node::cli::{Failure, logging, report};
 
+/// The port at which commands look for a master if none is given.
+const DEFAULT_PORT: u16 = 5050;
+
 /// Flags of `tepui local`.
 #[derive(Clone, Debug, Args)]
 pub struct Flags {
-    /// How many masters; an odd number. A cluster in --work_dir keeps its number.
+    /// The number of masters, which must be odd. An existing cluster in --work_dir keeps its
+    /// number.
     #[arg(long, env = "TEPUI_LOCAL_MASTERS", default_value_t = 3,
           value_parser = clap::value_parser!(u16).range(1..=9))]
     pub(crate) masters: u16,
-    /// How many agents.
+    /// The number of agents.
     #[arg(long, env = "TEPUI_LOCAL_AGENTS", default_value_t = 2,
           value_parser = clap::value_parser!(u16).range(0..=1_000))]
     pub(crate) agents: u16,
     /// The first master's port. The other masters and the agents use the ports after it.
-    #[arg(long, env = "TEPUI_PORT", default_value_t = 5050)]
+    #[arg(long, env = "TEPUI_PORT", default_value_t = DEFAULT_PORT)]
     pub(crate) port: u16,
     /// The port of Marathon's API, for services [default: 8080, or any port if that is taken].
     #[arg(long = "service_port", env = "TEPUI_SERVICE_PORT")]
@@ -44,6 +49,9 @@ pub struct Flags {
     #[arg(long = "no_schedulers", env = "TEPUI_NO_SCHEDULERS",
           conflicts_with_all = ["service_port", "cron_port"])]
     pub(crate) no_schedulers: bool,
+    /// Start an example app and an example job. They only need a shell.
+    #[arg(long, conflicts_with = "no_schedulers")]
+    pub(crate) examples: bool,
     /// The address to listen on.
     #[arg(long, env = "TEPUI_IP", default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST))]
     pub(crate) ip: IpAddr,
@@ -55,10 +63,10 @@ pub struct Flags {
     /// gpupacking, fgd, fgdx or fgdq40 [default: random].
     #[arg(long = "agent_order", env = "TEPUI_AGENT_ORDER")]
     pub(crate) agent_order: Option<AgentOrder>,
-    /// The directory for all files [default: a temporary directory, deleted at the end].
+    /// The directory for all files [default: a temporary directory, deleted on exit].
     #[arg(long = "work_dir", env = "TEPUI_WORK_DIR")]
     pub(crate) work_dir: Option<PathBuf>,
-    /// The directory with the files of Mesos' own web interface.
+    /// The directory with the files of Mesos' own web UI.
     #[arg(long = "webui_dir", env = "TEPUI_WEBUI_DIR")]
     pub(crate) webui_dir: Option<PathBuf>,
     /// Publishes the leader in ZooKeeper: zk://host:port[,host:port..]/path.
@@ -75,7 +83,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Runs the cluster until a signal stops it.
 ///
 /// # Errors
-/// When a port is taken or a node ends by itself.
+/// When a port is taken or a node exits unexpectedly.
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     logging::start(&flags.logging, "local")?;
     process::block_on(1, serve(flags))
@@ -91,7 +99,7 @@ async fn serve(flags: &Flags) -> Result<ExitCode, Failure> {
             let made = tempfile::Builder::new()
                 .prefix("tepui-local-")
                 .tempdir()
-                .map_err(|error| Failure::run(format!("cannot make a directory: {error}")))?;
+                .map_err(|error| Failure::run(format!("cannot create a directory: {error}")))?;
             (made.path().to_owned(), Some(made))
         }
     };
@@ -102,7 +110,7 @@ async fn serve(flags: &Flags) -> Result<ExitCode, Failure> {
     Supervisor::new(&directory).run(signals, live).await
 }
 
-/// Starts all nodes and watches them. Returns only if the cluster cannot go on, with the reason.
+/// Starts all nodes and watches them. Returns only if the cluster cannot continue, with the reason.
 async fn live(
     flags: &Flags,
     ports: &Ports,
@@ -130,7 +138,7 @@ async fn live(
         directory.display()
     ));
     if !nix::unistd::geteuid().is_root() {
-        report("you are not root: tasks have no images, networks or limits of memory");
+        report("you are not root: tasks cannot use images, networks or memory limits");
     }
     let host = flags.host();
     let port = ports.masters[0];
@@ -146,7 +154,15 @@ async fn live(
         ));
     }
     exposure::announce(flags.ip, port);
+    if flags.examples
+        && let Err(failure) = examples::start(&host, &ports.apis).await
+    {
+        return failure;
+    }
     print(format_args!("ready http://{host}:{port}"));
+    if flags.examples {
+        examples::print_next_steps(flags, &host, port);
+    }
     cluster.watch().await
 }
 

@@ -6,6 +6,8 @@ mod host;
 mod import;
 mod local;
 mod masters;
+#[cfg(all(test, feature = "tools", feature = "zookeeper"))]
+mod reference;
 mod supervisor;
 #[cfg(feature = "tools")]
 mod tools;
@@ -41,40 +43,40 @@ fn version() -> String {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Begin a secure cluster on this host, and run it.
+    /// Create a secure cluster on this host, and start it.
     ///
-    /// It runs a master, an agent and both schedulers, and prints the command that adds more hosts.
-    /// For root with the package installed, it starts the units of systemd and returns. Otherwise
-    /// it runs in the foreground, and Ctrl-C ends it and leaves the tasks running.
+    /// This runs a master, an agent and both schedulers, and prints the command that adds more
+    /// hosts. As root with the package installed, it starts the systemd units and returns.
+    /// Otherwise it runs in the foreground; Ctrl-C stops it and leaves the tasks running.
     Init(Box<host::InitFlags>),
-    /// Add this host to a secure cluster, and run it.
+    /// Add this host to a secure cluster, and start it.
     ///
-    /// For root with the package installed, it starts the units of systemd and returns. Otherwise
-    /// it runs in the foreground, and Ctrl-C ends it and leaves the tasks running.
+    /// As root with the package installed, this starts the systemd units and returns. Otherwise it
+    /// runs in the foreground; Ctrl-C stops it and leaves the tasks running.
     Join(Box<host::JoinFlags>),
-    /// Run this host again, as 'tepui init' or 'tepui join' has set it up.
+    /// Start a host that 'tepui init' or 'tepui join' has set up.
     ///
-    /// It runs in the foreground. With the package, use 'systemctl start tepui.target' instead.
+    /// This runs in the foreground. With the package, use 'systemctl start tepui.target' instead.
     Start(Box<host::StartFlags>),
     /// Run one master.
     Master(Box<tepui_master::cli::Flags>),
-    /// Show the masters of a cluster; add, remove and replace them; save and rescue their registry.
+    /// List, add, remove and replace masters; back up and restore their state.
     Masters(Box<masters::Flags>),
     /// Run one agent on this host.
     Agent(Box<tepui_agent::cli::Flags>),
-    /// Check whether this host has what an agent needs, and print the cure for what it lacks.
+    /// Check this host for an agent's prerequisites, and show how to fix what is missing.
     Doctor(Box<tepui_agent::cli::doctor::Flags>),
-    /// Run one instance of the scheduler that keeps services running, with Marathon's API.
+    /// Run one instance of the scheduler for apps, with Marathon's API.
     Service(Box<schedulers::service::Flags>),
-    /// Run one instance of the scheduler that runs jobs on time, with Chronos' API.
+    /// Run one instance of the scheduler for jobs, with Chronos' API.
     Cron(Box<schedulers::cron::Flags>),
-    /// Answer DNS queries for tasks, with the names of mesos-dns.
+    /// Run a DNS server for service discovery, with the names of mesos-dns.
     Dns(Box<discovery::DnsFlags>),
-    /// Keep HAProxy's configuration up to date as tasks come and go.
+    /// Keep the configuration of an HAProxy load balancer up to date.
     Haproxy(Box<discovery::HaproxyFlags>),
-    /// Copy applications from a running Marathon, and jobs from a running Chronos.
+    /// Import apps from a running Marathon, and jobs from a running Chronos.
     Import(Box<import::Flags>),
-    /// Run a whole cluster on this host, as separate processes.
+    /// Run an insecure cluster on this host, to try Tepui.
     Local(Box<local::Flags>),
     /// Run one command on a cluster, show its output and exit with its status.
     Execute(Box<execute::Flags>),
@@ -108,10 +110,10 @@ pub fn main() -> ExitCode {
         let kept = keeper::run(arguments);
         return finish(match kept {
             Ok(()) => Ok(ExitCode::SUCCESS),
-            Err(error) => Err(Failure::run(format!("cannot keep containers: {error}"))),
+            Err(error) => Err(Failure::run(format!("the watchdog has failed: {error}"))),
         });
     }
-    let result = match arguments_given().command {
+    let result = match parse_arguments().command {
         Command::Init(flags) => host::init(&flags),
         Command::Join(flags) => host::join(&flags),
         Command::Start(flags) => host::start(&flags),
@@ -136,11 +138,11 @@ pub fn main() -> ExitCode {
 }
 
 /// The commands that Mesos has too. Their flags are also read from Mesos' variables.
-const OF_MESOS: [&str; 6] = ["master", "masters", "agent", "local", "execute", "exec"];
+const MESOS_COMMANDS: [&str; 6] = ["master", "masters", "agent", "local", "execute", "exec"];
 
 /// Reads the arguments from the command line, or from environment variables if they are missing
 /// there.
-fn arguments_given() -> Arguments {
+fn parse_arguments() -> Arguments {
     let words: Vec<String> = std::env::args_os()
         .skip(1)
         .take(2)
@@ -151,7 +153,13 @@ fn arguments_given() -> Arguments {
         std::process::exit(2);
     }
     let command = with_variables();
-    let matches = help::grouped(tepui_render::with_both_spellings(command)).get_matches();
+    let command = tepui_render::with_both_spellings(command);
+    if help::asks_for_all(&words) {
+        // An error means that the reader has closed the pipe.
+        let _ = help::with_all_commands(command).print_long_help();
+        std::process::exit(0);
+    }
+    let matches = help::with_daily_commands(command).get_matches();
     // No error is expected: the matches come from this same command.
     Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }
@@ -162,14 +170,14 @@ fn with_variables() -> clap::Command {
         let prefix = match role.get_name() {
             "service" => "MARATHON",
             "cron" => "CHRONOS",
-            // It must see the flags that the agent will.
+            // `doctor` must see the same flags as the agent.
             "doctor" => "MESOS",
-            name if OF_MESOS.contains(&name) => "MESOS",
+            name if MESOS_COMMANDS.contains(&name) => "MESOS",
             _ => return role,
         };
         let with_variable = |flag| with_their_variable(flag, prefix);
         let role = role.mut_args(with_variable);
-        role.mut_subcommands(|part| part.mut_args(with_variable))
+        role.mut_subcommands(|subcommand| subcommand.mut_args(with_variable))
     })
 }
 

@@ -1,5 +1,5 @@
-//! Starts masters, agents and schedulers as processes of this same binary, starts them again when
-//! they end, and stops them.
+//! Starts masters, agents and schedulers as processes of this same binary, restarts them when they
+//! exit, and stops them.
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, OpenOptions};
@@ -16,37 +16,37 @@ use tepui_node::cli::process::{Ending, Signals, TerminalSignals};
 use tepui_node::cli::{Failure, report};
 use tokio::process::Child;
 
-/// The pause between two checks whether the parts have started.
+/// The pause between two checks whether the components have started.
 pub(super) const READY_PAUSE: Duration = Duration::from_millis(20);
 
-/// The pause between two checks whether a part has ended.
+/// The pause between two checks whether a component has exited.
 pub(super) const WATCH_PAUSE: Duration = Duration::from_millis(200);
 
-/// How long a part may take to end after SIGTERM.
+/// How long a component may take to exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// If a part ends sooner than this after its start, it will probably do so again.
-const LIFE_LEAST: Duration = Duration::from_secs(5);
+/// A component that exits sooner than this after its start will probably do so again.
+const MIN_UPTIME: Duration = Duration::from_secs(5);
 
-/// If a part ends within [`LIFE_LEAST`] of its start, it is started again at once at most this many
-/// times in a row.
-const DEATHS_MAX: u32 = 3;
+/// A component that exits within [`MIN_UPTIME`] is restarted immediately at most this many times in
+/// a row.
+const QUICK_EXITS_MAX: u32 = 3;
 
-/// When a part ends by itself, this many lines of its log are shown.
+/// When a component exits unexpectedly, this many lines of its log are shown.
 const TAIL_LINES: usize = 10;
 
-/// Those lines are looked for in this many bytes.
+/// How many bytes are read from the end of a log to find its last lines.
 const TAIL_BYTES: u64 = 64 << 10;
 
-/// If the disk has no room for this many bytes, it counts as full. A journal needs more.
-const ROOM_LEAST: usize = 1 << 20;
+/// A disk with less free space than this counts as full. A journal needs more.
+const FREE_BYTES_MIN: usize = 1 << 20;
 
 /// A log of this size is moved to `NAME.log.1`.
 const LOG_BYTES_MAX: u64 = 16 << 20;
 
-/// What to run.
+/// A master, an agent or a scheduler to run.
 #[derive(Default)]
-pub(super) struct Part {
+pub(super) struct Component {
     /// Its name in messages, and the name of its log.
     pub(super) name: String,
     /// The subcommand and its flags.
@@ -57,11 +57,11 @@ pub(super) struct Part {
     pub(super) listener: Option<TcpListener>,
 }
 
-impl Part {
+impl Component {
     pub(super) fn command(&self) -> Command {
         let mut command = Command::new("/proc/self/exe");
         command.arg0("tepui").args(&self.arguments);
-        // These are the credentials of the user who has typed the command, not of the part.
+        // These credentials belong to the user who typed the command, not to the component.
         for name in ["TEPUI_TOKEN", "TEPUI_TOKEN_FILE", "TEPUI_JOIN_TOKEN"] {
             command.env_remove(name);
         }
@@ -82,30 +82,30 @@ impl Part {
             let socket = OwnedFd::from(listener.try_clone()?);
             command.arg("--listen_on_stdin").stdin(socket);
         }
-        // Ctrl-C at the terminal must reach only this process, which then stops the parts in the
-        // right order.
+        // Ctrl-C at the terminal must reach only this process, which then stops the components in
+        // the right order.
         command.stdout(Stdio::null()).stderr(file).process_group(0);
         tokio::process::Command::from(command).spawn()
     }
 }
 
-/// A part that was started.
+/// A component that was started.
 pub(super) struct Supervised {
-    pub(super) part: Part,
-    /// `None` once its end was noticed.
+    pub(super) component: Component,
+    /// `None` once the process was seen to exit.
     child: Option<Child>,
     log: PathBuf,
     started_at: Instant,
-    /// How often in a row it ended soon after its start.
-    deaths: u32,
+    /// How many times in a row the component has exited soon after its start.
+    quick_exits: u32,
 }
 
 impl Supervised {
     pub(super) fn start(&mut self) -> Result<(), Failure> {
-        assert!(self.child.is_none(), "{} runs", self.part.name);
+        assert!(self.child.is_none(), "{} runs", self.component.name);
         self.started_at = Instant::now();
-        let child = self.part.spawn(&self.log).map_err(|error| {
-            let name = &self.part.name;
+        let child = self.component.spawn(&self.log).map_err(|error| {
+            let name = &self.component.name;
             let log = self.log.display();
             Failure::run(format!("cannot start {name} with the log {log}: {error}"))
         })?;
@@ -115,104 +115,111 @@ impl Supervised {
 
     /// Whether it was started only a moment ago.
     pub(super) fn is_young(&self) -> bool {
-        self.started_at.elapsed() < LIFE_LEAST
+        self.started_at.elapsed() < MIN_UPTIME
     }
 
-    /// Its end as the reason why the whole command fails.
+    /// The error for the whole command, when this component's exit is fatal.
     pub(super) fn failure(&self) -> Failure {
         Failure::run(format!(
-            "{} ended: {}",
-            self.part.name,
-            why_ended(&self.log)
+            "{} exited: {}",
+            self.component.name,
+            exit_reason(&self.log)
         ))
     }
 
-    /// Reports its end, and starts it again. Returns false instead if it ends repeatedly.
-    pub(super) fn revive(&mut self) -> Result<bool, Failure> {
-        let name = &self.part.name;
-        let why = why_ended(&self.log);
-        report(format_args!("{name} ended by itself: {why}"));
-        self.deaths = if self.is_young() { self.deaths + 1 } else { 1 };
-        if self.deaths > DEATHS_MAX {
+    /// Reports the component's exit, and restarts it. Returns false instead if it keeps exiting.
+    pub(super) fn restart(&mut self) -> Result<bool, Failure> {
+        let name = &self.component.name;
+        let why = exit_reason(&self.log);
+        report(format_args!("{name} exited unexpectedly: {why}"));
+        self.quick_exits = if self.is_young() {
+            self.quick_exits + 1
+        } else {
+            1
+        };
+        if self.quick_exits > QUICK_EXITS_MAX {
             return Ok(false);
         }
-        report(format_args!("{name} is started again"));
+        report(format_args!("restarting {name}"));
         self.start().map(|()| true)
     }
 
     async fn kill(&mut self) {
         if let Some(child) = &mut self.child {
-            report(format_args!("{} does not end; killed", self.part.name));
-            // An error means that the process has ended already.
+            report(format_args!(
+                "{} did not stop in time; killing it",
+                self.component.name
+            ));
+            // An error means that the process has already exited.
             let _ = child.kill().await;
         }
         self.child = None;
     }
 }
 
-/// The parts that one command runs.
+/// The components that one command runs.
 pub(super) struct Supervisor {
     logs: PathBuf,
-    parts: Vec<Supervised>,
+    components: Vec<Supervised>,
 }
 
 impl Supervisor {
-    /// The logs of the parts will be in the directory `logs` of `directory`.
+    /// The components will log to files in `directory/logs`.
     pub(super) fn new(directory: &Path) -> Supervisor {
         Supervisor {
             logs: directory.join("logs"),
-            parts: Vec::new(),
+            components: Vec::new(),
         }
     }
 
-    pub(super) fn start(&mut self, part: Part) -> Result<(), Failure> {
+    pub(super) fn start(&mut self, component: Component) -> Result<(), Failure> {
         let mut supervised = Supervised {
-            log: self.logs.join(format!("{}.log", part.name)),
-            part,
+            log: self.logs.join(format!("{}.log", component.name)),
+            component,
             child: None,
             started_at: Instant::now(),
-            deaths: 0,
+            quick_exits: 0,
         };
         supervised.start()?;
-        self.parts.push(supervised);
+        self.components.push(supervised);
         Ok(())
     }
 
-    /// The parts whose end was not noticed yet.
-    pub(super) fn running(&self) -> impl Iterator<Item = &Part> {
-        let running = self.parts.iter().filter(|one| one.child.is_some());
-        running.map(|one| &one.part)
+    /// The components that were not yet seen to exit.
+    pub(super) fn running(&self) -> impl Iterator<Item = &Component> {
+        let running = self.components.iter().filter(|one| one.child.is_some());
+        running.map(|one| &one.component)
     }
 
-    /// A part that has ended by itself. Each end is returned once.
+    /// A component that has exited unexpectedly. Each exit is returned once.
     pub(super) fn ended(&mut self) -> Option<&mut Supervised> {
-        self.parts.iter_mut().find_map(|one| {
+        self.components.iter_mut().find_map(|one| {
             let has_ended = |child: &mut Child| !matches!(child.try_wait(), Ok(None));
             one.child.take_if(has_ended).map(|_| one)
         })
     }
 
-    /// Starts the parts that do not run, and were last started at least `pause` ago.
+    /// Starts the stopped components whose last start was at least `pause` ago.
     pub(super) fn retry(&mut self, pause: Duration) -> Result<(), Failure> {
         let is_due =
             |one: &&mut Supervised| one.child.is_none() && one.started_at.elapsed() > pause;
-        let mut due = self.parts.iter_mut().filter(is_due);
+        let mut due = self.components.iter_mut().filter(is_due);
         due.try_for_each(Supervised::start)
     }
 
     /// Empties each log that has grown too long, and keeps one copy.
     pub(super) fn rotate_logs(&self) {
         let is_long = |log: &&PathBuf| log.metadata().is_ok_and(|file| file.len() >= LOG_BYTES_MAX);
-        for log in self.parts.iter().map(|one| &one.log).filter(is_long) {
-            // The part keeps the file open, so renaming would not help. On a full disk the copy
-            // fails, and the log is emptied all the same.
+        for log in self.components.iter().map(|one| &one.log).filter(is_long) {
+            // The component keeps the file open, so renaming would not help. On a full disk the
+            // copy fails, and the log is emptied anyway.
             let _ = fs::copy(log, log.with_extension("log.1"));
             let _ = OpenOptions::new().write(true).truncate(true).open(log);
         }
     }
 
-    /// Calls `live`, which starts and watches the parts, until it fails or a signal arrives. Then
-    /// stops all parts.
+    /// Calls `live`, which starts and watches the components, until it fails or a signal arrives.
+    /// Then stops all components.
     pub(super) async fn run(
         mut self,
         mut signals: StopSignals,
@@ -226,7 +233,7 @@ impl Supervisor {
         tokio::select! {
             () = self.stop() => {}
             () = told_to_stop(&mut signals.process) => {
-                for one in &mut self.parts {
+                for one in &mut self.components {
                     one.kill().await;
                 }
             }
@@ -234,20 +241,20 @@ impl Supervisor {
         result
     }
 
-    /// Stops first the schedulers, which would replace tasks that end; then the agents, while there
-    /// are masters to which they can report; then the masters.
+    /// Stops the schedulers first, because they would replace stopped tasks; then the agents, while
+    /// they can still report to masters; then the masters.
     async fn stop(&mut self) {
         for next in [&["service", "cron"][..], &["agent"], &["master"]] {
-            let is_next = |one: &&mut Supervised| next.iter().any(|name| one.part.is(name));
-            let mut group: Vec<&mut Supervised> = self.parts.iter_mut().filter(is_next).collect();
+            let is_next = |one: &&mut Supervised| next.iter().any(|name| one.component.is(name));
+            let mut group: Vec<&mut Supervised> =
+                self.components.iter_mut().filter(is_next).collect();
             for child in group.iter().filter_map(|one| one.child.as_ref()) {
                 if let Some(pid) = child.id().and_then(|id| Pid::from_raw(id as i32)) {
-                    // An error does not matter: the process may have just ended.
+                    // An error does not matter: the process may have just exited.
                     let _ = kill_process(pid, Signal::TERM);
                 }
             }
-            // The time limit is for all parts together, so that one that hangs does not delay the
-            // others.
+            // One timeout covers all components, so that one that hangs does not delay the others.
             let until = tokio::time::Instant::now() + STOP_TIMEOUT;
             for one in &mut group {
                 if let Some(child) = &mut one.child
@@ -261,10 +268,10 @@ impl Supervisor {
     }
 }
 
-/// The signals that end a supervisor.
+/// The signals that stop a supervisor.
 pub(super) struct StopSignals {
     process: Signals,
-    /// Without these, Ctrl-\ or a closed terminal would end this process before it has cleaned up.
+    /// Without these, Ctrl-\ or a closed terminal would kill this process before it has cleaned up.
     terminal: TerminalSignals,
 }
 
@@ -284,15 +291,15 @@ async fn told_to_stop(signals: &mut Signals) {
     while signals.next().await != Ending::Stop {}
 }
 
-/// Prints to standard output. An error does not matter: its reader may have ended.
+/// Prints to standard output. Errors are ignored, because the reader may have exited.
 pub(super) fn print(text: impl std::fmt::Display) {
     let mut out = io::stdout();
     let _ = writeln!(out, "{text}").and_then(|()| out.flush());
 }
 
-/// Explains why a part has ended: the end of its log, and whether the disk is full. The part itself
-/// could not log the latter, because its log is on the same disk.
-fn why_ended(log: &Path) -> String {
+/// Explains why a component has exited: the end of its log, and whether the disk is full. The
+/// component could not log the latter, because its log is on the same disk.
+fn exit_reason(log: &Path) -> String {
     let text = tail(log).unwrap_or_default();
     let lines: Vec<&str> = text.lines().collect();
     let from = lines.len().saturating_sub(TAIL_LINES);
@@ -324,6 +331,6 @@ fn tail(log: &Path) -> io::Result<String> {
 
 fn write_there(directory: &Path) -> io::Result<()> {
     let mut file = tempfile::tempfile_in(directory)?;
-    file.write_all(&vec![0; ROOM_LEAST])?;
+    file.write_all(&vec![0; FREE_BYTES_MIN])?;
     file.sync_all()
 }

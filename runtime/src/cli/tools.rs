@@ -8,16 +8,16 @@ use tepui_node::cli::process;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Replay failure scenarios against the core, in simulated time.
+    /// Run failure scenarios in the simulator, and replay recordings.
     #[command(disable_help_flag = true)]
     Sim {
         /// Arguments of the simulator; `tepui sim --help` lists them.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
-    /// Try a change on a simulated copy of the cluster. The cluster itself is only read.
+    /// Try a change on a simulated copy of the cluster. The real cluster is only read.
     Rehearse(Box<tepui_rehearse::Flags>),
-    /// Plan capacity: what really fits, what is stranded, what can be switched off.
+    /// Plan capacity: what fits, what is stranded, and which hosts can be switched off.
     #[command(disable_help_flag = true)]
     Plan {
         /// Arguments of the planner; `tepui plan --help` lists them.
@@ -54,12 +54,30 @@ fn describe_sim(command: clap::Command) -> clap::Command {
     let real = real.help("Also run one file with one seed on real processes, and compare the runs");
     let real = real.action(clap::ArgAction::SetTrue);
     let command = command.mut_subcommand("run", |run| run.arg(real));
-    let about = "Answer the scheduler API on a real port, from a simulated cluster";
+    let about = "Serve the scheduler API of a simulated cluster on a real port";
     tepui_replay::describe(command).subcommand(clap::Command::new("serve").about(about))
 }
 
-/// Requests a page of the leader. `from` has any of the forms that `--master` takes, or is the name
-/// of a context. If it is empty, the cluster is found as by the other commands.
+/// The parsers of `tepui sim` and `tepui plan`, with all of their subcommands.
+#[cfg(test)]
+pub(super) fn parsers() -> [clap::Command; 2] {
+    let described = describe_sim(tepui_sim::cli::command());
+    let recordings = tepui_replay::command();
+    let sim = described.mut_subcommands(|listed| {
+        // `describe_sim` lists these without their flags, because other packages parse them.
+        if listed.get_name() == "serve" {
+            return tepui_sim_server::command().name("serve");
+        }
+        recordings
+            .find_subcommand(listed.get_name())
+            .cloned()
+            .unwrap_or(listed)
+    });
+    [sim.name("sim"), tepui_plan_cli::cli::command().name("plan")]
+}
+
+/// Fetches `path` from the leader. `from` has any of the forms that `--master` takes, or is the
+/// name of a context. If it is empty, the cluster is found as by the other commands.
 fn ask_master(from: &str, path: &str) -> Result<Vec<u8>, String> {
     let mut reach = Reach::default();
     match from {
@@ -78,10 +96,10 @@ fn ask_master(from: &str, path: &str) -> Result<Vec<u8>, String> {
             None => failure.message,
         })?;
     let mut page = Err(String::new());
-    let asked = process::block_on(1, async {
+    let result = process::block_on(1, async {
         page = leader_page(&masters, path).await;
         Ok(ExitCode::SUCCESS)
     });
-    asked.map_err(|failure| failure.message)?;
+    result.map_err(|failure| failure.message)?;
     page
 }

@@ -1,4 +1,4 @@
-//! `node.toml`: the address of this host, the parts that it runs, and their flags.
+//! `node.toml`: the address of this host, the components that it runs, and their flags.
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, CommandFactory};
@@ -15,12 +15,12 @@ use toml::{Spanned, Value};
 pub(super) const FILE: &str = "node.toml";
 
 const HEAD: &str = "\
-# Each table is a part that this host runs, and each key is a flag: see 'tepui agent --help'. After
+# Each table is a component of this host, and each key is a flag: see 'tepui agent --help'. After
 # a change, run 'systemctl restart tepui.target', or without the package 'tepui start' again.
 ";
 
-/// Flags that follow from the host's identity.
-const AUTOMATIC: [&str; 7] = [
+/// Flags that `tepui start` derives from the host's identity. The file may not set them.
+pub(in crate::cli) const AUTOMATIC: [&str; 7] = [
     super::shared::FLAG,
     "id",
     "master",
@@ -30,12 +30,12 @@ const AUTOMATIC: [&str; 7] = [
     "join_token",
 ];
 
-/// The variable that names the file to a part, for [`located`].
+/// The environment variable that passes the file's path to a component, for [`located`].
 pub(super) const VARIABLE: &str = "TEPUI_NODE_FILE";
 
-/// A process of a host.
+/// A kind of component that a host can run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
-pub(super) enum Role {
+pub(in crate::cli) enum Role {
     Master,
     Agent,
     Service,
@@ -43,10 +43,11 @@ pub(super) enum Role {
 }
 
 impl Role {
-    pub(super) const ALL: [Role; 4] = [Role::Master, Role::Agent, Role::Service, Role::Cron];
+    pub(in crate::cli) const ALL: [Role; 4] =
+        [Role::Master, Role::Agent, Role::Service, Role::Cron];
 
     /// The name of its subcommand, and of its table.
-    pub(super) fn name(self) -> &'static str {
+    pub(in crate::cli) fn name(self) -> &'static str {
         ["master", "agent", "service", "cron"][self as usize]
     }
 
@@ -61,26 +62,26 @@ impl Role {
     }
 
     /// Its subcommand, which defines its flags.
-    pub(super) fn command(self) -> clap::Command {
+    pub(in crate::cli) fn command(self) -> clap::Command {
         subcommand(self.name())
     }
 }
 
-/// The flags of one part, without their dashes. A list is joined as its flag expects.
+/// The flags of one component, without their dashes. A list is joined as its flag expects.
 pub(super) type Settings = BTreeMap<String, String>;
 
 /// The contents of the file. It has no `Debug`, because a flag can be a password.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct NodeConfig {
     pub(super) ip: IpAddr,
-    pub(super) parts: BTreeMap<Role, Settings>,
+    pub(super) components: BTreeMap<Role, Settings>,
 }
 
 pub(super) type Table = BTreeMap<Spanned<String>, Value>;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Written {
+struct ConfigFile {
     ip: IpAddr,
     master: Option<Table>,
     agent: Option<Table>,
@@ -88,7 +89,7 @@ struct Written {
     cron: Option<Table>,
 }
 
-impl Written {
+impl ConfigFile {
     fn tables(self) -> [(Role, Option<Table>); 4] {
         [
             (Role::Master, self.master),
@@ -114,26 +115,26 @@ impl NodeConfig {
         }
     }
 
-    /// The error follows the name of the file.
+    /// Parses the file. The caller puts the file's name before an error.
     fn parse(text: &str) -> Result<NodeConfig, String> {
-        let written: Written = from_toml(text)?;
+        let written: ConfigFile = from_toml(text)?;
         let ip = written.ip;
-        let mut parts = BTreeMap::new();
+        let mut components = BTreeMap::new();
         for (role, table) in written.tables() {
             let Some(table) = table else { continue };
-            parts.insert(role, checked(text, &role.command(), table)?);
+            components.insert(role, checked(text, &role.command(), table)?);
         }
-        if parts.is_empty() {
+        if components.is_empty() {
             return Err(String::from(
                 ": this host runs nothing: add the line [agent]",
             ));
         }
-        Ok(NodeConfig { ip, parts })
+        Ok(NodeConfig { ip, components })
     }
 
     fn text(&self) -> String {
         let mut text = format!("{HEAD}ip = \"{}\"\n", self.ip);
-        for (role, settings) in &self.parts {
+        for (role, settings) in &self.components {
             let _ = write!(text, "\n[{}]\n", role.name());
             for (key, value) in settings {
                 let number = value.parse::<i64>().ok();
@@ -150,18 +151,18 @@ impl NodeConfig {
             .map_err(|error| Failure::run(error.to_string()))
     }
 
-    /// The `host:port` of a part; `None` if this host does not run it.
+    /// The `host:port` of a component; `None` if this host does not run it.
     pub(super) fn address(&self, role: Role) -> Option<String> {
         let (key, usual) = role.port();
-        let port = self.parts.get(&role)?.get(key);
+        let port = self.components.get(&role)?.get(key);
         let port = port.and_then(|port| port.parse().ok()).unwrap_or(usual);
         Some(SocketAddr::new(self.ip, port).to_string())
     }
 
-    /// As [`NodeConfig::address`], as other hosts reach the part.
+    /// Like [`NodeConfig::address`], but the address at which other hosts reach the component.
     pub(super) fn advertised(&self, role: Role) -> Option<String> {
         let mut address: SocketAddr = self.address(role)?.parse().ok()?;
-        let setting = |key: &str| self.parts[&role].get(key);
+        let setting = |key: &str| self.components[&role].get(key);
         let ip = setting("advertise_ip").and_then(|ip| ip.parse().ok());
         let port = setting("advertise_port").and_then(|port| port.parse().ok());
         address.set_ip(ip.unwrap_or(address.ip()));
@@ -170,7 +171,7 @@ impl NodeConfig {
     }
 }
 
-/// An error at an offset of `text`, to follow the name of the file.
+/// Formats an error as `:LINE: why`, for the caller to append to the file's name.
 fn at(text: impl AsRef<[u8]>, offset: usize, why: &str) -> String {
     let before = text.as_ref().iter().take(offset);
     let line = before.filter(|byte| **byte == b'\n').count() + 1;
@@ -182,21 +183,21 @@ pub(super) fn decoded(bytes: &[u8]) -> Result<&str, String> {
     str::from_utf8(bytes).map_err(|error| at(bytes, error.valid_up_to(), why))
 }
 
-/// Adds the file and the line to the failure of a part, if it names a flag that `file` sets. Many
-/// values are checked only by the part itself.
-pub(super) fn located(file: &Path, part: &str, mut failure: Failure) -> Failure {
+/// Adds the file and the line to the failure of a component, if the failure mentions a flag that
+/// `file` sets. Many values are checked only by the component itself.
+pub(super) fn located(file: &Path, component: &str, mut failure: Failure) -> Failure {
     let text = std::fs::read_to_string(file).unwrap_or_default();
-    if let Some(offset) = blamed(&text, part, &failure.message) {
+    if let Some(offset) = blamed(&text, component, &failure.message) {
         failure.message = format!("{}{}", file.display(), at(&text, offset, &failure.message));
     }
     failure
 }
 
-/// The offset in `text` of the first flag that `message` names.
-fn blamed(text: &str, part: &str, message: &str) -> Option<usize> {
-    let own = from_toml::<Written>(text).ok().and_then(|written| {
+/// The offset in `text` of the first flag that `message` mentions.
+fn blamed(text: &str, component: &str, message: &str) -> Option<usize> {
+    let own = from_toml::<ConfigFile>(text).ok().and_then(|written| {
         let mut tables = written.tables().into_iter();
-        tables.find(|(role, _)| role.name() == part)?.1
+        tables.find(|(role, _)| role.name() == component)?.1
     });
     let top: Table = from_toml(text).ok()?;
     let words = message.split(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter));
@@ -210,7 +211,8 @@ fn blamed(text: &str, part: &str, message: &str) -> Option<usize> {
 
 pub(super) fn from_toml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     toml::from_str(text).map_err(|error| {
-        // Only the message: the library would quote the line, which can have a password.
+        // Use only the message: the library would also quote the line, which may contain a
+        // password.
         let offset = error.span().map_or(0, |span| span.start);
         let start = text.get(..offset).and_then(|before| before.rfind('\n'));
         let line = text[start.map_or(0, |end| end + 1)..].lines().next();
@@ -227,7 +229,7 @@ pub(super) fn from_toml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     })
 }
 
-/// The flags of `command` in a table of `text`.
+/// Validates a table of `text` as flags of `command`, and returns them.
 pub(super) fn checked(
     text: &str,
     command: &clap::Command,
@@ -245,7 +247,7 @@ pub(super) fn checked(
 pub(super) fn subcommand(name: &str) -> clap::Command {
     let program = crate::cli::Arguments::command();
     let command = program.find_subcommand(name);
-    command.expect("each part is a subcommand").clone()
+    command.expect("each component is a subcommand").clone()
 }
 
 fn as_text(key: &str, value: &Value) -> Result<String, String> {
@@ -282,12 +284,12 @@ pub(super) fn argument(command: &clap::Command, key: &str, value: &str) -> Optio
 }
 
 /// Checks that `command` has this flag, and accepts this value.
-pub(super) fn check(command: &clap::Command, key: &str, value: &str) -> Result<(), String> {
-    let part = command.get_name().to_owned();
-    if AUTOMATIC.contains(&key) && Role::ALL.iter().any(|role| role.name() == part) {
-        return Err(format!("'tepui start' sets {key} by itself: remove it"));
+pub(in crate::cli) fn check(command: &clap::Command, key: &str, value: &str) -> Result<(), String> {
+    let component = command.get_name().to_owned();
+    if AUTOMATIC.contains(&key) && Role::ALL.iter().any(|role| role.name() == component) {
+        return Err(format!("'tepui start' sets {key} automatically: remove it"));
     }
-    let words = [part.clone()]
+    let words = [component.clone()]
         .into_iter()
         .chain(argument(command, key, value));
     let error = command.clone().try_get_matches_from(words).err();
@@ -297,26 +299,28 @@ pub(super) fn check(command: &clap::Command, key: &str, value: &str) -> Result<(
             .and_then(|error| error.get(ContextKind::SuggestedArg));
         return Err(match similar.map(ToString::to_string) {
             Some(name) => format!(
-                "the {part} has no flag {key}: did you mean {}?",
+                "the {component} has no flag {key}: did you mean {}?",
                 name.trim_start_matches('-')
             ),
-            None => format!("the {part} has no flag {key}: 'tepui {part} --help' lists them"),
+            None => {
+                format!("the {component} has no flag {key}: 'tepui {component} --help' lists them")
+            }
         });
     };
     match error {
         None => Ok(()),
-        // The other flags are not given here.
+        // Only one flag is checked at a time, so other required flags are always missing.
         Some(error) if error.kind() == ErrorKind::MissingRequiredArgument => Ok(()),
         Some(error) => {
             let text = error.to_string();
-            // The first paragraph also has the possible values.
+            // The first paragraph of clap's error includes the possible values.
             let why = text
                 .split("\n\n")
                 .next()
                 .filter(|_| !flag.is_hide_env_values_set())
                 .unwrap_or("the value is invalid");
             let why = why.trim_start_matches("error: ").replace("\n  ", " ");
-            Err(format!("{key}: {why}; see 'tepui {part} --help'"))
+            Err(format!("{key}: {why}; see 'tepui {component} --help'"))
         }
     }
 }
@@ -347,7 +351,10 @@ http_port = 4400
     fn the_stored_file_is_read_and_written() {
         let config = NodeConfig::parse(STORED).unwrap();
         assert_eq!(config.address(Role::Service).unwrap(), "10.0.0.1:8081");
-        assert_eq!(config.parts[&Role::Agent]["resources"], "cpus:4;mem:1024");
+        assert_eq!(
+            config.components[&Role::Agent]["resources"],
+            "cpus:4;mem:1024"
+        );
         assert_eq!(config.text(), format!("{HEAD}{STORED}"));
     }
 
@@ -357,7 +364,7 @@ http_port = 4400
                     attributes = ['a:1', 'b:2']\nkill_on_exit = true";
         let config = NodeConfig::parse(text).unwrap();
         let command = Role::Agent.command();
-        let flags: Vec<String> = config.parts[&Role::Agent]
+        let flags: Vec<String> = config.components[&Role::Agent]
             .iter()
             .filter_map(|(key, value)| argument(&command, key, value))
             .collect();
@@ -375,7 +382,7 @@ http_port = 4400
 
     #[test]
     fn the_failure_of_a_part_gets_the_line_of_its_flag() {
-        let line = |part, why| Some(at(STORED, blamed(STORED, part, why)?, ""));
+        let line = |component, why| Some(at(STORED, blamed(STORED, component, why)?, ""));
         assert_eq!(line("agent", "--resources: bad").unwrap(), ":8: ");
         assert_eq!(line("agent", "see --master, or --port.").unwrap(), ":7: ");
         assert_eq!(line("master", "choose another --ip").unwrap(), ":1: ");
@@ -384,7 +391,7 @@ http_port = 4400
     }
 
     #[test]
-    fn a_typing_error_names_its_line_and_its_cure() {
+    fn a_typo_is_reported_with_its_line_and_a_fix() {
         for (right, wrong, why) in [
             (
                 "resources",

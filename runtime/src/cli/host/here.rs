@@ -1,7 +1,7 @@
-//! The parts that `tepui start PART` runs in its own process.
+//! The components that `tepui start NAME` runs in its own process.
 
+use super::components::Host;
 use super::config::{self, Role, Settings};
-use super::parts::Host;
 use super::running;
 use crate::cli::{self, Arguments};
 use clap::FromArgMatches;
@@ -12,7 +12,7 @@ use tepui_node::cli::{Failure, process};
 /// Where HAProxy's configuration is written by default: the `StateDirectory=` of its unit.
 const HAPROXY_OUTPUT: &str = "/var/lib/tepui/haproxy/haproxy.cfg";
 
-/// Runs a master that may not be a member yet, with a thread that adds it to the others.
+/// Runs a master that may not be a member yet, with a thread that asks the leader to add it.
 pub(super) fn new_master(host: Host) -> Result<ExitCode, Failure> {
     let settings = host.settings(Role::Master);
     let file = host.directory.join(config::FILE);
@@ -35,7 +35,7 @@ pub(super) fn discovery(name: &str) -> Result<ExitCode, Failure> {
     run(name, &settings, Path::new(&path))
 }
 
-/// The error follows the name of the file.
+/// Parses the file of `dns` or `haproxy`. The caller puts the file's name before an error.
 fn parse(name: &str, text: &str) -> Result<Settings, String> {
     let mut settings = config::checked(text, &config::subcommand(name), config::from_toml(text)?)?;
     if settings.contains_key("master") == settings.contains_key("marathon") {
@@ -67,7 +67,7 @@ fn run(name: &str, settings: &Settings, file: &Path) -> Result<ExitCode, Failure
         _ => unreachable!("{name} is started as a program"),
     };
     result.map_err(|mut failure| {
-        // No restart cures a wrong value, so the unit must stop.
+        // Restarting cannot fix an invalid value, so the unit must stop.
         if failure.message.starts_with("--") {
             failure = Failure::usage(failure.message);
         }

@@ -1,7 +1,7 @@
-//! `tepui init`: founds a secure cluster, and runs its first host.
+//! `tepui init`: creates a secure cluster, and runs its first host.
 
+use super::components::{Host, MASTERS};
 use super::config::{NodeConfig, Role};
-use super::parts::{Host, MASTERS};
 use super::running::{self, post};
 use super::setup::{self, SECURITY, SetupFlags};
 use super::shared;
@@ -19,42 +19,42 @@ use tepui_security::directory::{self, Directory};
 #[derive(Clone, Debug, Args)]
 #[command(rename_all = "snake_case")]
 pub struct Flags {
-    /// The address of this host at which the others reach it. Only the first start needs it.
+    /// The address at which other hosts reach this one. It is required only the first time.
     #[arg(long, env = "TEPUI_IP")]
     ip: Option<IpAddr>,
     #[command(flatten)]
     setup: SetupFlags,
-    /// The certificate of your own authority, in PEM [default: a new authority].
+    /// The certificate of your own CA, in PEM [default: create a new CA].
     #[arg(long, requires = "ca_key_file")]
     ca_file: Option<PathBuf>,
-    /// The key of that authority, in PEM.
+    /// The private key of that CA, in PEM.
     #[arg(long, requires = "ca_file")]
     ca_key_file: Option<PathBuf>,
 }
 
-/// Founds the cluster unless that was done before, and runs it until a signal stops it, or starts
-/// its units.
+/// Creates the cluster unless it exists. Then starts its systemd units, or runs it until a signal
+/// stops it.
 ///
 /// # Errors
-/// When a flag is wrong, the directory belongs to another cluster, or a part cannot start.
+/// When a flag is invalid, the directory belongs to another cluster, or a component cannot start.
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     let directory = flags.setup.place.directory()?;
     let start = flags.setup.start_command();
     let (_lock, stored) = setup::open(&directory)?;
     if stored.is_none() {
-        found(flags, &directory)?;
+        create_cluster(flags, &directory)?;
     }
     let host = Host::open(&directory)?;
     if host.id != Some(1) {
         return Err(Failure::usage(format!(
-            "{} belongs to a host that has joined a cluster: '{start}' runs it. To begin a new \
+            "{} belongs to a host that has joined a cluster: '{start}' runs it. To create a new \
              cluster, choose another --work_dir",
             directory.display()
         )));
     }
     flags.setup.agree(flags.ip, &host.config)?;
     if stored.is_some() && flags.ca_file.is_some() {
-        report("--ca_file is ignored: the cluster has its authority. See 'tepui authority --help'");
+        report("--ca_file is ignored: the cluster already has a CA. See 'tepui ca --help'");
     }
     if flags.setup.no_start {
         print(format_args!(
@@ -65,7 +65,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     }
     let greet = async || match greeting(&host, &start).await {
         Ok(text) => print(text),
-        Err(why) => report(format_args!("cannot make a token to join: {why}")),
+        Err(why) => report(format_args!("cannot create a join token: {why}")),
     };
     match flags.setup.uses_units() {
         true => super::units::run(&host, greet),
@@ -73,8 +73,8 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Each step can be repeated after an interruption.
-fn found(flags: &Flags, directory: &Path) -> Result<(), Failure> {
+/// Creates the cluster's files. Each step is safe to repeat after an interruption.
+fn create_cluster(flags: &Flags, directory: &Path) -> Result<(), Failure> {
     let ip = flags.ip.ok_or_else(|| {
         Failure::usage(
             "add --ip=ADDRESS, the address at which other hosts reach this one: 'ip address' \
@@ -93,7 +93,7 @@ fn found(flags: &Flags, directory: &Path) -> Result<(), Failure> {
                 key: setup::read("ca_key_file", key)?,
             })
         });
-    let lifetime = config.parts[&Role::Master]
+    let lifetime = config.components[&Role::Master]
         .get("certificate_lifetime")
         .and_then(|text| tepui_mesos::duration::parse(text).ok());
     let security = Directory::new(directory.join(SECURITY));
@@ -121,7 +121,8 @@ fn address(config: &NodeConfig) -> String {
     config.advertised(Role::Master).unwrap_or_default()
 }
 
-/// What the operator needs next. `tepui start` prints no token, since its output goes to logs.
+/// The next steps for the operator. `tepui start` does not print them, because they contain a token
+/// and its output goes to logs.
 async fn greeting(host: &Host, start: &str) -> Result<String, String> {
     let for_agents = NewToken {
         purpose: Purpose::Agent,

@@ -1,10 +1,10 @@
 //! `tepui join`: adds this host to a secure cluster, and runs it.
 
+use super::components::Host;
 use super::config::{NodeConfig, Role};
-use super::parts::Host;
 use super::setup::{self, SECURITY, SetupFlags};
 use super::{running, units};
-use crate::cli::supervisor::{Part, print};
+use crate::cli::supervisor::{Component, print};
 use clap::Args;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::os::unix::process::CommandExt;
@@ -18,11 +18,12 @@ use tepui_security::certificates;
 use tepui_security::directory::{self, Directory, Refused};
 use tepui_security::token::{self, Token};
 
-/// Flags of `tepui join`. Address and token are read later: clap's errors would repeat a token.
+/// Flags of `tepui join`. The address and the token are validated later, because clap's errors
+/// would print the token.
 #[derive(Clone, Args)]
 #[command(rename_all = "snake_case")]
 pub struct Flags {
-    /// Any master of the cluster: host[:port]. Only the first start needs it.
+    /// Any master of the cluster: host[:port]. It is required only the first time.
     address: Option<String>,
     /// The token that 'tepui init' or 'tepui token create' has printed. With a master's token, this
     /// host runs a master and both schedulers too.
@@ -31,8 +32,8 @@ pub struct Flags {
     /// A file that contains the token.
     #[arg(long)]
     token_file: Option<PathBuf>,
-    /// The address of this host at which the others reach it [default: the one from which it
-    /// reaches the master].
+    /// The address at which other hosts reach this one [default: the address from which it reaches
+    /// the master].
     #[arg(long, env = "TEPUI_IP")]
     ip: Option<IpAddr>,
     #[command(flatten)]
@@ -56,11 +57,9 @@ impl Flags {
         };
         let token = text.map(|text| text.parse::<Token>()).transpose();
         match token.map_err(Failure::usage)? {
-            Some(token) if ![Purpose::Agent, Purpose::Master].contains(&token.purpose) => {
-                Err(Failure::usage(format!(
-                    "that is the token of a user, not of a host: {USAGE}"
-                )))
-            }
+            Some(token) if ![Purpose::Agent, Purpose::Master].contains(&token.purpose) => Err(
+                Failure::usage(format!("this is a user's token, not a join token: {USAGE}")),
+            ),
             token => Ok(token),
         }
     }
@@ -82,11 +81,11 @@ impl Flags {
     }
 }
 
-/// Joins unless that was done before, and runs the host until a signal stops it, or starts its
-/// units.
+/// Joins the cluster unless the host has joined before. Then starts its systemd units, or runs it
+/// until a signal stops it.
 ///
 /// # Errors
-/// When a flag is wrong, the masters refuse, or the directory belongs to another cluster.
+/// When a flag is invalid, the masters refuse, or the directory belongs to another cluster.
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     let master = flags.master()?;
     let token = flags.token()?;
@@ -95,7 +94,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     let security = Directory::new(directory.join(SECURITY));
     if let (Some(identity), Some(token)) = (security.identity().map_err(Failure::run)?, &token) {
         fits(&identity, token, &directory).map_err(Failure::usage)?;
-        // Without a configuration, the join below does this.
+        // A host without a configuration is checked when it joins, below.
         if stored.is_some() {
             let masters = Vec::from_iter(master.clone().into_iter().chain(identity.addresses()));
             wait(directory::confirm(&security, identity, &masters))?;
@@ -140,10 +139,11 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         ],
     };
     drop(lock);
-    // All users of a host can read command lines, so the one with the token must not stay.
-    let start = Part {
+    // All users of a host can read command lines, so replace this process, whose command line
+    // contains the token.
+    let start = Component {
         arguments,
-        ..Part::default()
+        ..Component::default()
     };
     Err(Failure::run(format!(
         "cannot start: {}",
@@ -174,19 +174,19 @@ fn wait(joining: impl Future<Output = Result<Identity, Refused>>) -> Result<Exit
     process::block_on(1, async {
         let joined = joining.await.map(|_| ExitCode::SUCCESS);
         joined.map_err(|why| {
-            let cure = ". Check the address, the firewall and 'tepui masters', and repeat this";
-            let cure = if why.is_final { "" } else { cure };
+            let advice = ". Check the address, the firewall and 'tepui masters', and repeat this";
+            let advice = if why.is_final { "" } else { advice };
             Failure::run(format!(
-                "cannot join: {}{cure}",
+                "cannot join: {}{advice}",
                 why.why.trim_end_matches(['.', '\n'])
             ))
         })
     })
 }
 
-/// Checks that the host in `directory` is what `token` would make of it.
+/// Checks that the host in `directory` has the cluster and the role that `token` grants.
 fn fits(identity: &Identity, token: &Token, directory: &Path) -> Result<(), String> {
-    // The chain has the former authorities too, which old tokens name.
+    // The chain includes previous CAs, which old tokens refer to.
     let known = certificates::from_pem(&format!("{}{}", identity.chain, identity.authorities))?;
     let is_pinned = |one: &Vec<u8>| certificates::pin(one) == Ok(token.pin);
     let what = match identity.name()? {
@@ -201,7 +201,7 @@ fn fits(identity: &Identity, token: &Token, directory: &Path) -> Result<(), Stri
     Err(format!(
         "{} belongs to {what}. When its tasks have ended, {}",
         directory.display(),
-        Host::how_to_join_anew(directory)
+        Host::how_to_join_again(directory)
     ))
 }
 

@@ -1,5 +1,6 @@
-//! Gives a host's files the owners that its units need. This runs as root before each start, so
-//! it also covers what root has written since: a rescue, a restore, a run in the foreground.
+//! Sets the owners of a host's files as its systemd units require. This runs as root before each
+//! start, so it also covers what root has written since: a rescue, a restore, a run in the
+//! foreground.
 //!
 //! | file | owner |
 //! |---|---|
@@ -8,8 +9,8 @@
 //! | `security/` | `tepui`, unless the host runs only an agent |
 //! | `master/`, `service/`, `cron/`, `../marks/` | `tepui` |
 
+use super::components::MASTERS;
 use super::config::{self, NodeConfig, Role};
-use super::parts::MASTERS;
 use super::setup::SECURITY;
 use super::units::{self, USERS};
 use nix::unistd::User;
@@ -21,11 +22,14 @@ use std::process::{Command, ExitCode};
 use std::time::SystemTime;
 use tepui_node::cli::report;
 
-/// The `ExecCondition=` of a part: it fails if the host does not run that part. Errors are left to
-/// the part, because systemd would skip it, and show no failure.
+/// The `ExecCondition=` of a component's unit: it fails if the host does not run the component.
+/// Other errors are left for the component to report, because systemd would skip the unit without
+/// showing a failure.
 pub(super) fn prepare(directory: &Path, role: Role) -> ExitCode {
     let roles = match NodeConfig::read(directory) {
-        Ok(Some(config)) if config.parts.contains_key(&role) => config.parts.into_keys().collect(),
+        Ok(Some(config)) if config.components.contains_key(&role) => {
+            config.components.into_keys().collect()
+        }
         Ok(_) => {
             let name = role.name();
             let file = directory.join(config::FILE);
@@ -61,14 +65,15 @@ fn set(directory: &Path, role: Role, roles: &[Role]) -> io::Result<()> {
     // The file is missing until the agent has registered.
     let _ = set_mode(&directory.join(MASTERS), 0o644);
     if role == Role::Agent {
-        // By this time, `tepui join` sees whether the new process has registered.
+        // `tepui join` watches this file's modification time to see whether the new agent process
+        // has registered, so reset it.
         let list = File::open(directory.join(MASTERS));
         let _ = list.and_then(|list| list.set_modified(SystemTime::UNIX_EPOCH));
     }
     if roles.iter().all(|role| *role == Role::Agent) {
         return Ok(());
     }
-    // A renewal takes this lock too, and gives its files to the directory's owner.
+    // A certificate renewal takes this lock too, and gives its files to the directory's owner.
     let security = File::open(directory.join(SECURITY))?;
     security.lock()?;
     give(&directory.join(SECURITY), &user)?;

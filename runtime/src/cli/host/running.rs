@@ -1,7 +1,7 @@
-//! Runs the parts of a host, and reports when they are ready.
+//! Runs the components of a host, and reports when they are ready.
 
+use super::components::Host;
 use super::config::Role;
-use super::parts::Host;
 use super::shared::MasterFlags;
 use crate::cli::supervisor::{self, READY_PAUSE, StopSignals, Supervisor, WATCH_PAUSE, print};
 use serde::Serialize;
@@ -17,15 +17,16 @@ use tepui_schedulers::cli::{CRON, SERVICE};
 use tokio::task::JoinSet;
 
 /// After this time without being ready, the command prints what it waits for.
-const PATIENCE: Duration = Duration::from_secs(5);
+const QUIET_PERIOD: Duration = Duration::from_secs(5);
 
-/// The pause between two checks after that. The cluster may be down for hours.
+/// The pause between two checks during a long wait. The cluster may be down for hours.
 const SLOW_PAUSE: Duration = Duration::from_millis(500);
 
-/// The pause between two starts of a part that ends repeatedly.
+/// The pause between two starts of a component that keeps exiting.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 
-/// Runs all parts until a signal stops them. Tasks go on. Calls `greet` when the host is ready.
+/// Runs all components until a signal stops them; tasks keep running. Calls `greet` when the host
+/// is ready.
 pub(super) async fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCode, Failure> {
     super::units::check_stopped(&host.directory)?;
     let signals = StopSignals::listen()?;
@@ -43,10 +44,12 @@ pub(super) async fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCo
             "logs are in {}/logs",
             host.directory.display()
         ));
-        if !rustix::process::geteuid().is_root() && host.config.parts.contains_key(&Role::Agent) {
+        if !rustix::process::geteuid().is_root()
+            && host.config.components.contains_key(&Role::Agent)
+        {
             report(
-                "you are not root: tasks run as your user and can read this host's keys, and have \
-                 no images, networks or limits of memory",
+                "you are not root: tasks run as your user and can read this host's keys, and \
+                 cannot use images, networks or memory limits",
             );
         }
         greet().await;
@@ -62,9 +65,10 @@ pub(super) async fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCo
         }
     };
     let result = Supervisor::new(&host.directory).run(signals, live).await;
-    if result.is_ok() && host.config.parts.contains_key(&Role::Agent) {
+    if result.is_ok() && host.config.components.contains_key(&Role::Agent) {
         report(
-            "stopped; tasks go on, and end after the agent's recovery_timeout without a new start",
+            "stopped; tasks keep running, and are killed if the agent does not start again \
+             within its recovery_timeout",
         );
     }
     result
@@ -76,29 +80,30 @@ pub(super) fn print_ready(host: &Host) {
     print(format_args!("ready https://{}", first.unwrap_or_default()));
 }
 
-/// Starts the parts, and starts them again when they end. It only returns errors.
+/// Starts the components, and restarts them when they exit. Returns only on an error.
 async fn watch(
     host: &Host,
     supervisor: &mut Supervisor,
     is_ready: &Cell<bool>,
 ) -> Result<(), Failure> {
-    let mut roles = host.config.parts.keys();
-    roles.try_for_each(|role| supervisor.start(host.part(*role)))?;
+    let mut roles = host.config.components.keys();
+    roles.try_for_each(|role| supervisor.start(host.component(*role)))?;
     loop {
         while let Some(ended) = supervisor.ended() {
-            // A wrong flag or a port that is taken: the operator is still watching.
+            // The cause is probably an invalid flag or a busy port, and the operator is still
+            // watching: fail now.
             if ended.is_young() && !is_ready.get() {
                 return Err(ended.failure());
             }
             // The masters may have changed since its last start.
             let role = Role::ALL
                 .into_iter()
-                .find(|role| ended.part.is(role.name()));
-            ended.part = host.part(role.expect("only roles are started"));
-            if !ended.revive()? {
+                .find(|role| ended.component.is(role.name()));
+            ended.component = host.component(role.expect("only roles are started"));
+            if !ended.restart()? {
                 report(format_args!(
-                    "{} ends repeatedly: it is started every {} s",
-                    ended.part.name,
+                    "{} keeps exiting; restarting it every {} s",
+                    ended.component.name,
                     RETRY_PAUSE.as_secs()
                 ));
             }
@@ -109,8 +114,8 @@ async fn watch(
     }
 }
 
-/// When the agent last wrote the list of masters. Each agent process does when it has registered.
-/// Its unit resets that time before each start.
+/// When the agent last wrote the list of masters, which each agent process does after it has
+/// registered. The agent's unit resets that time before each start.
 fn written(host: &Host) -> Option<SystemTime> {
     let at = std::fs::metadata(host.masters_file()).ok()?.modified().ok();
     at.filter(|at| *at != SystemTime::UNIX_EPOCH)
@@ -118,19 +123,19 @@ fn written(host: &Host) -> Option<SystemTime> {
 
 /// Fails if the masters answer that this host was revoked.
 pub(super) async fn check_not_revoked(host: &Host) -> Result<(), Failure> {
-    match tokio::time::timeout(PATIENCE, leader(host)).await {
+    match tokio::time::timeout(QUIET_PERIOD, leader(host)).await {
         Ok(Err(why)) if why.contains(" was revoked") => Err(Failure::run(format!(
             "this host was revoked. To bring it back, {}",
-            Host::how_to_join_anew(&host.directory)
+            Host::how_to_join_again(&host.directory)
         ))),
         _ => Ok(()),
     }
 }
 
-/// Returns if the host is not ready because it was revoked: no waiting cures that.
+/// Returns only if the host is not ready because it was revoked, since waiting cannot fix that.
 pub(super) async fn until_revoked(host: &Host, is_ready: &Cell<bool>) -> Failure {
     loop {
-        tokio::time::sleep(PATIENCE / 2).await;
+        tokio::time::sleep(QUIET_PERIOD / 2).await;
         if !is_ready.get()
             && let Err(failure) = check_not_revoked(host).await
         {
@@ -139,8 +144,8 @@ pub(super) async fn until_revoked(host: &Host, is_ready: &Cell<bool>) -> Failure
     }
 }
 
-/// Waits without a limit: after a power failure, the other masters may return much later. `log`
-/// describes the log of a part that is late.
+/// Waits until all components are ready. There is no timeout: after a power failure, the other
+/// masters may return much later. `log` says where to find the log of a late component.
 pub(super) async fn until_ready(
     host: &Host,
     was_written: Option<SystemTime>,
@@ -148,9 +153,9 @@ pub(super) async fn until_ready(
 ) {
     let began = Instant::now();
     let mut reported = String::new();
-    for role in host.config.parts.keys() {
+    for role in host.config.components.keys() {
         while let Err(why) = check(host, *role, was_written).await {
-            let is_late = began.elapsed() > PATIENCE;
+            let is_late = began.elapsed() > QUIET_PERIOD;
             if is_late && why != reported {
                 let name = role.name();
                 let log = log(*role);
@@ -175,7 +180,7 @@ pub(super) async fn until_member(host: &Host) {
     }
 }
 
-/// Why a part is not ready, if it is not.
+/// Checks whether a component is ready. The error says why it is not.
 async fn check(host: &Host, role: Role, was_written: Option<SystemTime>) -> Result<(), String> {
     let kind = match role {
         Role::Agent if written(host) == was_written => return Err("it has not registered".into()),
@@ -212,11 +217,11 @@ async fn become_member(host: &Host) -> Result<(), String> {
     Ok(())
 }
 
-/// An address that leads to the leader, and its list of masters. All masters are asked at once,
-/// because one that is lost for good must not delay its replacement.
+/// Returns an address that leads to the leader, and the leader's list of masters. All masters are
+/// queried at once, because a permanently lost master must not delay its replacement.
 pub(super) async fn leader(host: &Host) -> Result<(String, Masters), String> {
-    // The parts renew the certificate, for example after the host was off for long. A master
-    // in this process installs it itself.
+    // The components renew the certificate, for example after the host was off for a long time, so
+    // load it here. A master that runs in this process has already done so.
     if security::identity().is_none() {
         host.security.install()?;
     }
@@ -234,19 +239,19 @@ pub(super) async fn leader(host: &Host) -> Result<(String, Masters), String> {
             Err(why) => errors.push(why),
         }
     }
-    // The same errors must make the same text, which is printed only once.
+    // Sort the errors so that the same ones give the same text, which is printed only once.
     errors.sort();
     errors.dedup();
     Err(errors.join("; "))
 }
 
-/// The flags of a master. It may not have stored the join of this host yet, so this asks for a
-/// few seconds.
+/// Fetches a master's flags. The master may not have stored this host's join yet, so this retries
+/// for a few seconds.
 pub(super) async fn flags_of(master: &str) -> Result<MasterFlags, String> {
     let began = Instant::now();
     loop {
         match client::get(master, "/flags").await.and_then(read) {
-            Err(_) if began.elapsed() < PATIENCE => tokio::time::sleep(READY_PAUSE).await,
+            Err(_) if began.elapsed() < QUIET_PERIOD => tokio::time::sleep(READY_PAUSE).await,
             result => return result,
         }
     }

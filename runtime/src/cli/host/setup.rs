@@ -2,7 +2,7 @@
 
 use super::config::{self, NodeConfig, Role, Settings};
 use super::shared::Shared;
-use super::{Place, units};
+use super::{WorkDirFlag, units};
 use clap::{Args, ValueEnum};
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,7 +18,7 @@ use tepui_node::net::address;
 /// The directory with the host's identity, in the work directory.
 pub(super) const SECURITY: &str = "security";
 
-/// What a work directory can have before its configuration is written.
+/// The files that a work directory may contain before its configuration is written.
 const EARLY_FILES: [&str; 4] = [SECURITY, "lock", "node.new", "lost+found"];
 
 /// How many ports are tried for a scheduler whose usual one is taken.
@@ -29,7 +29,7 @@ const PORTS_TRIED_MAX: usize = 100;
 #[command(rename_all = "snake_case")]
 pub(super) struct SetupFlags {
     #[command(flatten)]
-    pub(super) place: Place,
+    pub(super) place: WorkDirFlag,
     /// The port of this host's master [default: 5050].
     #[arg(long)]
     port: Option<u16>,
@@ -49,11 +49,11 @@ pub(super) struct SetupFlags {
     /// More DNS names and addresses for this host's certificate: name[,name..].
     #[arg(long, value_delimiter = ',')]
     names: Vec<String>,
-    /// Only set the host up. 'tepui start' runs it later, or with the package 'systemctl enable
-    /// --now tepui.target'.
+    /// Only set up the host. Start it later with 'tepui start', or with the package 'systemctl
+    /// enable --now tepui.target'.
     #[arg(long)]
     pub(super) no_start: bool,
-    /// Run in the foreground, although the package's units of systemd are installed.
+    /// Run in the foreground, even if the package's systemd units are installed.
     #[arg(long)]
     foreground: bool,
 }
@@ -79,7 +79,7 @@ impl SetupFlags {
         }
     }
 
-    /// Each flag of a part that is given, with its last value.
+    /// The component flags that were given, each with its last value.
     fn given(&self) -> Result<BTreeMap<(Role, String), String>, Failure> {
         let ports = [
             self.port,
@@ -95,12 +95,13 @@ impl SetupFlags {
         for text in &self.set {
             let split = || {
                 let (name, value) = text.split_once('=')?;
-                let (part, key) = name.split_once('.')?;
-                Some((Role::from_str(part, false).ok()?, key, value))
+                let (component, key) = name.split_once('.')?;
+                Some((Role::from_str(component, false).ok()?, key, value))
             };
             let (role, key, value) = split().ok_or_else(|| {
                 Failure::usage(
-                    "--set must be PART.FLAG=VALUE, where PART is master, agent, service or cron",
+                    "--set must be COMPONENT.FLAG=VALUE, where COMPONENT is master, agent, \
+                     service or cron",
                 )
             })?;
             config::check(&role.command(), key, value)
@@ -111,30 +112,30 @@ impl SetupFlags {
         Ok(given)
     }
 
-    /// The configuration of a new host with these parts. Checks that they can listen, so that no
-    /// token is used up by a host that cannot start.
+    /// The configuration of a new host with these components. Checks that they can listen, so that
+    /// a host that cannot start does not use up its token.
     pub(super) fn config(&self, ip: IpAddr, roles: &[Role]) -> Result<NodeConfig, Failure> {
         if ip.is_unspecified() {
             return Err(Failure::usage(format!(
-                "--ip={ip} is no address at which others reach this host: name one that \
-                 'ip address' shows"
+                "other hosts cannot connect to --ip={ip}: choose an address that 'ip address' shows"
             )));
         }
-        let parts = roles.iter().map(|role| (*role, Settings::new())).collect();
-        let mut config = NodeConfig { ip, parts };
-        if let Some(service) = config.parts.get_mut(&Role::Service) {
+        let components = roles.iter().map(|role| (*role, Settings::new())).collect();
+        let mut config = NodeConfig { ip, components };
+        if let Some(service) = config.components.get_mut(&Role::Service) {
             // Persistent volumes need a role.
             service.insert("mesos_role".into(), "services".into());
             service.insert("keep_volumes".into(), "7days".into());
         }
-        for (_, scheduler) in config.parts.range_mut(Role::Service..) {
-            // With a named default, a principal needs no right to root to leave the user out.
+        for (_, scheduler) in config.components.range_mut(Role::Service..) {
+            // With an explicit default user, a principal can omit the user without needing
+            // permission to run tasks as root.
             if rustix::process::geteuid().is_root() {
                 scheduler.insert("mesos_user".into(), "nobody".into());
             }
         }
         for ((role, key), value) in self.given()? {
-            let settings = config.parts.get_mut(&role).ok_or_else(|| {
+            let settings = config.components.get_mut(&role).ok_or_else(|| {
                 Failure::usage(format!(
                     "a host that joins with an agent's token runs no {}: leave its flags out, or \
                      use a master's token",
@@ -143,9 +144,9 @@ impl SetupFlags {
             })?;
             settings.insert(key, value);
         }
-        // The ports stay open until all are chosen, so that no two parts get the same.
-        let parts = config.parts.iter_mut();
-        let open = parts.map(|(role, settings)| choose_port(ip, *role, settings));
+        // The ports stay open until all are chosen, so that no two components get the same port.
+        let components = config.components.iter_mut();
+        let open = components.map(|(role, settings)| choose_port(ip, *role, settings));
         open.collect::<Result<Vec<_>, _>>()?;
         Ok(config)
     }
@@ -155,7 +156,7 @@ impl SetupFlags {
         let given = self.given()?;
         for (name, value) in shared {
             if !given.contains_key(&name)
-                && let Some(settings) = config.parts.get_mut(&name.0)
+                && let Some(settings) = config.components.get_mut(&name.0)
             {
                 settings.insert(name.1, value);
             }
@@ -163,10 +164,10 @@ impl SetupFlags {
         Ok(())
     }
 
-    /// Checks that a repeated command asks for nothing else than what the host has stored.
+    /// Checks that the flags of a repeated command agree with the stored configuration.
     pub(super) fn agree(&self, ip: Option<IpAddr>, stored: &NodeConfig) -> Result<(), Failure> {
         let differs = |((role, key), value): &((Role, String), String)| {
-            stored.parts.get(role).and_then(|all| all.get(key)) != Some(value)
+            stored.components.get(role).and_then(|all| all.get(key)) != Some(value)
         };
         let other = match self.given()?.into_iter().find(differs) {
             Some(((role, key), _)) => format!("{key} in [{}]", role.name()),
@@ -178,7 +179,8 @@ impl SetupFlags {
             false => self.place.start_command(),
         };
         Err(Failure::usage(format!(
-            "this host is set up already, with another {other}: change it in {}, and run '{start}'",
+            "this host is already set up, with a different {other}: change it in {}, and run \
+             '{start}'",
             self.place.directory()?.join(config::FILE).display(),
         )))
     }
@@ -187,13 +189,13 @@ impl SetupFlags {
     pub(super) fn names(&self, config: &NodeConfig) -> Vec<String> {
         let mut names = vec![config.ip.to_string()];
         let of_parts = config
-            .parts
+            .components
             .values()
             .flat_map(|all| [all.get("advertise_ip"), all.get("hostname")]);
-        // People open the page by the name of a master's host.
+        // People open the web UI by the host name of a master.
         let is_valid = |name: &String| {
             let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-".contains(&byte);
-            name.bytes().all(is_allowed) && config.parts.contains_key(&Role::Master)
+            name.bytes().all(is_allowed) && config.components.contains_key(&Role::Master)
         };
         let own = address::host_name().filter(is_valid);
         for name in of_parts.flatten().chain(&self.names).chain(&own) {
@@ -206,11 +208,11 @@ impl SetupFlags {
 }
 
 /// Checks the values that are mistyped most often. Once they are stored, the command could not be
-/// repeated with the right ones.
+/// repeated with corrected values.
 fn check_early(role: Role, key: &str, value: &str) -> Result<(), String> {
     let error = match (role, key) {
         (Role::Agent, "attributes") => Attributes::parse(value).err(),
-        // Only the agent reads a file or JSON.
+        // A file or JSON is left for the agent to check.
         (Role::Agent, "resources")
             if !value.trim_start().starts_with('[') && !value.contains("file://") =>
         {
@@ -233,7 +235,7 @@ fn choose_port(ip: IpAddr, role: Role, settings: &mut Settings) -> Result<TcpLis
         }
         Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {
             return Err(Failure::usage(format!(
-                "--ip={ip} is not an address of this host: name one that 'ip address' shows"
+                "--ip={ip} is not an address of this host: choose one that 'ip address' shows"
             )));
         }
         Ok(_) => ErrorKind::InvalidInput.into(),
@@ -285,7 +287,7 @@ pub(super) fn open(directory: &Path) -> Result<(WorkDirLock, Option<NodeConfig>)
     Ok((lock, NodeConfig::read(directory)?))
 }
 
-/// Reads the file of a flag.
+/// Reads the file that `flag` refers to.
 pub(super) fn read(flag: &str, path: &Path) -> Result<String, Failure> {
     let failed = |error| Failure::usage(format!("--{flag}={}: {error}", path.display()));
     fs::read_to_string(path).map_err(failed)

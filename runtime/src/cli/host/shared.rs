@@ -8,7 +8,8 @@ use tepui_core::master::leading;
 use tepui_mesos::duration;
 use tepui_node::cli::report;
 
-/// What `tepui init` sets. Clusters that were made without one of these keep its flag's default.
+/// What `tepui init` sets. Clusters that were created without one of these settings keep the flag's
+/// default.
 const NEW_CLUSTER: &[(Role, &str, &str)] = &[
     (Role::Master, "agent_ping_timeout", "3secs"),
     (Role::Master, "mass_failure_timeout", "10mins"),
@@ -25,10 +26,10 @@ const ALSO_SHARED: &[(Role, &str)] = &[
     (Role::Service, "keep_volumes"),
 ];
 
-/// The master's flag by which it publishes [`describe`].
+/// The master's flag through which it publishes the result of [`describe`].
 pub(super) const FLAG: &str = "cluster_settings";
 
-/// Values of flags, by their parts and names.
+/// Values of flags, by component and name.
 pub(super) type Shared = BTreeMap<(Role, String), String>;
 
 fn keys() -> impl Iterator<Item = (Role, &'static str)> {
@@ -46,7 +47,11 @@ pub(super) fn of_new_cluster() -> Shared {
 pub(super) fn describe(config: &NodeConfig) -> String {
     let mut all = BTreeMap::new();
     for (role, key) in keys() {
-        if let Some(value) = config.parts.get(&role).and_then(|part| part.get(key)) {
+        if let Some(value) = config
+            .components
+            .get(&role)
+            .and_then(|component| component.get(key))
+        {
             all.insert(format!("{}.{key}", role.name()), value);
         }
     }

@@ -1,7 +1,7 @@
-//! Runs a host as the package's units of systemd.
+//! Runs a host with the package's systemd units.
 
+use super::components::Host;
 use super::config::Role;
-use super::parts::Host;
 use super::running;
 use std::cell::Cell;
 use std::path::Path;
@@ -68,9 +68,14 @@ pub(super) fn check_stopped(directory: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Fails with the journal of the first part that does not run.
+/// Fails with the journal of the first component that is not running.
 fn check_running(host: &Host, since: SystemTime) -> Result<(), Failure> {
-    let Some(role) = host.config.parts.keys().find(|role| !is_active(**role)) else {
+    let Some(role) = host
+        .config
+        .components
+        .keys()
+        .find(|role| !is_active(**role))
+    else {
         return Ok(());
     };
     let unit = unit(*role);
@@ -97,7 +102,7 @@ pub(super) fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCode, Fa
     }
     call(Command::new("systemctl").args(["enable", TARGET]))?;
     let started = call(Command::new("systemctl").args(["start", TARGET]));
-    // The target also starts if a part fails.
+    // The target becomes active even if a component fails.
     check_running(host, began)?;
     started?;
     let log = |role| format!("'journalctl -u {}' has its log", unit(role));
@@ -116,7 +121,8 @@ pub(super) fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCode, Fa
             failure = running::until_revoked(host, &is_ready) => return Err(failure),
             failure = watch => return Err(failure),
             () = tokio::time::sleep(READY_TIMEOUT) => return Err(Failure::run(
-                "this host is not ready yet. Its units go on: repeat this command to wait longer",
+                "this host is not ready yet. Its units keep running: repeat this command to wait \
+                 longer",
             )),
         }
         report("systemd runs this host: journalctl -u 'tepui-*' shows the logs");

@@ -2,18 +2,18 @@
 
 use super::ports::Ports;
 use super::{Flags, directory};
-use crate::cli::supervisor::{Part, READY_PAUSE, Supervisor, WATCH_PAUSE};
+use crate::cli::supervisor::{Component, READY_PAUSE, Supervisor, WATCH_PAUSE};
 use std::path::Path;
 use tepui_node::cli::{Failure, report};
 use tepui_node::http::client;
 use tepui_schedulers::cli::CRON;
 
-/// Makes an agent report the end of its former tasks, leave the cluster, and exit. An agent with
-/// records of tasks rejects other resources.
+/// Makes an agent report its previous tasks as finished, leave the cluster, and exit. This is
+/// needed when its resources change, which an agent with task records rejects.
 const CLEAN_UP: &str = "--recover=cleanup";
 
-fn cleans_up(part: &Part) -> bool {
-    part.arguments.iter().any(|flag| flag == CLEAN_UP)
+fn cleans_up(component: &Component) -> bool {
+    component.arguments.iter().any(|flag| flag == CLEAN_UP)
 }
 
 pub(super) struct Cluster<'a> {
@@ -110,7 +110,7 @@ impl Cluster<'_> {
             format!("--logging_level={}", flags.logging.logging_level),
             format!("--logging_format={}", flags.logging.logging_format),
         ]);
-        self.supervisor.start(Part {
+        self.supervisor.start(Component {
             name,
             arguments,
             variables: Vec::new(),
@@ -128,10 +128,10 @@ impl Cluster<'_> {
     ) -> Result<(), Failure> {
         loop {
             if let Some(ended) = self.supervisor.ended() {
-                if !cleans_up(&ended.part) {
+                if !cleans_up(&ended.component) {
                     return Err(ended.failure());
                 }
-                ended.part.arguments.retain(|flag| flag != CLEAN_UP);
+                ended.component.arguments.retain(|flag| flag != CLEAN_UP);
                 ended.start()?;
                 continue;
             }
@@ -174,21 +174,25 @@ impl Cluster<'_> {
         true
     }
 
-    /// Reports nodes that end by themselves, and starts them again. Returns when no master is left.
+    /// Reports nodes that exit unexpectedly, and restarts them. Returns when no master is left.
     pub(super) async fn watch(&mut self) -> Failure {
         loop {
             if let Some(ended) = self.supervisor.ended() {
-                match ended.revive() {
+                match ended.restart() {
                     Ok(true) => {}
                     Ok(false) => report(format_args!(
-                        "{} ends repeatedly: it is not started any more",
-                        ended.part.name
+                        "{} keeps exiting: it will not be restarted",
+                        ended.component.name
                     )),
                     Err(failure) => return failure,
                 }
             }
-            if !self.supervisor.running().any(|part| part.is("master")) {
-                return Failure::run("all masters ended by themselves");
+            if !self
+                .supervisor
+                .running()
+                .any(|component| component.is("master"))
+            {
+                return Failure::run("all masters have exited");
             }
             self.supervisor.rotate_logs();
             tokio::time::sleep(WATCH_PAUSE).await;
@@ -196,20 +200,20 @@ impl Cluster<'_> {
     }
 }
 
-/// The last flags of the agent `name`.
+/// The flags of the agent `name` that do not depend on ports.
 fn agent_flags(directory: &Path, name: &str, resources: &str) -> Vec<String> {
     let mut arguments = vec![
         format!("--resources={resources}"),
         String::from("--kill_on_exit"),
-        // The user who runs a cluster for a try may run anything on this host anyway.
+        // The user who starts a local cluster may run anything on this host anyway.
         String::from("--task_users=root"),
         String::from("--host_path_volumes=/"),
-        // If an agent ends and is not started again, its tasks must end soon too.
+        // If an agent exits and is not restarted, its tasks must stop soon too.
         String::from("--recovery_timeout=30secs"),
     ];
     if directory::has_other_resources(directory, name, resources) {
         report(format_args!(
-            "{name} has other resources now: it becomes a new agent"
+            "the resources of {name} have changed: it joins as a new agent"
         ));
         arguments.push(String::from(CLEAN_UP));
     }

@@ -6,10 +6,10 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// Each node has a directory with its name. The names of masters begin like this.
+/// The prefix of the masters' names. Each node has a directory with its name.
 const MASTER: &str = "master-";
 
-/// How the names of all other files of a cluster begin.
+/// The prefixes of all other files of a cluster.
 const OTHER_NAMES: [&str; 5] = ["agent-", "lock", "logs", "lost+found", "state"];
 
 /// Creates a directory for each master, and lets tasks reach their files.

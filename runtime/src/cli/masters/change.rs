@@ -32,14 +32,14 @@ impl Cluster<'_> {
         self.masters().await?;
         for (done, wanted) in changes.iter().enumerate() {
             self.change_one(wanted, &changes[done..]).await?;
-            // Ask the new master too from now on: the next change may remove the only one in
+            // Query the new master too from now on: the next change may remove the only master in
             // `addresses`.
             if let Wanted::Add { address, .. } = wanted {
                 self.addresses.push(address.clone());
             }
         }
         let masters = self.masters().await?;
-        show(&masters, self.asked.json).await;
+        show(&masters, self.connection.json).await;
         Ok(())
     }
 
@@ -71,11 +71,11 @@ impl Cluster<'_> {
             if reply.state == Progress::Done {
                 return Ok(());
             }
-            if started.elapsed() > self.asked.timeout {
+            if started.elapsed() > self.connection.timeout {
                 let commands: Vec<String> = left.iter().map(command).collect();
                 return Err(Failure::run(format!(
-                    "gave up to {name} after {:?}: {last}. To go on: {}",
-                    self.asked.timeout,
+                    "timed out trying to {name} after {:?}: {last}. To continue: {}",
+                    self.connection.timeout,
                     commands.join(" && ")
                 )));
             }

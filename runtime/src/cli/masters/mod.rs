@@ -1,5 +1,5 @@
 //! `tepui masters`: lists the masters of a running cluster, changes them, saves their registry, and
-//! makes the first master of a new cluster from it.
+//! restores it as the first master of a new cluster.
 
 mod change;
 mod rescue;
@@ -27,7 +27,7 @@ use tepui_master::cli::{Member, member};
 /// Flags of `tepui masters`.
 #[derive(Clone, Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
-// The commands below have a `--master` of their own, with another meaning in `rescue`.
+// The subcommands have their own `--master`, which means something else in `rescue`.
 #[command(mut_arg("master", |flag| flag.global(false)))]
 #[command(mut_arg("context", |flag| flag.global(false)))]
 #[command(mut_arg("token_file", |flag| flag.global(false)))]
@@ -40,15 +40,15 @@ pub struct Flags {
     command: Option<Command>,
 }
 
-/// Whom to ask.
+/// Which cluster to connect to, and for how long to try.
 #[derive(Clone, Debug, Args)]
-pub struct Asked {
+pub struct ClusterFlags {
     #[command(flatten)]
     reach: Reach,
     /// Print JSON.
     #[arg(long)]
     json: bool,
-    /// How long to try.
+    /// How long to keep trying.
     #[arg(long, value_parser = duration::parse, default_value = "2mins")]
     timeout: Duration,
 }
@@ -58,7 +58,7 @@ enum Command {
     /// List the masters, their releases, and the --masters to start them with. Waits for a leader.
     List {
         #[command(flatten)]
-        asked: Asked,
+        connection: ClusterFlags,
     },
     /// Add masters. Start each one first, with a --masters that lists all masters and the new one.
     Add {
@@ -66,15 +66,15 @@ enum Command {
         #[arg(required = true, value_parser = member)]
         masters: Vec<Member>,
         #[command(flatten)]
-        asked: Asked,
+        connection: ClusterFlags,
     },
-    /// Remove masters. Their processes end by themselves; their files stay.
+    /// Remove masters. Their processes exit automatically; their files are kept.
     Remove {
         /// The numbers of the masters to remove.
         #[arg(required = true)]
         masters: Vec<u32>,
         #[command(flatten)]
-        asked: Asked,
+        connection: ClusterFlags,
     },
     /// Replace a master, dead or alive: add a new one, then remove the old one.
     Replace {
@@ -84,25 +84,25 @@ enum Command {
         #[arg(value_parser = member)]
         new: Member,
         #[command(flatten)]
-        asked: Asked,
+        connection: ClusterFlags,
     },
-    /// Save the masters' registry to a file, from the running cluster or from the work directory of
-    /// a master that does not run. The file holds all apps and jobs with their environments, so
-    /// only you can read it.
+    /// Back up the masters' registry to a file, from the running cluster or from the work directory
+    /// of a stopped master. The file contains all apps and jobs with their environment variables,
+    /// so only you can read it.
     Save {
-        /// The file.
+        /// The file to write.
         file: PathBuf,
-        /// The work directory of a master that does not run.
+        /// The work directory of a stopped master.
         #[arg(long = "work_dir")]
         work_dir: Option<PathBuf>,
         #[command(flatten)]
-        asked: Asked,
+        connection: ClusterFlags,
     },
-    /// Make the first master of a new cluster, when a majority of the old cluster's masters is lost
-    /// forever. Its work directory is made from a saved registry, or from the work directory of an
-    /// old master that is left.
+    /// Restore a cluster that has permanently lost a majority of its masters. This creates the
+    /// first master of a new cluster, from a backup or from the work directory of a surviving
+    /// master.
     Rescue {
-        /// A file made by `tepui masters save`, or the work directory of a master that is left.
+        /// A file from `tepui masters save`, or the work directory of a surviving master.
         #[arg(long)]
         from: PathBuf,
         /// The new master's work directory, which must not exist or be empty.
@@ -143,12 +143,18 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
 
 async fn ask(command: &Command) -> Result<ExitCode, Failure> {
     match command {
-        Command::List { asked } => {
-            let masters = Cluster::new(asked, Access::Read).await?.masters().await?;
-            show(&masters, asked.json).await;
+        Command::List { connection } => {
+            let masters = Cluster::new(connection, Access::Read)
+                .await?
+                .masters()
+                .await?;
+            show(&masters, connection.json).await;
         }
-        Command::Add { masters, asked } => {
-            let mut cluster = Cluster::new(asked, Access::Change).await?;
+        Command::Add {
+            masters,
+            connection,
+        } => {
+            let mut cluster = Cluster::new(connection, Access::Change).await?;
             let known = cluster.masters().await?;
             for master in masters {
                 require_same_address(&known, master)?;
@@ -156,8 +162,11 @@ async fn ask(command: &Command) -> Result<ExitCode, Failure> {
             let changes = masters.iter().map(change::add);
             cluster.change(changes.collect()).await?;
         }
-        Command::Remove { masters, asked } => {
-            let mut cluster = Cluster::new(asked, Access::Change).await?;
+        Command::Remove {
+            masters,
+            connection,
+        } => {
+            let mut cluster = Cluster::new(connection, Access::Change).await?;
             let known = cluster.masters().await?;
             for id in masters {
                 require(&known, *id)?;
@@ -172,14 +181,18 @@ async fn ask(command: &Command) -> Result<ExitCode, Failure> {
                 eprintln!("tepui: with two masters the loss of either stops the cluster: add one");
             }
         }
-        Command::Replace { old, new, asked } => {
-            let mut cluster = Cluster::new(asked, Access::Change).await?;
+        Command::Replace {
+            old,
+            new,
+            connection,
+        } => {
+            let mut cluster = Cluster::new(connection, Access::Change).await?;
             let known = cluster.masters().await?;
             if has(&known, new.id) && has(&known, *old) {
                 return Err(Failure::usage(format!(
-                    "master {} is one of this cluster's already: the new one needs a number that \
-                     no master had before. If an earlier 'replace' was interrupted, finish it with \
-                     'tepui masters remove {old}'",
+                    "master {} is already a member of this cluster: the new one needs a number \
+                     that no master had before. If an earlier 'replace' was interrupted, finish \
+                     it with 'tepui masters remove {old}'",
                     new.id
                 )));
             }
@@ -193,10 +206,12 @@ async fn ask(command: &Command) -> Result<ExitCode, Failure> {
             let changes = vec![change::add(new), change::remove(*old)];
             cluster.change(changes).await?;
         }
-        Command::Save { file, asked, .. } => {
-            rescue::save(file, &mut Cluster::new(asked, Access::Read).await?).await?;
+        Command::Save {
+            file, connection, ..
+        } => {
+            rescue::save(file, &mut Cluster::new(connection, Access::Read).await?).await?;
         }
-        Command::Rescue { .. } => unreachable!("it asks nobody"),
+        Command::Rescue { .. } => unreachable!("this command does not connect to a cluster"),
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -213,7 +228,7 @@ fn require(masters: &Masters, id: u32) -> Result<(), Failure> {
     }
     let known: Vec<String> = masters.masters.iter().map(|m| m.id.to_string()).collect();
     Err(Failure::usage(format!(
-        "there is no master {id}: this cluster's are {}; nothing was changed",
+        "there is no master {id}: this cluster has {}; nothing was changed",
         known.join(", ")
     )))
 }
@@ -223,8 +238,8 @@ fn require_same_address(masters: &Masters, wanted: &Member) -> Result<(), Failur
     let mut known = masters.masters.iter();
     match known.find(|master| master.id == wanted.id) {
         Some(master) if master.address != wanted.address => Err(Failure::usage(format!(
-            "master {} is one of this cluster's already, at {}: nothing was changed. A master \
-             moves when it is started with another address",
+            "master {} is already a member of this cluster, at {}: nothing was changed. To move \
+             a master, start it with another address",
             wanted.id, master.address
         ))),
         _ => Ok(()),
@@ -232,14 +247,14 @@ fn require_same_address(masters: &Masters, wanted: &Member) -> Result<(), Failur
 }
 
 /// If there is no answer within this time, the command prints that it waits.
-const PATIENCE: Duration = Duration::from_secs(1);
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
 
 /// The pause between two requests.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// The masters to ask. `addresses` grows when an answer lists masters that are not in it.
+/// The masters to query. `addresses` grows when a response lists further masters.
 struct Cluster<'a> {
-    asked: &'a Asked,
+    connection: &'a ClusterFlags,
     addresses: Vec<String>,
 }
 
@@ -255,7 +270,7 @@ struct Question {
 #[derive(Default)]
 struct Unanswered {
     why: String,
-    /// The master that gave `why`. Its answer explains more than the silence of the others.
+    /// The master that gave `why`. Its response explains more than the timeouts of the others.
     by: Option<String>,
 }
 
@@ -275,7 +290,7 @@ impl Question {
             };
             let (why, by) = match answer {
                 Ok(answer) if answer.status.is_success() => return Ok(answer.body.to_vec()),
-                // No master leads now, or the leader has just ended.
+                // No master leads now, or the leader has just stopped.
                 Ok(answer) if answer.status.is_server_error() => (
                     tepui_commands::absence_at(&self.address).await,
                     Some(self.address.clone()),
@@ -295,19 +310,22 @@ impl Question {
 }
 
 impl Cluster<'_> {
-    async fn new(asked: &Asked, access: Access) -> Result<Cluster<'_>, Failure> {
-        let masters = asked.reach.masters(access)?;
+    async fn new(connection: &ClusterFlags, access: Access) -> Result<Cluster<'_>, Failure> {
+        let masters = connection.reach.masters(access)?;
         let mut addresses = Vec::new();
         for address in masters.addresses() {
             let found = masters.target(address.clone()).find().await;
             addresses.push(found.map_err(|error| Failure::run(error.to_string()))?);
         }
-        Ok(Cluster { asked, addresses })
+        Ok(Cluster {
+            connection,
+            addresses,
+        })
     }
 
-    /// Sends the request to all masters at the same time, because a silent one must not delay the
-    /// answer of another. Returns the leader's first answer. The leader may receive the request
-    /// several times, so it must be safe to repeat.
+    /// Sends the request to all masters at the same time, because an unresponsive master must not
+    /// delay another's response. Returns the leader's first response. The leader may receive the
+    /// request several times, so it must be safe to repeat.
     async fn ask(&mut self, path: &str, json: Option<&[u8]>) -> Result<Vec<u8>, Failure> {
         let last = Arc::new(Mutex::new(Unanswered::default()));
         let mut asking = JoinSet::new();
@@ -323,19 +341,19 @@ impl Cluster<'_> {
         let answered = async {
             tokio::select! {
                 answer = asking.join_next() => return answer,
-                () = tokio::time::sleep(PATIENCE) => {}
+                () = tokio::time::sleep(QUIET_PERIOD) => {}
             }
             let last = last.lock().why.clone();
             eprintln!("tepui: waiting for an answer of the masters: {last}");
             asking.join_next().await
         };
-        match tokio::time::timeout(self.asked.timeout, answered).await {
+        match tokio::time::timeout(self.connection.timeout, answered).await {
             Ok(Some(Ok(answer))) => answer,
             _ => Err(Failure::run(format!(
-                "no leader answered within {:?}; the last thing tried: {}. Name the masters that \
-                 run with --master=HOST:PORT,HOST:PORT. If a majority of them is lost forever, \
+                "no leader answered within {:?}; the last attempt: {}. List the running masters \
+                 with --master=HOST:PORT,HOST:PORT. If a majority of them is permanently lost, \
                  see 'tepui masters rescue --help'",
-                self.asked.timeout,
+                self.connection.timeout,
                 last.lock().why
             ))),
         }

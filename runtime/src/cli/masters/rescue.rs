@@ -1,4 +1,4 @@
-//! Saves the masters' registry, and makes the first master of a new cluster from it.
+//! Saves the masters' registry, and creates the first master of a new cluster from it.
 
 use super::Cluster;
 use std::fs;
@@ -23,7 +23,7 @@ use tepui_node::node::fresh_rng;
 use tepui_render::say;
 use tokio::sync::Notify;
 
-#[allow(clippy::needless_pass_by_value)] // As `map_err` calls it.
+#[allow(clippy::needless_pass_by_value)] // `map_err` passes the error by value.
 fn disk(error: DiskError) -> Failure {
     Failure::run(error.to_string())
 }
@@ -58,9 +58,9 @@ pub(super) fn save_from_disk(file: &Path, work_dir: &Path) -> Result<ExitCode, F
     if let Some(damage) = &recovered.damage {
         // Do not save a damaged registry: it might replace a good backup.
         return Err(Failure::run(format!(
-            "the journal is damaged ({}), and nothing was saved: take the work directory of \
-             another master. If there is none, 'tepui masters rescue --from={}' begins anew with \
-             what is left",
+            "the journal is damaged ({}), and nothing was saved: use the work directory of \
+             another master. If there is none, 'tepui masters rescue --from={}' restores what is \
+             left",
             damage.why,
             work_dir.display()
         )));
@@ -79,7 +79,7 @@ pub(super) fn save_from_disk(file: &Path, work_dir: &Path) -> Result<ExitCode, F
     Ok(ExitCode::SUCCESS)
 }
 
-/// Makes the work directory of a new cluster's first master.
+/// Creates the work directory of a new cluster's first master.
 pub(super) fn rescue(from: &Path, to: &Path, master: &Member) -> Result<ExitCode, Failure> {
     let recovered = match from.is_dir() {
         true => read_work_dir(from)?,
@@ -89,7 +89,7 @@ pub(super) fn rescue(from: &Path, to: &Path, master: &Member) -> Result<ExitCode
     let used = fs::read_dir(to).is_ok_and(|mut entries| entries.next().is_some());
     if used {
         return Err(Failure::usage(format!(
-            "--work_dir={} is not empty: name a new directory; nothing is overwritten",
+            "--work_dir={} is not empty: choose a new directory; nothing is overwritten",
             to.display()
         )));
     }
@@ -147,7 +147,8 @@ fn say_how_to_start(master: &Member, to: &Path, rescued: &Rescued) {
     if let Some(key) = rescued.registry.access().key {
         say::line(format_args!(
             "The registry is sealed with cluster-{key:016x}.key. Add --security_dir with that \
-             master's former directory, or with a new one that has the saved cluster-*.key files."
+             master's previous directory, or with a new one that contains the saved \
+             cluster-*.key files."
         ));
     }
 }

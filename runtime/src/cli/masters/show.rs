@@ -7,7 +7,8 @@ use tepui_master::http::masters::Masters;
 use tepui_master::http::ui::releases;
 use tepui_render::say;
 
-/// How long a master may take to report its release. It may answer the leader, but not this host.
+/// How long a master may take to report its release. A master that responds to the leader may still
+/// be unreachable from this host.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) async fn show(masters: &Masters, is_json: bool) {

@@ -1,9 +1,9 @@
-//! A host that is set up, and the command line of each of its parts.
+//! A host that is set up, and the command line of each of its components.
 
 use super::config::{self, NodeConfig, Role, Settings};
 use super::setup::SECURITY;
 use super::{shared, units};
-use crate::cli::supervisor::Part;
+use crate::cli::supervisor::Component;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use tepui_master::cli::member;
@@ -20,7 +20,7 @@ pub(super) struct Host {
     pub(super) config: NodeConfig,
     /// The number of its master, if its certificate is a master's.
     pub(super) id: Option<u32>,
-    /// The masters when its identity was last renewed.
+    /// The list of masters from the last renewal of the host's identity.
     renewed_with: BTreeMap<u32, String>,
 }
 
@@ -29,13 +29,13 @@ impl Host {
         let shown = directory.display();
         let config = NodeConfig::read(directory)?.ok_or_else(|| {
             Failure::usage(format!(
-                "{shown} has no {}: begin a cluster with 'tepui init', join one with 'tepui \
-                 join', or name another --work_dir",
+                "{shown} has no {}: create a cluster with 'tepui init', join one with 'tepui \
+                 join', or choose another --work_dir",
                 config::FILE
             ))
         })?;
         let security = Directory::new(directory.join(SECURITY));
-        // Without an identity, the parts would run open to everybody.
+        // Without an identity, the components would run without authentication.
         let identity = security.identity().map_err(Failure::run)?.ok_or_else(|| {
             Failure::run(format!(
                 "{shown}/{SECURITY} has no identity: restore that directory, or join again with \
@@ -46,7 +46,7 @@ impl Host {
             Name::Master { id, .. } => Some(id),
             _ => None,
         };
-        let mut roles = config.parts.keys();
+        let mut roles = config.components.keys();
         if let (None, Some(role)) = (id, roles.find(|role| **role != Role::Agent)) {
             return Err(Failure::usage(format!(
                 "{shown}/{}: this host has joined as an agent, so it cannot run [{}]: remove that \
@@ -64,8 +64,8 @@ impl Host {
         })
     }
 
-    /// The cure for a host whose identity is of no further use.
-    pub(super) fn how_to_join_anew(directory: &Path) -> String {
+    /// The advice for a host whose identity can no longer be used.
+    pub(super) fn how_to_join_again(directory: &Path) -> String {
         let stop = match units::exist_for(directory) {
             true => "run 'systemctl stop tepui.target'",
             false => "stop the host",
@@ -93,7 +93,7 @@ impl Host {
         self.id.is_some_and(|id| id == 1 || is_listed(id))
     }
 
-    /// All masters by their numbers, with this host's own at its present address.
+    /// All masters by their numbers, with this host's own master at its current address.
     fn members(&self) -> BTreeMap<u32, String> {
         let mut members = self
             .last_seen()
@@ -102,7 +102,8 @@ impl Host {
         members
     }
 
-    /// Every address at which a master may be. Either list can be the newer one.
+    /// Every address at which a master may be, from both the agent's list and the identity's,
+    /// because either can be newer.
     pub(super) fn masters(&self) -> Vec<String> {
         let mut addresses: Vec<String> = self.config.address(Role::Master).into_iter().collect();
         for address in self.members().values().chain(self.renewed_with.values()) {
@@ -149,28 +150,28 @@ impl Host {
         flags.map(|(key, value)| (key.to_owned(), value)).collect()
     }
 
-    /// The flags of a part that the configuration has.
+    /// The flags of a component that this host runs.
     pub(super) fn settings(&self, role: Role) -> Settings {
         let mut settings = self.usual(role);
-        settings.extend(self.config.parts[&role].clone());
+        settings.extend(self.config.components[&role].clone());
         settings
     }
 
-    /// How to run a part that the configuration has, with the masters as they are now.
-    pub(super) fn part(&self, role: Role) -> Part {
+    /// The command line of a component that this host runs, with the current list of masters.
+    pub(super) fn component(&self, role: Role) -> Component {
         let file = self.directory.join(config::FILE).display().to_string();
-        let mut part = Part {
+        let mut component = Component {
             variables: vec![(config::VARIABLE.to_owned(), file)],
             name: role.name().to_owned(),
             arguments: vec![role.name().to_owned()],
-            ..Part::default()
+            ..Component::default()
         };
         let command = role.command();
         for (key, value) in self.settings(role) {
             let private = config::flag(&command, &key).filter(|it| it.is_hide_env_values_set());
             match private.and_then(|flag| flag.get_env()?.to_str()) {
-                Some(variable) => part.variables.push((variable.to_owned(), value)),
-                None => part
+                Some(variable) => component.variables.push((variable.to_owned(), value)),
+                None => component
                     .arguments
                     .extend(config::argument(&command, &key, &value)),
             }
@@ -180,12 +181,12 @@ impl Host {
             let settings = tepui_commands::daily::settings().filter(|directory| directory.is_dir());
             let hidden = [&self.directory].into_iter().chain(&settings);
             let flags = hidden.map(|directory| format!("--hidden_paths={}", directory.display()));
-            part.arguments.extend(flags);
+            component.arguments.extend(flags);
             if units::exist_for(&self.directory) {
                 let users = units::USERS.join(",");
-                part.arguments.push(format!("--denied_users={users}"));
+                component.arguments.push(format!("--denied_users={users}"));
             }
         }
-        part
+        component
     }
 }
