@@ -123,7 +123,7 @@ pub struct StartFlags {
     component: Option<String>,
     /// Only set the owners of the component's files, and fail if the host does not run the
     /// component.
-    #[arg(long, hide = true, requires = "part")]
+    #[arg(long, hide = true, requires = "component")]
     prepare: bool,
     #[command(flatten)]
     place: WorkDirFlag,

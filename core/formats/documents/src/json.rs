@@ -23,7 +23,7 @@ pub fn parse(bytes: &[u8]) -> Result<Value, SyntaxError> {
 /// Reads one JSON value, or else the documents that `yaml` finds in the text.
 ///
 /// # Errors
-/// The position of the mistake. A text that starts like JSON gets the JSON parser's error.
+/// The position of the mistake. Input that starts like JSON gets the JSON parser's error.
 pub fn parse_or(
     bytes: &[u8],
     yaml: fn(&str) -> Result<Vec<Value>, SyntaxError>,

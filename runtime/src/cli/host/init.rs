@@ -147,7 +147,7 @@ To add a host, run this on it, within a day:
 
 For a host that is a master too, 'tepui token create --join=master' prints such a line.
 
-This link logs in to the page, once, within ten minutes. 'tepui login --link' prints another.
+This link logs in to the web UI, once, within ten minutes. 'tepui login --link' prints another.
 
   https://{address}/#login={login}
 
