@@ -65,6 +65,7 @@ boot() {
   mount -t tmpfs -o mode=755 none dev
   mount -t tmpfs -o mode=755 none run
   for device in 'null 1 3' 'zero 1 5' 'full 1 7' 'random 1 8' 'urandom 1 9' 'tty 5 0'; do
+    # shellcheck disable=SC2086 # The words are the name and the two numbers.
     set -- $device && mknod -m 666 "dev/$1" c "$2" "$3"
   done
   mkdir dev/pts dev/shm && mount -t devpts -o newinstance,ptmxmode=666 none dev/pts
@@ -118,6 +119,7 @@ for path in $groups; do make_group "$path" && make_group "$path/session"; done
 (
   for path in $groups; do echo 0 >"$path/cgroup.procs"; done
   # Only the host may be in its root group: systemd cannot move processes that it does not see.
+  # shellcheck disable=SC2016 # The inner shells expand these.
   exec unshare --cgroup sh -ec 'for path in $1; do echo 0 >$path/session/cgroup.procs; done
     shift; exec "$@"' sh "$groups" unshare --mount --pid --uts --ipc --fork --kill-child \
     sh -ec 'for path in $1; do echo 0 >$path/cgroup.procs; done

@@ -5,6 +5,7 @@ set -eu
 root=$1
 [ ! -e "$root" ] || exit 0
 . /etc/os-release
+# shellcheck disable=SC2016 # apt-get expands this.
 mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Origin: Debian' "Codename: $VERSION_CODENAME" |
   head -n 1)
 mkdir -p "$(dirname "$root")"
