@@ -31,7 +31,7 @@ pub struct Request {
     pub method: Method,
     /// All headers except `Host`, `User-Agent` and `Connection`.
     pub headers: HeaderMap,
-    /// May be empty.
+    /// The request body, which may be empty.
     pub body: Bytes,
 }
 
@@ -63,7 +63,7 @@ pub struct Response {
     _connection: Connection,
 }
 
-/// Closes the connection when the response is dropped, also if the server sends nothing.
+/// Closes the connection when the response is dropped, even if the server sends nothing.
 struct Connection(AbortHandle);
 
 impl Drop for Connection {
@@ -72,7 +72,7 @@ impl Drop for Connection {
     }
 }
 
-/// Sends requests. Each has a connection of its own.
+/// An HTTP client that opens a new connection for each request.
 pub struct Http {
     tls: TlsConnector,
     timeouts: Timeouts,
@@ -82,27 +82,28 @@ pub struct Http {
 }
 
 impl Http {
-    /// Prepares requests.
+    /// Creates a client.
     #[must_use]
     pub fn new(tls: TlsConnector, timeouts: Timeouts, proxies: Proxies) -> Http {
         Http {
             tls,
             timeouts,
             proxies,
-            advice: "add it or its authority to the host's certificates, or to SSL_CERT_FILE",
+            advice: "add it or its CA to the host's certificates, or to SSL_CERT_FILE",
             cluster: None,
         }
     }
 
-    /// For servers of this kind in our own cluster. If the process is [`secure`], its requests use
-    /// its TLS and its credentials, whatever their URL's scheme is, and no proxy.
+    /// Configures the client for servers of this kind in our own cluster. In a [`secure`] process,
+    /// requests then use the cluster's TLS setup and credentials, regardless of the URL's scheme,
+    /// and bypass proxies.
     #[must_use]
     pub fn in_cluster(self, expect: Expect) -> Http {
         let cluster = Some(expect);
         Http { cluster, ..self }
     }
 
-    /// Replaces what errors advise to do about a certificate that is not trusted.
+    /// Replaces the advice in errors about an untrusted certificate.
     #[must_use]
     pub fn with_advice(self, advice: &'static str) -> Http {
         Http { advice, ..self }
@@ -114,11 +115,11 @@ impl Http {
         &self.timeouts
     }
 
-    /// Sends a request on a connection of its own, and waits for the headers of the response.
-    /// Redirects are not followed.
+    /// Sends a request on a new connection, and waits for the response headers. Redirects are not
+    /// followed.
     ///
     /// # Errors
-    /// When the server cannot be reached, does not answer in time or speaks no HTTP.
+    /// If the server is unreachable, times out or does not speak HTTP.
     pub async fn send(&self, url: &Url, mut request: Request) -> Result<Response, Failure> {
         let expect = match &self.cluster {
             Some(expect) if secure::is_on() => expect,
@@ -142,11 +143,11 @@ impl Http {
         self.exchange(Box::new(wire), &url, request).await
     }
 
-    /// Like [`Http::send`], but follows redirects. Only the server of `url` receives the header
-    /// `Authorization`. Returns `None` after more than `redirects_max` redirects.
+    /// Like [`Http::send`], but follows redirects. Only the server of `url` receives the
+    /// `Authorization` header. Returns `None` after more than `redirects_max` redirects.
     ///
     /// # Errors
-    /// As for [`Http::send`], and when a redirect leads to no HTTP address.
+    /// The same as [`Http::send`], and if a redirect's location is not an HTTP URL.
     pub async fn follow(
         &self,
         url: &Url,
@@ -191,14 +192,14 @@ impl Http {
         let stream = timeout(limit, self.tls.connect(name, stream));
         let stream = stream.await.map_err(late)?;
         let stream = stream.map_err(|error| match certificate_problem(&error, self.advice) {
-            // A certificate does not change between two attempts.
+            // A retry would see the same certificate, so the failure is permanent.
             Some(problem) => Failure::permanent(url, &problem),
             None => Failure::temporary(url, &error),
         })?;
         Ok(Box::new(stream))
     }
 
-    /// Connects to the server of `to`, which is that of `url` or its proxy.
+    /// Opens a TCP connection to `to`, which is either the server of `url` or its proxy.
     async fn open(&self, url: &Url, to: &Url) -> Result<TcpStream, Failure> {
         let limit = self.timeouts.connect;
         let failed = |reason: &dyn Display| match url == to {
@@ -213,10 +214,10 @@ impl Http {
         stream.map_err(late)?.map_err(|error| failed(&error))
     }
 
-    /// Sends a request on an open connection, and waits for the headers of the response.
+    /// Sends a request on an open connection, and waits for the response headers.
     ///
     /// # Errors
-    /// When the connection breaks, or the server does not answer in time or speaks no HTTP.
+    /// If the connection breaks, or the server times out or does not speak HTTP.
     pub async fn exchange(
         &self,
         stream: Box<dyn Stream>,
@@ -316,10 +317,10 @@ impl Response {
         Ok(bytes)
     }
 
-    /// Where this response redirects to, if it does.
+    /// The URL that this response redirects to, if it is a redirect.
     ///
     /// # Errors
-    /// When that is no HTTP address.
+    /// If the location is not an HTTP URL.
     pub fn redirect(&self) -> Result<Option<Url>, Failure> {
         if !self.status.is_redirection() {
             return Ok(None);
@@ -327,9 +328,9 @@ impl Response {
         let Some(location) = self.headers.get(LOCATION) else {
             return Ok(None);
         };
-        // Servers send names of files as they are, in any encoding.
+        // Servers put file names into the location unescaped, in any encoding.
         let next = self.url.join(&escaped(location.as_bytes()));
-        let wrong = |error| self.violation(&format!("it redirects wrongly: {error}"));
+        let wrong = |error| self.violation(&format!("its redirect is invalid: {error}"));
         next.map(Some).map_err(wrong)
     }
 
@@ -346,19 +347,20 @@ impl Response {
         }
     }
 
-    /// For responses that violate the protocol. The request is not repeated.
+    /// The failure for a response that violates the protocol. It is not retried.
     #[must_use]
     pub fn violation(&self, reason: &str) -> Failure {
         Failure::permanent(&self.url, reason)
     }
 
-    /// For transfers that ended too early.
+    /// The failure for a transfer that ended too early.
     #[must_use]
     pub fn interruption(&self, reason: &str) -> Failure {
         Failure::temporary(&self.url, reason)
     }
 
-    /// The offset in the whole file at which the body starts. `None` if that is not valid.
+    /// The offset in the whole file at which the body starts. `None` if the range header is
+    /// invalid.
     #[must_use]
     pub fn first_byte(&self) -> Option<u64> {
         if self.status != StatusCode::PARTIAL_CONTENT {

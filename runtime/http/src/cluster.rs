@@ -1,8 +1,8 @@
-//! Requests inside the cluster. Each has a connection of its own.
+//! Requests inside the cluster. Each request opens a new connection.
 //!
-//! In a secure cluster, the functions here accept only masters, also after a redirect. For other
-//! servers, [`Expect`] has methods of the same names. The process' setup decides about TLS, and
-//! not the scheme of a URL, so that no redirect leads from TLS to plain HTTP.
+//! In a secure cluster, the functions here only talk to masters, even after a redirect. For other
+//! servers, use the methods of [`Expect`]. The process' setup decides whether TLS is used, not the
+//! URL's scheme, so that a redirect cannot downgrade TLS to plain HTTP.
 
 pub use crate::link::connect;
 pub use crate::secure::Expect;
@@ -22,13 +22,13 @@ use std::time::Duration;
 /// How long one request may take.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The longest answer that [`Expect::get`] accepts.
+/// The largest response body that [`Expect::get`] accepts.
 const ANSWER_BYTES_MAX: usize = 128 << 20;
 
 /// The maximum number of redirects that are followed.
 const REDIRECTS_MAX: usize = 10;
 
-/// Names the user who asks for a change, for the timeline.
+/// The header with the local user who requested a change, which the timeline shows.
 pub const USER: HeaderName = HeaderName::from_static("x-tepui-user");
 
 /// Why a request got no usable response.
@@ -64,12 +64,12 @@ impl RequestError {
     }
 }
 
-/// An answer.
+/// A response with its complete body.
 #[derive(Clone, Debug)]
 pub struct Answer {
-    /// The status of the answer.
+    /// The HTTP status.
     pub status: StatusCode,
-    /// The body of the answer.
+    /// The response body.
     pub body: Bytes,
 }
 
@@ -81,11 +81,11 @@ impl Answer {
     }
 }
 
-/// Sends a GET to `http://address/path`, following redirects. Only the time is limited: a
-/// master's answer grows with its cluster.
+/// Sends a GET to `http://address/path`, following redirects. There is a timeout but no size limit,
+/// because a master's responses grow with its cluster.
 ///
 /// # Errors
-/// If the request fails. The text names the address.
+/// If the request fails.
 pub async fn get(address: &str, path: &str) -> Result<Answer, RequestError> {
     fetch(&Expect::Master, address, path, None, usize::MAX).await
 }
@@ -93,7 +93,7 @@ pub async fn get(address: &str, path: &str) -> Result<Answer, RequestError> {
 /// Sends JSON in a POST to `http://address/path`, following redirects.
 ///
 /// # Errors
-/// If the request fails. The text names the address.
+/// If the request fails.
 pub async fn post(address: &str, path: &str, json: &[u8]) -> Result<Answer, RequestError> {
     fetch(&Expect::Master, address, path, Some(json), usize::MAX).await
 }
@@ -101,7 +101,7 @@ pub async fn post(address: &str, path: &str, json: &[u8]) -> Result<Answer, Requ
 /// Each method fails as [`get`] does. In a secure cluster,
 /// only the redirects of masters are followed.
 impl Expect {
-    /// Like [`get`], but fails if the answer has more than 128 MiB: the server may be stolen.
+    /// Like [`get`], but fails if the body exceeds 128 MiB, because the server may be compromised.
     pub async fn get(&self, address: &str, path: &str) -> Result<Answer, RequestError> {
         let answer = fetch(self, address, path, None, ANSWER_BYTES_MAX + 1).await?;
         if answer.body.len() > ANSWER_BYTES_MAX {
@@ -229,7 +229,8 @@ async fn follow_from(
     let has_tls = matches!(route, Route::Cluster(_)) && secure::is_on();
     for _ in 0..REDIRECTS_MAX {
         let response = send_to(route, &url, json, login).await?;
-        // Another server could send this process, with its rights, to any route of a master.
+        // Follow only masters' redirects. Any other server could send this process, with its
+        // permissions, to any route of a master.
         if has_tls && !matches!(route, Route::Cluster(Expect::Master)) {
             return Ok(response);
         }
@@ -249,8 +250,8 @@ fn location(response: &Response<Incoming>) -> Option<&str> {
     response.headers().get("location")?.to_str().ok()
 }
 
-/// The URL of a redirect from `url`; `None` if the client does not have its protocol. Masters
-/// redirect to `//host:port/path`, as Mesos does.
+/// Resolves the `location` of a redirect from `url`. `None` if the client does not support its
+/// scheme. Masters redirect to `//host:port/path`, as Mesos does.
 fn resolve(url: &str, location: &str, has_tls: bool) -> Option<String> {
     let scheme = if has_tls { "https" } else { "http" };
     if location.starts_with("//") {
@@ -299,7 +300,7 @@ async fn send_to(
     send_by(route, host, request, login).await
 }
 
-/// The person who runs this process, as the login has set it.
+/// The user who runs this process, according to `SUDO_USER` or `USER`.
 fn user() -> Option<HeaderValue> {
     let names = ["SUDO_USER", "USER"].into_iter();
     let mut names = names.filter_map(|name| std::env::var(name).ok());

@@ -7,9 +7,9 @@ use tokio::net::{TcpStream, ToSocketAddrs, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-/// Only so many addresses of a host are tried.
+/// The maximum number of a host's addresses that are tried.
 const ADDRESSES_MAX: usize = 16;
-/// How long an attempt runs before the next address is tried beside it.
+/// How long a connection attempt runs before the next address is tried in parallel.
 const HEAD_START: Duration = Duration::from_millis(250);
 
 /// Connects to the address of `host` that answers first. The caller sets the time limit.
@@ -39,12 +39,12 @@ fn alternate(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
 }
 
 async fn race(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
-    // The usual case needs no task.
+    // A single address, the usual case, needs no spawned task.
     if let [only] = addresses[..] {
         return TcpStream::connect(only).await;
     }
     let mut waiting = addresses.into_iter();
-    // Dropping the set closes the connections that lost.
+    // Dropping the set cancels the slower attempts.
     let mut attempts = JoinSet::new();
     let mut failure = io::Error::other("its name has no address");
     loop {

@@ -16,7 +16,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// A failure that may pass.
+    /// A failure that may go away on a retry.
     pub fn temporary(url: &Url, reason: &(impl ToString + ?Sized)) -> Failure {
         Failure {
             server: url.authority(),

@@ -1,13 +1,13 @@
 //! Tepui's HTTP client.
 //!
-//! [`Link`] is the one place that speaks HTTP/1. [`cluster`] builds on it for requests to masters,
-//! agents, schedulers and tasks. These never go through a proxy. [`secure`] adds TLS to them.
+//! [`Link`] implements HTTP/1 for all clients. [`cluster`] builds on it for requests to masters,
+//! agents, schedulers and tasks, which never go through a proxy. [`secure`] adds TLS to them.
 //!
-//! [`Http`] is for servers that are not trusted, such as image registries. Each step has a time
-//! limit, TLS trusts the host's certificate authorities, and [`Proxies`] come from the environment.
-//! A [`Failure`] says whether the same request may succeed later. The caller repeats it.
+//! [`Http`] is for untrusted servers, such as image registries. Each step has a timeout, TLS trusts
+//! the host's CAs, and [`Proxies`] come from the environment. A [`Failure`] tells the caller
+//! whether a retry may succeed.
 //!
-//! [`server`] has what all HTTP servers of Tepui share.
+//! [`server`] contains the code that all of Tepui's HTTP servers share.
 
 mod client;
 pub mod cluster;

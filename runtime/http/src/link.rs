@@ -59,7 +59,7 @@ pub async fn connect(network: Option<&Path>, address: &str) -> io::Result<TcpStr
 /// A connection without time limits. It ends when the link and its last response are dropped.
 pub struct Link {
     host: HeaderValue,
-    /// What the process' credentials are for this server.
+    /// The `Authorization` header that this process sends to this server.
     pub(crate) authorization: Option<HeaderValue>,
     /// Whether a secure process has fallen back to a plain connection.
     is_fallback: bool,
@@ -81,7 +81,8 @@ impl Link {
     /// # Errors
     /// If `address` is not valid in a header, or the process' credentials fail.
     pub async fn over(wire: Wire, address: &str) -> io::Result<Link> {
-        // Typed characters must not wait for more of them. If this fails, the link is only slower.
+        // Disable Nagle's algorithm, so that keystrokes are sent at once. If this fails, the link
+        // is only slower.
         let _ = wire.tcp().set_nodelay(true);
         let authorization = secure::authorization(&wire)
             .await?
@@ -130,15 +131,16 @@ impl Link {
         self.send_and_keep(request).await
     }
 
-    /// Waits until the former response is read. Returns false if the connection has ended.
+    /// Waits until the previous response has been read. Returns false if the connection is closed.
     pub async fn is_ready(&mut self) -> bool {
         self.sender.ready().await.is_ok()
     }
 
-    /// As [`Link::send`]. Another request may follow once the link [is ready](Link::is_ready).
+    /// Like [`Link::send`], but keeps the link. Another request may follow once the link [is
+    /// ready](Link::is_ready).
     ///
     /// # Errors
-    /// As there.
+    /// The same as [`Link::send`].
     pub async fn send_and_keep<B>(
         &mut self,
         mut request: Request<B>,
@@ -151,7 +153,8 @@ impl Link {
         if let Some(authorization) = self.authorization.clone() {
             headers.entry(AUTHORIZATION).or_insert(authorization);
         }
-        // An attacker on the network can cause a fallback, and must not get a token by it.
+        // An attacker on the network can force a fallback to plain HTTP, so never send a token
+        // then.
         let is_token = |value: &HeaderValue| value.as_bytes().starts_with(b"Bearer ");
         if self.is_fallback && headers.get(AUTHORIZATION).is_some_and(is_token) {
             headers.remove(AUTHORIZATION);

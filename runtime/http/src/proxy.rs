@@ -1,4 +1,4 @@
-//! Proxies, which the environment names as for `curl` and Docker Engine.
+//! HTTP proxies, configured by the same environment variables as for `curl` and Docker Engine.
 
 use crate::failure::Failure;
 use crate::url::{Url, split_login};
@@ -18,8 +18,8 @@ pub struct Proxies {
     exceptions: Vec<Exception>,
 }
 
-/// `Err` says why a proxy cannot be used. Requests that need it fail then, instead of going another
-/// way.
+/// A proxy, or the reason why it cannot be used. Requests that need an unusable proxy fail instead
+/// of bypassing it.
 type ParsedProxy = Result<Proxy, String>;
 
 /// An HTTP proxy.
@@ -36,7 +36,7 @@ enum Exception {
     All,
     /// A host, and all hosts in its domain.
     Name(String),
-    /// An address, and how many of its first bits count.
+    /// A network: an address and its prefix length.
     Network(IpAddr, u32),
 }
 
@@ -90,7 +90,7 @@ impl Proxy {
         };
         let (address, authorization) = split_login(&with_scheme);
         if !address.starts_with("http://") {
-            return Err(format!("the proxy {address} is no HTTP proxy"));
+            return Err(format!("the proxy {address} is not an HTTP proxy"));
         }
         let url = Url::parse(&address).map_err(|error| format!("invalid proxy: {error}"))?;
         Ok(Proxy { url, authorization })
@@ -98,7 +98,7 @@ impl Proxy {
 
     pub(crate) fn header(&self) -> Option<HeaderValue> {
         let value = self.authorization.as_deref()?;
-        // `split_login` encodes it, so it is always valid.
+        // `split_login` encodes the login in Base64, so it is always a valid header value.
         HeaderValue::from_str(value).ok()
     }
 

@@ -36,12 +36,12 @@ impl TlsError {
     }
 }
 
-/// Trusts the host's certificates, which the variables `SSL_CERT_FILE` and `SSL_CERT_DIR` replace,
-/// and those in `more`. That is a PEM file, or a directory as Docker has one for a registry:
+/// Trusts the host's certificates (or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`), and those in
+/// `more`. `more` is a PEM file, or a directory in the layout that Docker uses for a registry:
 /// trusted certificates in `*.crt`, and the client's own in `NAME.cert` and `NAME.key`.
 ///
 /// # Errors
-/// When `more` cannot be read, or contains invalid certificates.
+/// If `more` cannot be read, or contains invalid certificates.
 pub fn connector(more: Option<&Path>) -> Result<TlsConnector, TlsError> {
     let mut trusted = rustls_native_certs::load_native_certs().certs;
     let mut roots = RootCertStore::empty();
@@ -57,8 +57,8 @@ pub fn connector(more: Option<&Path>) -> Result<TlsConnector, TlsError> {
     }
     if roots.is_empty() {
         tracing::warn!(
-            "this host has no certificate authorities: no server can be reached over https \
-             until the package ca-certificates is installed"
+            "this host has no CA certificates: no server can be reached over https until the \
+             package ca-certificates is installed"
         );
         let config = builder()?.with_root_certificates(roots);
         return Ok(Arc::new(config.with_no_client_auth()).into());
@@ -131,8 +131,8 @@ pub(crate) fn certificate_problem(error: &io::Error, advice: &str) -> Option<Str
     })
 }
 
-/// `Other` is the error for a server whose certificate is marked as an authority. An expired
-/// certificate causes neither of these errors.
+/// `Other` is the error for a server whose certificate is marked as a CA. An expired certificate
+/// causes neither of these errors.
 fn is_untrusted(problem: &CertificateError) -> bool {
     matches!(
         problem,

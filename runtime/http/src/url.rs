@@ -33,21 +33,21 @@ pub enum UrlError {
 /// An absolute `http` or `https` URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Url {
-    /// `https`.
+    /// Whether the scheme is `https`.
     pub secure: bool,
     /// A name or an IP address; IPv6 without brackets.
     pub host: String,
-    /// The port, also if it is the scheme's default.
+    /// The port, even if it is the scheme's default.
     pub port: u16,
     /// Path and query.
     pub target: String,
 }
 
 impl Url {
-    /// Parses an address. It may not contain a login (see [`split_login`]).
+    /// Parses a URL, which must not contain a login (see [`split_login`]).
     ///
     /// # Errors
-    /// Says what is wrong with it.
+    /// If the scheme, the host or the path is invalid.
     pub fn parse(text: &str) -> Result<Url, UrlError> {
         let start = |scheme: &str| {
             let head = text.get(..scheme.len())?;
@@ -64,24 +64,24 @@ impl Url {
         Url::new(secure, authority, target)
     }
 
-    /// Parses an address as a user writes it: with spaces, any letters, and `user:password@`.
-    /// Returns that login as the value of the header `Authorization`.
+    /// Parses a URL as a user writes it: with spaces, non-ASCII letters and `user:password@`. Also
+    /// returns the login as the value of an `Authorization` header.
     ///
     /// # Errors
-    /// Says what is wrong with it, without the login.
+    /// If the URL is invalid. The error never contains the login.
     pub fn with_login(text: &str) -> Result<(Url, Option<HeaderValue>), UrlError> {
         let (address, login) = split_login(text);
-        // It is encoded, so it is always valid.
+        // The login is in Base64, so it is always a valid header value.
         let mut login = login.and_then(|login| HeaderValue::try_from(login).ok());
         login.iter_mut().for_each(|login| login.set_sensitive(true));
         let url = Url::parse(&escaped(address.trim().as_bytes()))?;
         Ok((url.without_dots(), login))
     }
 
-    /// `authority` is a host with an optional port.
+    /// Builds a URL. `authority` is a host with an optional port.
     ///
     /// # Errors
-    /// Says what is wrong with it.
+    /// If the host, the port or the target is invalid.
     pub fn new(secure: bool, authority: &str, target: &str) -> Result<Url, UrlError> {
         let invalid = || UrlError::InvalidHost(excerpt(authority));
         let (host, port) = match authority.strip_prefix('[') {
@@ -130,7 +130,7 @@ impl Url {
     /// Resolves the `Location` of a redirect.
     ///
     /// # Errors
-    /// When it is no HTTP address.
+    /// If the result is not an HTTP URL.
     pub fn join(&self, location: &str) -> Result<Url, UrlError> {
         let location = location.split('#').next().unwrap_or_default();
         let is_in_scheme = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.');

@@ -250,10 +250,17 @@ async fn fetch(
     }
     let asked = wanted.clone();
     let found = master.node.inspect(move |node| {
-        let executor = (&asked.framework_id, &asked.executor_id);
         let leading = node.leading()?;
         let task_id = asked.task_id.as_ref();
-        let of = |host| leading.task_of_container((host, &asked.agent_id), executor, task_id);
+        let of = |host| {
+            leading.task_of_container(
+                host,
+                &asked.agent_id,
+                &asked.framework_id,
+                &asked.executor_id,
+                task_id,
+            )
+        };
         let task = of(host)?;
         let launched = |id| leading.launched_on_host(None, &asked.framework_id, id);
         let is_inherited =

@@ -14,10 +14,10 @@ const UNITS: [(&str, u64); 5] = [
 #[error("a size is a whole number and one of B, KB, MB, GB, TB, for example 2GB")]
 pub struct InvalidSize;
 
-/// Reads a size as Mesos writes it: `2GB`, `512MB`.
+/// Parses a size as Mesos writes it: `2GB`, `512MB`.
 ///
 /// # Errors
-/// Says which units there are.
+/// If the number or the unit is invalid.
 pub fn parse(text: &str) -> Result<u64, InvalidSize> {
     let upper = text.trim().to_ascii_uppercase();
     let found = UNITS.iter().find_map(|(unit, size)| {

@@ -1,8 +1,8 @@
-//! What a task needs beyond its resources, for
+//! Collects the privileges that a task requires, for
 //! [`Rights::may_launch`](tepui_core::access::Rights::may_launch).
 //!
-//! A scheduler of our own protocol sends the core's model and Mesos' message independently, and the
-//! agent uses parts of both. So both are read.
+//! A scheduler that uses the native protocol sends the core's model and Mesos' message
+//! independently, and the agent uses parts of both. So both are checked.
 
 use crate::protobuf;
 use crate::reflect::Message;
@@ -36,10 +36,10 @@ pub enum InvalidLaunch {
     },
 }
 
-/// What a task and its executor need. `user` is that of their framework.
+/// The privileges that a task and its executor require. `user` is the framework's user.
 ///
 /// # Errors
-/// If a description cannot be decoded.
+/// If a description is invalid.
 pub fn of_task(
     task: &TaskInfo,
     executor: Option<&ExecutorInfo>,
@@ -49,7 +49,8 @@ pub fn of_task(
     let mut inherited = user;
     if let Some(executor) = executor {
         let mut message: v1::ExecutorInfo = decode(&executor.verbatim)?;
-        // The agent's executor for groups has no process. The agent's user would fetch its files.
+        // The default executor has no process of its own. If it had a command, its files would be
+        // fetched as the agent's user.
         if message.r#type != Some(executor_info::Type::Default) {
             add_user(&mut launch, Some(&executor.command), user);
         } else if message.command.is_some() {
@@ -64,7 +65,8 @@ pub fn of_task(
         inherited = executor.command.user.as_deref().unwrap_or(user);
     }
     let mut message: v1::TaskInfo = decode(&task.verbatim)?;
-    // A task of a group inherits no user only if its message and its model both name one.
+    // A task of a group inherits the executor's user, unless both its message and its model specify
+    // a user.
     let in_message = message.command.as_ref().and_then(|own| own.user.as_ref());
     let in_model = task.command.as_ref().and_then(|own| own.user.as_ref());
     match executor {
@@ -94,7 +96,8 @@ pub fn of_task(
     Ok(named(launch))
 }
 
-/// What one container needs. It runs as `user` unless its command names another.
+/// The privileges that one container requires. It runs as `user` unless its command specifies
+/// another user.
 #[must_use]
 pub fn of_parts(
     user: &str,
@@ -113,7 +116,7 @@ pub fn of_parts(
     named(launch)
 }
 
-/// An agent takes an empty name for its own user.
+/// Replaces empty user names with `root`, because an agent runs such tasks as its own user.
 fn named(mut launch: Launch) -> Launch {
     for user in launch.users.iter_mut().filter(|user| user.is_empty()) {
         user.push_str("root");
@@ -136,7 +139,7 @@ fn add_user(launch: &mut Launch, command: Option<&CommandInfo>, framework_user: 
     launch
         .users
         .push(named.unwrap_or(framework_user).to_owned());
-    // Which of the two it is depends on the agent's flags.
+    // The agent's flags decide whether the task runs as root or as the substitute, so check both.
     if framework_user == "root"
         && let Some(instead) = command.and_then(CommandInfo::user_instead_of_root)
     {
@@ -221,7 +224,7 @@ fn add_uri(launch: &mut Launch, value: &str) {
                 false,
             ),
             "http" | "https" | "ftp" | "ftps" | "hdfs" | "hftp" | "s3" | "s3a" | "s3n" => {}
-            // Hadoop's client gets all others, and some of its schemes read the host's files.
+            // All other schemes go to the Hadoop client, and some of them read the host's files.
             _ => launch
                 .privileges
                 .push(format!("the scheme '{scheme}' in a URI")),

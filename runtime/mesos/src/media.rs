@@ -1,4 +1,4 @@
-//! Selects the codecs of a request and of its answer.
+//! Selects the codecs of a request and of its response.
 
 use super::json;
 use super::protobuf;
@@ -13,7 +13,7 @@ pub const PROTOBUF: &str = "application/x-protobuf";
 pub const RECORDIO: &str = "application/recordio";
 /// The header with the media type of a request's records.
 pub const MESSAGE_CONTENT_TYPE: &str = "Message-Content-Type";
-/// The header with the media types that are accepted for an answer's records.
+/// The header with the media types that are accepted for a response's records.
 pub const MESSAGE_ACCEPT: &str = "Message-Accept";
 
 /// The encoding of a message.
@@ -107,7 +107,7 @@ impl Refusal {
     }
 }
 
-/// The headers that select the codecs of a request and of its answer.
+/// The headers that select the codecs of a request and of its response.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Headers<'a> {
     /// `Content-Type`
@@ -120,21 +120,21 @@ pub struct Headers<'a> {
     pub message_accept: Option<&'a str>,
 }
 
-/// The codecs of a request and of its answer.
+/// The codecs of a request and of its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Media {
     /// The codec of the call, or of each of its records.
     pub request: Codec,
     /// Whether the body is a stream of records. The first record is the call.
     pub request_streams: bool,
-    /// The codec of the answer, or of each of its records.
+    /// The codec of the response, or of each of its records.
     pub answer: Codec,
-    /// Whether the answer has the media type [`RECORDIO`], if it is a stream.
+    /// Whether a streaming response has the media type [`RECORDIO`].
     pub answer_streams: bool,
 }
 
 impl Media {
-    /// The value of `Content-Type` of the answer.
+    /// The `Content-Type` of the response.
     #[must_use]
     pub const fn answer_type(self) -> &'static str {
         match self.answer_streams {

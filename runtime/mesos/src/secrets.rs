@@ -17,7 +17,7 @@ pub trait Secrets {
     }
 }
 
-/// The name of the secret that `reference` means: its name without a leading `/`, and its key.
+/// The name of the secret that `reference` refers to: its name without a leading `/`, and its key.
 #[must_use]
 pub fn name_of(reference: &Reference) -> String {
     let name = reference.name.as_deref().unwrap_or_default();

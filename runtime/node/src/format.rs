@@ -1,12 +1,12 @@
-//! The release whose messages and files this process writes and reads.
+//! The version of the wire format in which this process writes messages and files.
 
 use std::sync::OnceLock;
 use tepui_core::wire::Format;
 
 static FORMAT: OnceLock<Format> = OnceLock::new();
 
-/// The format of all messages and files of this process: that of this release, unless
-/// `--wire_version` has chosen another one.
+/// The format of all messages and files of this process: the current one, unless `--wire_version`
+/// selects another.
 #[must_use]
 pub fn get() -> &'static Format {
     FORMAT.get_or_init(|| Format::PRESENT)

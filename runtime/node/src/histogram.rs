@@ -1,20 +1,20 @@
-//! Durations, counted by size, for Prometheus.
+//! Histograms of durations, for Prometheus.
 
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tepui_http::server::prometheus::{head, sample};
 
-/// The upper bounds of the sizes, in microseconds. A last size has none.
+/// The upper bounds of the buckets, in microseconds. One more bucket is unbounded.
 const BOUNDS_MICROS: [u64; 16] = [
     100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
     1_000_000, 2_500_000, 10_000_000, 60_000_000,
 ];
 
-/// How long durations count as new.
+/// The length of the sliding window for recent durations.
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// Durations of one kind.
+/// A histogram of durations.
 #[derive(Debug)]
 pub struct Histogram {
     name: &'static str,
@@ -112,17 +112,17 @@ pub struct Window {
 
 #[derive(Debug)]
 struct State {
-    /// When the current minute began, and what was counted before.
+    /// When the current minute started.
     began: Option<Instant>,
     before: Counts,
-    /// What was counted before the last whole minute.
+    /// The counts at the start of the previous minute.
     long_before: Counts,
 }
 
 type Counts = [u64; BOUNDS_MICROS.len() + 1];
 
 impl Window {
-    /// The newest durations in `histogram`.
+    /// A window over the recent durations in `histogram`.
     #[must_use]
     pub const fn new(histogram: &'static Histogram) -> Window {
         let none = [0; BOUNDS_MICROS.len() + 1];
@@ -134,8 +134,7 @@ impl Window {
         Window { histogram, state }
     }
 
-    /// This share of the durations was shorter, as far as their sizes tell. `None` if there are
-    /// none.
+    /// Estimates the quantile `share` from the buckets. `None` if the window is empty.
     pub fn quantile(&self, share: f64) -> Option<Duration> {
         let counts: Counts = self
             .histogram
@@ -156,7 +155,7 @@ impl Window {
     }
 }
 
-/// Assumes that the durations of one size are spread evenly.
+/// Assumes that durations are distributed evenly within each bucket.
 fn quantile(counts: &[u64], share: f64) -> Option<Duration> {
     let total: u64 = counts.iter().sum();
     let mut left = total as f64 * share;

@@ -26,13 +26,13 @@ pub struct Verbosity {
 }
 
 impl Verbosity {
-    /// The present level.
+    /// The current level.
     #[must_use]
     pub fn level(&self) -> u32 {
         self.level.load(Ordering::Relaxed)
     }
 
-    /// Logs more for a while.
+    /// Raises the level for `duration`.
     pub fn set(&self, level: u32, duration: Duration) {
         let change = self.changes.fetch_add(1, Ordering::Relaxed) + 1;
         self.change_to(level);

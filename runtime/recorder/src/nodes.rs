@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tepui_core::agent::{self, AgentNode};
 use tepui_core::log::Action;
 use tepui_core::machine::Machine;
-use tepui_core::master::{self, Direct, MasterNode, Opaque, leading};
+use tepui_core::master::{self, Direct, MasterNode, Opaque, OpaqueError, leading};
 use tepui_core::message::replicated::{Transaction, Value};
 use tepui_core::model::TaskState;
 use tepui_core::registry::{Batch, Registry};
@@ -166,7 +166,9 @@ where
 pub fn read_through_tape(master: &mut MasterNode) {
     master.read_opaque_bytes_with(&Taped);
     master.read_launches_with(|task, executor, user| {
-        through(|| tepui_mesos::launch::of_task(task, executor, user))
+        through(|| {
+            tepui_mesos::launch::of_task(task, executor, user).map_err(|error| error.to_string())
+        })
     });
 }
 
@@ -186,15 +188,15 @@ impl Opaque for Taped {
         through(|| Value(encoded)).0
     }
 
-    fn batch(&self, record: &[u8], format: &Format) -> Result<Batch, String> {
+    fn batch(&self, record: &[u8], format: &Format) -> Result<Batch, OpaqueError> {
         through(|| Direct.batch(record, format))
     }
 
-    fn registry(&self, snapshot: &[u8], format: &Format) -> Result<Registry, String> {
+    fn registry(&self, snapshot: &[u8], format: &Format) -> Result<Registry, OpaqueError> {
         through(|| Direct.registry(snapshot, format))
     }
 
-    fn transaction(&self, parts: &[u8]) -> Result<Transaction, String> {
+    fn transaction(&self, parts: &[u8]) -> Result<Transaction, OpaqueError> {
         through(|| Direct.transaction(parts))
     }
 

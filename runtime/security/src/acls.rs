@@ -38,20 +38,20 @@ const MEANINGLESS: [(&str, &str); 2] = [
 pub struct AclFile {
     permissive: bool,
     lists: BTreeMap<String, Vec<Entry>>,
-    /// What an operator should know about the file, one sentence each.
+    /// Warnings for the operator about the file, one sentence each.
     pub notes: Vec<String>,
 }
 
 #[derive(Clone, Debug)]
 struct Entry {
-    /// `None` matches all, here and in `objects`.
+    /// `None` matches every principal. The same holds for `objects`.
     principals: Option<Vec<String>>,
     objects: Option<Vec<String>>,
     allows: bool,
 }
 
 impl Entry {
-    /// A `principal` or `object` of `None` stands for one that no entry names.
+    /// Whether the entry matches. `None` stands for a principal or an object that no entry lists.
     fn matches(&self, principal: Option<&str>, object: Option<&str>) -> bool {
         let has = |list: &Option<Vec<String>>, name: Option<&str>| match list {
             None => true,
@@ -170,8 +170,10 @@ pub enum AclError {
 }
 
 impl AclFile {
+    /// Parses the JSON of an ACL file.
+    ///
     /// # Errors
-    /// Names the first entry that is invalid.
+    /// For the first entry that is invalid.
     pub fn parse(file: &Value) -> Result<AclFile, AclError> {
         let fields = file.as_object().ok_or(AclError::NotAnObject)?;
         let permissive = match &file["permissive"] {
@@ -222,7 +224,7 @@ impl AclFile {
         })
     }
 
-    /// The principals that entries name.
+    /// The principals that the entries list.
     #[must_use]
     pub fn principals(&self) -> BTreeSet<&str> {
         let entries = self.lists.values().flatten();

@@ -1,37 +1,40 @@
 //! The masters' routes under `/security/`, and their JSON. Followers redirect to the leader.
 //!
-//! Times are seconds since 1970, and ids are 16 hexadecimal digits. Types that contain a token or a
-//! key have no `Debug`. A request without an answer type is answered with `{}`.
+//! Times are seconds since 1970, and IDs are 16 hexadecimal digits. Types that contain a token or a
+//! key do not implement `Debug`. A route without a response type returns `{}`.
 #![allow(missing_docs)]
 
 use serde::{Deserialize, Serialize};
 use tepui_core::access::{Mode, Rights, Sealed};
 
-/// GET: [`Status`].
+/// GET returns a [`Status`].
 pub const STATUS: &str = "/security/status";
-/// POST [`NewAuthority`]: [`Issued`], a token of the principal [`OPERATOR`].
+/// Starts to secure the cluster. POST a [`NewAuthority`]; returns an [`Issued`] token of the
+/// principal [`OPERATOR`].
 pub const ENABLE: &str = "/security/enable";
-/// POST [`Force`].
+/// Finishes securing the cluster. POST a [`Force`].
 pub const ENFORCE: &str = "/security/enforce";
-/// POST [`Networks`], which replace the former ones.
+/// POST [`Networks`], which replace the networks that may connect without TLS.
 pub const PLAIN_NETWORKS: &str = "/security/plain_networks";
-/// POST [`Join`]: [`Joined`].
+/// Joins a host. POST a [`Join`]; returns [`Joined`].
 pub const JOIN: &str = "/security/join";
-/// POST [`Renew`], with the host's certificate, which may have expired: [`HostIdentity`].
+/// POST a [`Renew`] with the host's certificate, which may have expired; returns a
+/// [`HostIdentity`].
 pub const RENEW: &str = "/security/renew";
-/// POST [`Instance`], with a token: [`HostIdentity`].
+/// Certifies an instance of a scheduler. POST an [`Instance`] with a token; returns a
+/// [`HostIdentity`].
 pub const CERTIFICATE: &str = "/security/certificate";
-/// POST, by agents and schedulers, about the credential of their caller.
+/// Agents and schedulers POST their caller's credential here to authenticate it.
 pub const WHOIS: &str = "/security/whois";
-/// POST [`Ticket`], with a token: [`Issued`].
+/// POST a [`Ticket`] with a token; returns the [`Issued`] ticket.
 pub const TICKET: &str = "/security/ticket";
-/// GET: [`Whoami`].
+/// GET returns a [`Whoami`].
 pub const WHOAMI: &str = "/security/whoami";
-/// GET: a list of [`ListedToken`]. POST [`NewToken`]: [`Issued`].
+/// GET returns a list of [`ListedToken`]. POST a [`NewToken`] to get an [`Issued`] token.
 pub const TOKENS: &str = "/security/tokens";
-/// POST [`Id`].
+/// POST the [`Id`] of the token to delete.
 pub const DELETE_TOKEN: &str = "/security/tokens/delete";
-/// POST [`Login`]: [`Issued`], the code of a link that logs in to the page once.
+/// POST a [`Login`]; returns the [`Issued`] code of a one-time login link for the web UI.
 pub const LOGIN: &str = "/security/login";
 /// GET: a list of [`ListedPrincipal`]. POST a list of [`SetPrincipal`].
 pub const PRINCIPALS: &str = "/security/principals";
@@ -41,12 +44,12 @@ pub const DELETE_PRINCIPAL: &str = "/security/principals/delete";
 pub const HOSTS: &str = "/security/hosts";
 /// POST [`Id`], with a host's id, or with a name that only one host has.
 pub const REVOKE: &str = "/security/hosts/revoke";
-/// GET: the trusted authorities in PEM, not JSON.
+/// GET returns the trusted CAs in PEM, not JSON.
 pub const AUTHORITY: &str = "/security/authority";
-/// POST [`NewAuthority`]. [`Status`] shows the progress. The former authority is retired when all
-/// hosts have renewed.
+/// Rotates the CA. POST a [`NewAuthority`]; [`Status`] shows the progress. The previous CA is
+/// retired when all hosts have renewed their certificates.
 pub const ROTATE: &str = "/security/authority/rotate";
-/// POST [`Force`]: retires the former authorities now.
+/// POST a [`Force`] to retire the previous CAs now.
 pub const RETIRE: &str = "/security/authority/retire";
 /// POST [`Keys`], from master to master. It is not redirected.
 pub const KEYS: &str = "/security/keys";
@@ -55,29 +58,29 @@ pub const PUSH_KEYS: &str = "/security/keys/push";
 /// POST, from a master to any node, which then renews its identity.
 pub const NUDGE: &str = "/security/nudge";
 
-/// The first principal of a secure cluster. It has all rights.
+/// The first principal of a secure cluster. It has all permissions.
 pub const OPERATOR: &str = "operator";
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Status {
     pub mode: Mode,
-    /// Of the authority that signs.
+    /// The pin of the current CA.
     pub pin: Option<String>,
-    /// The number of that authority; 0 if the cluster has no authority.
+    /// The number of the current CA; 0 if the cluster has none.
     pub authority: u64,
     pub authority_expires: Option<u64>,
-    /// Whether a former authority is still trusted.
+    /// Whether a previous CA is still trusted.
     pub is_rotating: bool,
     /// How many hosts have joined and are not revoked.
     pub hosts: usize,
-    /// The hosts whose certificates are of a former authority.
+    /// The hosts whose certificates were signed by a previous CA.
     pub behind: Vec<String>,
     /// While the cluster is being secured, the nodes that have no identity.
     pub without_identity: Vec<String>,
     pub plain_networks: Vec<String>,
 }
 
-/// The operator's own authority, in PEM.
+/// A CA that the operator supplies, in PEM.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct OwnAuthority {
     pub certificate: String,
@@ -86,13 +89,13 @@ pub struct OwnAuthority {
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct NewAuthority {
-    /// Without it, the leader makes one.
+    /// If this is `None`, the leader generates a CA.
     pub own: Option<OwnAuthority>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Force {
-    /// Goes on although some nodes are then refused.
+    /// Whether to proceed even though some nodes will be rejected afterwards.
     #[serde(default)]
     pub force: bool,
 }
@@ -110,9 +113,9 @@ pub struct Id {
 
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Join {
-    /// Only the masters of a cluster that is being secured need none.
+    /// The join token. Only the masters of a cluster that is being secured may omit it.
     pub token: Option<String>,
-    /// In hexadecimal. The client's certificate must have this key.
+    /// The public key in hexadecimal. The client's certificate must have this key.
     pub public_key: String,
     /// IP addresses and DNS names for the certificate.
     pub names: Vec<String>,
@@ -129,7 +132,7 @@ pub struct Joined {
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Keys {
-    /// In hexadecimal.
+    /// The cluster keys, in hexadecimal.
     pub keys: Vec<String>,
 }
 
@@ -148,21 +151,22 @@ pub struct Instance {
 /// What a host or an instance needs for TLS, besides its key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostIdentity {
-    /// In PEM, the own certificate first.
+    /// The certificate chain in PEM, starting with the host's own certificate.
     pub chain: String,
-    /// The trusted authorities in PEM, the newest one last.
+    /// The trusted CAs in PEM, oldest first.
     pub authorities: String,
     pub mode: Mode,
     /// The numbers and addresses of the masters. A joining master is listed, before it is a member.
     pub masters: Vec<(u32, String)>,
-    /// Only a master has it.
+    /// Set only for masters.
     pub signer: Option<Signer>,
 }
 
-/// Lets a master renew its own certificate when no master leads, because all have expired ones.
+/// Lets a master renew its own certificate when no leader can be elected because all masters'
+/// certificates have expired.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Signer {
-    /// The key of the newest authority.
+    /// The sealed key of the newest CA.
     pub key: Sealed,
     pub names: Vec<String>,
     pub lifetime_seconds: u64,
@@ -170,14 +174,14 @@ pub struct Signer {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Ticket {
-    /// The name of the only server that accepts it, as `Name::uri` writes it.
+    /// The only server that will accept the ticket, in the format of `Name::uri`.
     pub server: String,
 }
 
-/// A token, a ticket or the code of a login. It cannot be read again.
+/// A new token, ticket or login code. It cannot be retrieved again.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Issued {
-    /// Empty for a ticket.
+    /// The token's ID. Empty for a ticket.
     pub id: String,
     pub token: String,
     pub expires: Option<u64>,
@@ -199,9 +203,9 @@ pub enum Purpose {
     Agent,
     /// Joins masters.
     Master,
-    /// Proves a principal's name.
+    /// Authenticates a principal.
     Principal,
-    /// Logs in to the page.
+    /// Logs in to the web UI.
     Login,
 }
 
@@ -209,7 +213,7 @@ pub enum Purpose {
 pub struct NewToken {
     pub purpose: Purpose,
     pub principal: Option<String>,
-    /// By default a join token lasts a day, and a principal's forever.
+    /// By default a join token is valid for a day, and a principal's token never expires.
     pub ttl_seconds: Option<u64>,
     /// How many hosts may join. By default one master, or any number of agents.
     pub uses: Option<u32>,
@@ -224,7 +228,7 @@ pub struct ListedToken {
     pub principal: Option<String>,
     pub created: u64,
     pub expires: Option<u64>,
-    /// How many are left.
+    /// How many uses are left.
     pub uses: Option<u32>,
     pub parent: Option<String>,
     pub note: String,
@@ -232,9 +236,10 @@ pub struct ListedToken {
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Login {
-    /// By default the caller, or [`OPERATOR`] for a master. Another one needs `admin`.
+    /// The principal to log in as. The default is the caller, or [`OPERATOR`] if the caller is a
+    /// master. Any other principal requires `admin`.
     pub principal: Option<String>,
-    /// By default ten minutes.
+    /// How long the link is valid. The default is ten minutes.
     pub ttl_seconds: Option<u64>,
 }
 
@@ -258,13 +263,13 @@ pub struct ListedHost {
     pub id: String,
     pub names: Vec<String>,
     pub master: Option<u32>,
-    /// The number of the authority that has signed its latest certificate.
+    /// The number of the CA that signed the host's latest certificate.
     pub authority: u64,
     pub joined: u64,
     pub revoked: Option<u64>,
 }
 
-/// The first names of a list of nodes in [`Status`], for a sentence.
+/// Abbreviates a list of nodes for a message: the first few, and the number of the others.
 #[must_use]
 pub fn some_of(names: &[String]) -> String {
     const SHOWN_MAX: usize = 10;

@@ -11,7 +11,7 @@ pub(crate) fn random<const N: usize>() -> [u8; N] {
     bytes
 }
 
-/// The id that a digest gives to a key.
+/// Derives a key's ID from its digest.
 pub(crate) fn id_of(digest: &[u8; 32]) -> u64 {
     u64::from_be_bytes(std::array::from_fn(|index| digest[index]))
 }

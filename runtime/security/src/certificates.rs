@@ -1,4 +1,4 @@
-//! Keys, the cluster's authority, and the certificates that it issues.
+//! Keys, the cluster's CA, and the certificates that it issues.
 //!
 //! Certificates and keys are in DER unless a name says PEM. Times are seconds since 1970.
 
@@ -33,13 +33,13 @@ pub const LIFETIME: Duration = Duration::from_secs(30 * DAY);
 
 const AUTHORITY_LIFETIME: Duration = Duration::from_secs(3_653 * DAY);
 
-/// A certificate is valid so many seconds before it is issued, because clocks differ.
+/// Certificates are backdated by this many seconds, to tolerate clock skew.
 const BACKDATED: u64 = 60 * 60;
 
 /// The last second that a certificate can express, in the year 9999.
 const TIME_MAX: u64 = 253_402_300_799;
 
-/// A chain reaches back over so many authorities. TLS libraries limit the length of chains.
+/// The maximum number of CAs in a chain. TLS libraries limit the length of chains.
 pub const AUTHORITIES_MAX: usize = 6;
 
 /// The time of this host's clock.
@@ -53,24 +53,24 @@ pub fn now() -> u64 {
 pub struct Subject<'a> {
     /// A `SubjectPublicKeyInfo`.
     pub public_key: &'a [u8],
-    /// What Tepui's own programs check.
+    /// The node's name, which Tepui's own programs verify.
     pub name: &'a Name,
-    /// The IP addresses and DNS names that other programs check. Other texts are left out, since a
-    /// host may have a name that DNS does not allow.
+    /// The IP addresses and DNS names that other programs verify. Invalid entries are skipped,
+    /// because a host may have a name that DNS does not allow.
     pub hosts: &'a [String],
 }
 
 /// When a certificate is valid, both ends included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
-    /// An hour before it was issued.
+    /// The first second of validity: an hour before the certificate was issued.
     pub from: u64,
-    /// Its last second.
+    /// The last second of validity.
     pub until: u64,
 }
 
 impl Validity {
-    /// The middle between its issue and its end. From then on it is renewed.
+    /// The time halfway between issue and expiry, from which the certificate is due for renewal.
     #[must_use]
     pub fn half_life(&self) -> u64 {
         u64::midpoint(self.from.saturating_add(BACKDATED), self.until)
@@ -86,13 +86,13 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// Makes an authority for ten years.
+    /// Generates a CA that is valid for ten years.
     ///
     /// # Errors
-    /// If the host has no random numbers.
+    /// If the host cannot provide random numbers.
     pub fn new(now: u64) -> Result<Authority, CertificateError> {
         let key = Key::generate()?;
-        // Clients find an issuer by its name, so each authority has another one.
+        // Clients look up an issuer by its name, so each CA gets a unique name.
         let id = u64::from_be_bytes(random());
         let title = format!("Tepui authority {id:016x}");
         let params = for_authority(params(&title, starting(now, AUTHORITY_LIFETIME)));
@@ -100,19 +100,19 @@ impl Authority {
         Authority::of(certificate.der(), key)
     }
 
-    /// An authority that was stored.
+    /// Loads a stored CA.
     ///
     /// # Errors
-    /// If either part is invalid, or the key is not that of the certificate.
+    /// If the certificate or the key is invalid, or they do not match.
     pub fn from_der(certificate: &[u8], key: &[u8]) -> Result<Authority, CertificateError> {
         Authority::of(certificate, Key::from_der(key)?)
     }
 
-    /// The operator's own authority, a root or an intermediate one. `certificates` may also contain
-    /// those above it. They are not trusted, because they sign for others too.
+    /// Loads a root or intermediate CA that the operator supplies. `certificates` may also contain
+    /// its parent CAs, which are not trusted, because they also sign for others.
     ///
     /// # Errors
-    /// Says why the authority cannot be used, and what to do.
+    /// If the CA cannot be used. The message explains what to do.
     pub fn from_pem(
         certificates: &str,
         key: &str,
@@ -156,7 +156,8 @@ impl Authority {
         let issued = self.issue(&subject, now, LIFETIME)?;
         let trust = Trust::new(std::slice::from_ref(&self.certificate), None)?;
         let has_constraints = parse(&self.certificate)?.name_constraints() != Ok(None);
-        // Constraints may exclude only hosts that join later.
+        // Reject all name constraints: the test certificate may pass them, while a host that joins
+        // later does not.
         if has_constraints || trust.verify(&[issued], now).is_err() {
             return Err(CertificateError::UnsupportedCa);
         }
@@ -175,14 +176,15 @@ impl Authority {
         &self.key
     }
 
-    /// What identifies this authority in tokens.
+    /// The pin that identifies this CA in tokens.
     #[must_use]
     pub fn pin(&self) -> Pin {
         self.pin
     }
 
-    /// A certificate for a server and client, valid from an hour before `now`. It may outlast the
-    /// authority: hosts do not check the end of an authority, so that it can still be replaced.
+    /// Issues a certificate for server and client authentication, valid from an hour before `now`.
+    /// It may outlive the CA: hosts do not check a CA's expiry, so that an expired CA can still be
+    /// replaced.
     ///
     /// # Errors
     /// If the public key is invalid.
@@ -214,8 +216,8 @@ impl Authority {
         self.sign(params, subject.public_key)
     }
 
-    /// A second certificate of `new`, which lets those who trust only this authority verify the
-    /// certificates that `new` issues.
+    /// Cross-signs `new`, so that clients that trust only this CA can verify the certificates that
+    /// `new` issues.
     ///
     /// # Errors
     /// If the subject of `new` has an encoding that is not supported.
@@ -261,7 +263,8 @@ fn params(title: &str, validity: Validity) -> CertificateParams {
     let at = |time: u64| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(time.min(TIME_MAX));
     let mut params = CertificateParams::default();
     (params.not_before, params.not_after) = (at(validity.from), at(validity.until));
-    // The default depends only on the key, and browsers reject two certificates with one number.
+    // The default serial number depends only on the key, and browsers reject two certificates with
+    // the same number.
     params.serial_number = Some(random::<16>().to_vec().into());
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, title);
@@ -301,9 +304,9 @@ fn subject_of(certificate: &X509Certificate<'_>) -> Option<DistinguishedName> {
     Some(name)
 }
 
-/// What a host presents in handshakes: its certificate, and a path from it to each former
-/// authority. `authorities` has their certificates and cross-signatures, the oldest first, and ends
-/// with the issuer of `own`.
+/// The chain that a host presents in handshakes: its certificate, and a path to each previous CA.
+/// `authorities` contains their certificates and cross-certificates, oldest first, and ends with
+/// the issuer of `own`.
 #[must_use]
 pub fn chain<C: AsRef<[u8]>>(
     own: Vec<u8>,
@@ -314,7 +317,7 @@ pub fn chain<C: AsRef<[u8]>>(
     let mut chain = vec![own];
     while let Some((certificate, cross)) = newest.next() {
         match cross {
-            // It has the authority's key too, so a pin finds it.
+            // The cross-certificate contains the CA's key too, so it also matches the CA's pin.
             Some(cross) if newest.peek().is_some() => chain.push(cross.as_ref().to_vec()),
             _ => {
                 chain.push(certificate.as_ref().to_vec());
@@ -358,10 +361,10 @@ pub fn subject(certificate: &[u8]) -> Result<Vec<u8>, CertificateError> {
     Ok(parse(certificate)?.subject().as_raw().to_vec())
 }
 
-/// The pin of an authority's certificate.
+/// The pin of a CA certificate.
 ///
 /// # Errors
-/// If it is invalid.
+/// If the certificate is invalid.
 pub fn pin(certificate: &[u8]) -> Result<Pin, CertificateError> {
     Pin::of(certificate).ok_or(CertificateError::InvalidCa)
 }

@@ -3,10 +3,10 @@
 //! | file | content |
 //! |---|---|
 //! | `host.key` | the host's private key, which never changes |
-//! | `identity.json` | the [`HostIdentity`], in one file so that it changes at once |
-//! | `authority.crt` | a copy of the trusted authorities, for other programs |
+//! | `identity.json` | the [`HostIdentity`], in one file so that it changes atomically |
+//! | `authority.crt` | a copy of the trusted CAs, for other programs |
 //! | `cluster-ID.key` | on masters, each cluster key |
-//! | `founding.json` | what the first master stores when it first leads |
+//! | `founding.json` | the initial state, which the first master stores when it is elected |
 
 mod found;
 mod join;
@@ -28,7 +28,7 @@ use tepui_http::secure::{self, Name, Setup};
 
 const KEY: &str = "host.key";
 const IDENTITY: &str = "identity.json";
-/// The file with the trusted authorities in PEM.
+/// The file with the trusted CAs in PEM.
 pub const AUTHORITY: &str = "authority.crt";
 
 /// Why a host's security directory cannot be read or changed.
@@ -66,11 +66,11 @@ impl DirectoryError {
     }
 }
 
-/// A host's directory, which need not exist. Errors are sentences with the path.
+/// A host's security directory, which need not exist yet.
 #[derive(Clone, Debug)]
 pub struct Directory(PathBuf);
 
-/// The right to write. Readers need none, since files are replaced at once.
+/// Holds the directory's write lock. Readers need no lock, because files are replaced atomically.
 struct Writer<'a> {
     directory: &'a Directory,
     locked: File,
@@ -95,7 +95,8 @@ impl Writer<'_> {
             file.sync_all()?;
             fs::rename(&fresh, &path)?;
             self.locked.sync_all()?;
-            // The directory itself may be new. The one above it need not be readable.
+            // Also sync the parent, because the directory itself may be new. Skip this if the
+            // parent is not readable.
             File::open(self.directory.0.join("..")).map_or(Ok(()), |above| above.sync_all())
         };
         written().map_err(|error| DirectoryError::io("write", &path, &error))
@@ -129,7 +130,7 @@ impl Directory {
 
     fn writer(&self) -> Result<Writer<'_>, DirectoryError> {
         let locked = || {
-            // Tasks may have to pass through the directories above it, so these get the usual mode.
+            // Tasks may have to traverse the parent directories, so those get the default mode.
             self.0.parent().map_or(Ok(()), fs::create_dir_all)?;
             let mut builder = DirBuilder::new();
             builder.recursive(true).mode(0o700).create(&self.0)?;
@@ -170,8 +171,8 @@ impl Directory {
         self.read_json(IDENTITY)
     }
 
-    /// Stores `new` if the stored identity is still `previous`, and returns whether it has. So a slow
-    /// process never undoes the renewal of another one.
+    /// Stores `new` if the stored identity is still `previous`, and returns whether it did. This
+    /// keeps a slow process from undoing another process' renewal.
     pub fn replace(
         &self,
         previous: Option<&HostIdentity>,
@@ -227,7 +228,7 @@ impl Directory {
         keys.count()
     }
 
-    /// Stores a cluster key. None is ever deleted, because backups need the former ones.
+    /// Stores a cluster key. Keys are never deleted, because backups need the previous keys.
     pub fn add_cluster_key(&self, key: &ClusterKey) -> Result<(), DirectoryError> {
         match self.cluster_key(key.id())? {
             Some(_) => Ok(()),
@@ -290,7 +291,7 @@ impl HostIdentity {
         self.masters.iter().map(|(_, at)| at.clone()).collect()
     }
 
-    /// What TLS needs.
+    /// The TLS setup for this identity.
     pub fn setup(&self, key: &Key) -> Result<Setup, CertificateError> {
         Ok(Setup {
             authorities: certificates::from_pem(&self.authorities)?,

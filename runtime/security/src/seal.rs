@@ -28,7 +28,8 @@ impl ClusterKey {
         hex(&self.0)
     }
 
-    /// It follows from the key, so no sender can replace a key by another one.
+    /// The key's ID. It is derived from the key, so a sender cannot substitute another key under
+    /// the same ID.
     #[must_use]
     pub fn id(&self) -> u64 {
         id_of(&digest(&self.0))
@@ -39,7 +40,8 @@ impl ClusterKey {
         LessSafeKey::new(key.expect("the key has the right length"))
     }
 
-    /// Seals `value`. It opens only with the same `context`, which names what the value is.
+    /// Encrypts and authenticates `value`. Unsealing requires the same `context`, which describes
+    /// what the value is.
     #[must_use]
     pub fn seal(&self, context: &str, value: &[u8]) -> Sealed {
         let nonce = random::<NONCE_LEN>();
@@ -55,7 +57,8 @@ impl ClusterKey {
         }
     }
 
-    /// `None` if the key or the context is another one, or the value was changed.
+    /// Decrypts a sealed value. `None` if the key or the context differs, or the value was
+    /// modified.
     #[must_use]
     pub fn unseal(&self, context: &str, sealed: &Sealed) -> Option<Vec<u8>> {
         let (nonce, bytes) = sealed.bytes.0.split_first_chunk()?;
@@ -73,7 +76,7 @@ impl fmt::Debug for ClusterKey {
     }
 }
 
-/// The context of an authority's key.
+/// The context for sealing a CA's key.
 pub const AUTHORITY: &str = "authority";
 
 /// The context of the value of the secret `name`.

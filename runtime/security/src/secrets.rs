@@ -8,13 +8,13 @@ use std::fmt;
 use tepui_core::ids::{AgentId, ExecutorId, FrameworkId, TaskId};
 use tepui_core::time::Wall;
 
-/// `GET` answers a [`List`]. With `?after=STAMP`, it waits a few seconds for another stamp.
+/// `GET` returns a [`List`]. With `?after=STAMP`, it waits a few seconds for the stamp to change.
 pub const LIST: &str = "/security/secrets";
-/// `POST` takes a [`Set`], and answers a [`List`] with that secret.
+/// `POST` takes a [`Set`], and returns a [`List`] with that secret.
 pub const SET: &str = "/security/secrets/set";
 /// `POST` takes a [`Delete`].
 pub const DELETE: &str = "/security/secrets/delete";
-/// `POST` by an agent takes a [`Fetch`], and answers [`Values`].
+/// `POST` by an agent takes a [`Fetch`], and returns [`Values`].
 pub const FETCH: &str = "/security/secrets/fetch";
 
 /// The bytes of a secret. In JSON, they are Base64.
@@ -27,9 +27,9 @@ pub type Values = BTreeMap<String, Value>;
 /// The secrets that the caller may see.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct List {
-    /// Changes whenever one of them is set or deleted.
+    /// Changes whenever one of the listed secrets is set or deleted.
     pub stamp: String,
-    /// Whether callers without a name can use them.
+    /// Whether unauthenticated callers can use the secrets.
     pub is_open: bool,
     /// Ordered by name.
     pub secrets: Vec<Listed>,
@@ -38,9 +38,9 @@ pub struct List {
 /// A secret without its value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Listed {
-    /// Without a leading `/`.
+    /// The secret's name, without a leading `/`.
     pub name: String,
-    /// Higher than that of every earlier value.
+    /// The version, which increases with each new value.
     pub version: u64,
     /// When the value was set.
     pub changed: Wall,
@@ -52,7 +52,7 @@ pub struct Listed {
 /// Adds a secret, or replaces its value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Set {
-    /// A leading `/` has no meaning.
+    /// The secret's name. A leading `/` is ignored.
     pub name: String,
     /// The new value.
     pub value: Value,
@@ -61,7 +61,7 @@ pub struct Set {
 /// Deletes a secret. Running tasks keep its value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Delete {
-    /// A leading `/` has no meaning.
+    /// The secret's name. A leading `/` is ignored.
     pub name: String,
 }
 
@@ -76,7 +76,7 @@ pub struct Fetch {
     pub executor_id: ExecutorId,
     /// `None` for the executor's own container.
     pub task_id: Option<TaskId>,
-    /// The description of the task or executor must name all of these.
+    /// The secrets to fetch. The description of the task or executor must refer to all of them.
     pub names: BTreeSet<String>,
 }
 
@@ -94,7 +94,7 @@ impl Serialize for Value {
 
 impl<'de> Deserialize<'de> for Value {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Value, D::Error> {
-        // The errors of both decoders quote their input.
+        // Discard the errors of both decoders, which would quote the secret.
         let text = String::deserialize(deserializer).ok();
         let bytes = text.and_then(|text| STANDARD.decode(text).ok());
         bytes

@@ -14,7 +14,7 @@ use tepui_http::secure::token::{self, TokenText};
 
 pub use token::PREFIX;
 
-/// How a ticket begins. A sealed value follows, which only masters can read.
+/// The prefix of a ticket. It is followed by a sealed value that only masters can read.
 pub const TICKET_PREFIX: &str = "tepui_ticket_";
 
 /// In the order of their words in [`token::PURPOSES`].
@@ -25,8 +25,8 @@ const PURPOSES: [Purpose; token::PURPOSES.len()] = [
     Purpose::Login,
 ];
 
-/// Each hash stores its own number, so this one can grow. An unoptimised build would take seconds
-/// for the full number.
+/// The number of PBKDF2 rounds. Each hash stores its own count, so this can be raised later. Debug
+/// builds use fewer, because the full count would take seconds.
 const ROUNDS: NonZero<u32> = match cfg!(debug_assertions) {
     true => NonZero::new(20_000).unwrap(),
     false => NonZero::new(600_000).unwrap(),
@@ -36,16 +36,16 @@ const SALT_BYTES: usize = 16;
 /// A token with its secret, which only [`Token::reveal`] shows.
 #[derive(Clone)]
 pub struct Token {
-    /// Only tells the client what to ask for. The masters decide by what they have stored.
+    /// A hint for the client only. The masters go by the grant that they have stored.
     pub purpose: Purpose,
-    /// The cluster's authority when the token was made.
+    /// The pin of the cluster's CA when the token was created.
     pub pin: Pin,
-    /// Its key in the registry.
+    /// The token's ID in the registry.
     pub id: TokenId,
     secret: [u8; 16],
 }
 
-/// What a new token is good for.
+/// The grant and the limits of a new token.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub struct Terms {
@@ -57,7 +57,7 @@ pub struct Terms {
 }
 
 impl Terms {
-    /// Without an end, and without a parent.
+    /// Terms for a token that never expires and has no parent.
     #[must_use]
     pub fn new(grant: Grant, note: &str) -> Terms {
         Terms {
@@ -101,7 +101,7 @@ pub fn purpose(grant: &Grant) -> Purpose {
     }
 }
 
-/// Makes a token, and the change that stores it.
+/// Generates a token, and returns it with the change that stores it.
 #[must_use]
 pub fn make(pin: Pin, terms: Terms) -> (Issued, Change) {
     let made = Token {
@@ -130,7 +130,7 @@ pub fn make(pin: Pin, terms: Terms) -> (Issued, Change) {
 }
 
 impl Token {
-    /// The whole text.
+    /// The complete token, including its secret.
     #[must_use]
     pub fn reveal(&self) -> String {
         let place = PURPOSES.iter().position(|one| *one == self.purpose);
@@ -143,7 +143,7 @@ impl Token {
         text.reveal()
     }
 
-    /// Whether this token has the secret of the stored one. The time does not depend on either.
+    /// Whether this token's secret matches the stored digest. The comparison takes constant time.
     #[must_use]
     pub fn matches(&self, stored: &access::Token) -> bool {
         // ring compares in constant time only when it verifies a tag.
@@ -185,7 +185,7 @@ pub fn hash_password(password: &str) -> Bytes {
     [&ROUNDS.get().to_be_bytes()[..], &salt, &hash].concat()[..].into()
 }
 
-/// Whether [`hash_password`] has made `stored` of `password`. It is as slow.
+/// Whether `stored` is a hash of `password`. This is as slow as [`hash_password`].
 #[must_use]
 pub fn is_password(password: &str, stored: &Bytes) -> bool {
     let verified = || {

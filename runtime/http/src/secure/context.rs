@@ -17,26 +17,26 @@ use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use webpki::EndEntityCert;
 
-/// How many handshakes the servers of a process run at once: in all, and with one address.
+/// Limits the concurrent handshakes of this process' servers: in total, and per client address.
 static TURNS: Turns = Turns::new(2_048, 32);
 
 /// How long a server lets a client wait for its turn, and then for the handshake.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a client waits: as long as its server may take.
+/// The handshake timeout of a client. It covers both waits of the server.
 const CLIENT_TIMEOUT: Duration = SERVER_TIMEOUT.saturating_mul(2);
 
-/// The trust and the identity of a process. Certificates and keys are in DER.
+/// The trusted CAs and the certificate of a process. Certificates and keys are in DER.
 #[derive(Clone, Default)]
 pub struct Setup {
-    /// The trusted authorities, the newest one last.
+    /// The trusted CAs, oldest first.
     pub authorities: Vec<Vec<u8>>,
-    /// Also trusts the authority with this pin, which the peer must send.
+    /// The pin of one more trusted CA. The peer must send that CA's certificate.
     pub pin: Option<Pin>,
-    /// The chain of certificates and the private key. Only with them a process accepts TLS.
+    /// This process' certificate chain and private key, which it needs to accept TLS connections.
     pub own: Option<(Vec<Vec<u8>>, Vec<u8>)>,
-    /// Whether native connections may be plain, and clients fall back to plain connections. This is
-    /// for the time in which a running cluster is secured.
+    /// Whether native connections may be unencrypted, and clients may fall back to plain
+    /// connections. This is set while a running cluster is being secured.
     pub allows_plain: bool,
 }
 
@@ -50,7 +50,7 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// Its name in the handshake (ALPN).
+    /// The protocol's name in the handshake (ALPN).
     pub(super) fn name(self) -> &'static [u8] {
         match self {
             Protocol::Http => b"http/1.1",
@@ -113,7 +113,7 @@ impl Context {
         })
     }
 
-    /// The pin of the authority that has signed the own certificate, or else of the newest one.
+    /// The pin of the CA that signed this process' certificate, or else of the newest trusted CA.
     #[must_use]
     pub fn pin(&self) -> Option<Pin> {
         self.pin
@@ -129,7 +129,7 @@ impl Context {
         self.allows_plain
     }
 
-    /// The settings of handshakes as a server. `None` without an own certificate.
+    /// The TLS configuration for servers. `None` if this process has no certificate.
     #[must_use]
     pub fn server(&self) -> Option<Arc<ServerConfig>> {
         self.server.clone()
@@ -144,10 +144,10 @@ impl Context {
             .await
     }
 
-    /// Like [`super::connect_by`], with this setup.
+    /// Like [`super::connect_by`], but with this setup.
     ///
     /// # Errors
-    /// As there.
+    /// The same as [`super::connect_by`].
     pub async fn open<F: Future<Output = io::Result<TcpStream>>>(
         &self,
         dial: impl Fn() -> F,
@@ -179,22 +179,22 @@ impl Context {
         };
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(rustls::Error::Other(OtherError(why))) => Err(denied(why.to_string())),
-            // An open node answers a handshake with "400 Bad Request".
+            // A node of an insecure cluster responds to a handshake with "400 Bad Request".
             Some(rustls::Error::InvalidMessage(_)) if self.allows_plain && !requires_tls => {
                 Ok(dial().await?.into())
             }
             Some(rustls::Error::InvalidMessage(_)) => Err(denied(
-                "it does not speak TLS, so it is no node of this secure cluster. Check the \
+                "it does not speak TLS, so it is not a node of this secure cluster. Check the \
                  address. An insecure cluster is used without a token and without --security_dir",
             )),
             _ => Err(error),
         }
     }
 
-    /// Like [`super::accept`], with this setup.
+    /// Like [`super::accept`], but with this setup.
     ///
     /// # Errors
-    /// As there.
+    /// The same as [`super::accept`].
     pub async fn accept(&self, wire: Wire) -> io::Result<Wire> {
         let (Some(server), None) = (self.server(), wire.protocol()) else {
             return Ok(wire);
@@ -211,7 +211,7 @@ impl Context {
         };
         let turn = timeout(SERVER_TIMEOUT, TURNS.take(arrival.from.ip())).await;
         let _turn = turn.ok().flatten().ok_or_else(handshake_timeout)?;
-        // Most connections never get here, and their tasks should not have this size.
+        // Box the large handshake future, so that the tasks of plain connections stay small.
         let handshake = Box::pin(TlsAcceptor::from(server).accept(tcp));
         let tls = timeout(SERVER_TIMEOUT, handshake)
             .await
@@ -229,8 +229,9 @@ impl Context {
     }
 }
 
-/// The cryptography inside the cluster. A server of rustls insists on P-384 if both sides know it.
-/// That makes a handshake several times as slow, and is stronger than the hosts' keys anyway.
+/// The cryptography inside the cluster. P-384 is disabled: a rustls server insists on it if both
+/// sides support it, which makes handshakes several times slower, and it is stronger than the
+/// hosts' keys anyway.
 fn provider() -> Arc<CryptoProvider> {
     let mut provider = Arc::unwrap_or_clone(crate::tls::provider());
     let groups = &mut provider.kx_groups;

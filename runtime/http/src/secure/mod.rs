@@ -1,15 +1,15 @@
 //! TLS inside a secure cluster.
 //!
-//! A process is open until [`install`] gives it a [`Setup`]. From then on its requests inside the
-//! cluster use TLS, and its servers accept TLS beside plain connections, on the same port.
+//! A process is insecure until [`install`] gives it a [`Setup`]. From then on its requests inside
+//! the cluster use TLS, and its servers accept both TLS and plain connections on the same port.
 //!
-//! A client verifies the server in the handshake, and compares its [`Name`] with what it
-//! [`Expect`]s before it sends anything. Addresses in certificates are only for other programs.
-//! A server completes the handshake with any client, and reports the result in an [`Arrival`]. So
-//! a refusal can be a sentence instead of a TLS alert.
+//! A client verifies the server during the handshake, and compares the server's [`Name`] with what
+//! it [`Expect`]s before it sends anything. The addresses in certificates are only for other
+//! programs. A server completes the handshake with any client, and reports the result in an
+//! [`Arrival`], so that it can reject the client with a readable message instead of a TLS alert.
 //!
-//! Sessions are not resumed. That would save no round trip, and nothing after a failover, when
-//! clients connect to a master that has not seen them.
+//! Sessions are not resumed. Resumption would save no round trip, and would not help after a
+//! failover, when clients connect to a master that has not seen them.
 
 mod context;
 mod name;
@@ -46,16 +46,17 @@ pub type CredentialsError = Box<dyn std::error::Error + Send + Sync>;
 pub type Authorization<'a> =
     std::pin::Pin<Box<dyn Future<Output = Result<Option<String>, CredentialsError>> + Send + 'a>>;
 
-/// The tokens of a process.
+/// Supplies the tokens that a process sends with its requests.
 pub trait Credentials: Send + Sync {
-    /// The value of the header `Authorization` for a server that has proved its name.
+    /// The value of the `Authorization` header for an authenticated server.
     fn authorization<'a>(&'a self, server: &'a Name) -> Authorization<'a>;
 }
 
-/// Sets the trust and the identity of this process. Open connections keep the former ones.
+/// Sets the trusted CAs and the certificate of this process. Existing connections keep the previous
+/// setup.
 ///
 /// # Errors
-/// If a certificate or the key is invalid. The former setup stays then.
+/// If a certificate or the key is invalid. The previous setup then stays in effect.
 pub fn install(setup: Setup) -> Result<(), SetupError> {
     *CONTEXT.write() = Some(Arc::new(Context::new(setup)?));
     Ok(())
@@ -66,12 +67,12 @@ pub fn set_credentials(credentials: Arc<dyn Credentials>) {
     *CREDENTIALS.write() = Some(credentials);
 }
 
-/// Forbids plain connections to `address`, also if this process is open.
+/// Forbids plain connections to `address`, even if this process has no TLS setup.
 pub fn require_tls(address: &str) {
     TLS_ONLY.write().insert(address.to_owned());
 }
 
-/// What [`install`] has set last.
+/// The context from the latest call of [`install`].
 #[must_use]
 pub fn context() -> Option<Arc<Context>> {
     CONTEXT.read().clone()
@@ -89,26 +90,26 @@ pub fn scheme() -> &'static str {
     if is_on() { "https" } else { "http" }
 }
 
-/// The pin of the cluster's authority. `None` in an open process.
+/// The pin of the cluster's CA. `None` in an insecure process.
 #[must_use]
 pub fn pin() -> Option<Pin> {
     context()?.pin()
 }
 
-/// Connects to an HTTP server of the cluster, with TLS unless this process is open.
+/// Connects to an HTTP server of the cluster, with TLS if this process is secure.
 ///
 /// # Errors
-/// As for [`connect_by`].
+/// The same as [`connect_by`].
 pub async fn connect(address: &str, expect: &Expect) -> io::Result<Wire> {
     connect_by(|| crate::dial(address), address, expect, Protocol::Http).await
 }
 
-/// Like [`connect`]. `dial` opens the TCP connection, and is called again for a plain one if the
-/// server has no TLS and the setup allows that.
+/// Like [`connect`]. `dial` opens the TCP connection. It is called a second time, for a plain
+/// connection, if the server has no TLS and the setup allows that.
 ///
 /// # Errors
-/// If the server cannot be reached. The kind `PermissionDenied` means that another attempt will
-/// fail as well, and its text has the cure.
+/// If the server is unreachable. The kind `PermissionDenied` means that a retry will fail too; its
+/// message explains the fix.
 pub async fn connect_by<F: Future<Output = io::Result<TcpStream>>>(
     dial: impl Fn() -> F,
     address: &str,
@@ -119,9 +120,9 @@ pub async fn connect_by<F: Future<Output = io::Result<TcpStream>>>(
     match context() {
         Some(context) => context.open(dial, expect, protocol, requires_tls).await,
         None if requires_tls => Err(denied(
-            "https:// needs a token or a host's identity, which tell the cluster's authority. \
-             Set TEPUI_TOKEN, or --security_dir on a host that has joined. For an insecure \
-             cluster, omit https://",
+            "https:// needs a token or a host's identity to verify the cluster's CA. Set \
+             TEPUI_TOKEN, or --security_dir on a host that has joined. For an insecure cluster, \
+             omit https://",
         )),
         None => Ok(dial().await?.into()),
     }
@@ -142,11 +143,12 @@ pub async fn authorization(wire: &Wire) -> io::Result<Option<String>> {
     }
 }
 
-/// Waits for the first byte of an accepted connection, and answers if it begins a TLS handshake.
-/// A process without an identity returns at once: its HTTP server rejects a handshake.
+/// Waits for the first byte of an accepted connection, and performs the TLS handshake if the client
+/// starts one. A process without a certificate returns at once; its HTTP server then rejects any
+/// handshake.
 ///
 /// # Errors
-/// If the handshake fails or takes too long.
+/// If the handshake fails or times out.
 pub async fn accept(wire: Wire) -> io::Result<Wire> {
     match context() {
         Some(context) => context.accept(wire).await,

@@ -30,7 +30,7 @@ pub enum Name {
 }
 
 impl Name {
-    /// The name as a certificate has it, for example `tepui://master/7/1`.
+    /// The name as a URI, the form used in certificates. For example `tepui://master/7/1`.
     #[must_use]
     pub fn uri(&self) -> String {
         match self {
@@ -64,8 +64,8 @@ impl Name {
     }
 }
 
-/// The kind of server that a client needs. A master's certificate passes for every kind but
-/// another [`Expect::Host`], because its host may run an agent and schedulers too.
+/// The kind of server that a client expects. A master's certificate matches every kind except the
+/// [`Expect::Host`] of another host, because a master's host may also run an agent and schedulers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expect {
     /// A master.
@@ -107,7 +107,7 @@ impl fmt::Display for Expect {
     }
 }
 
-/// Why a certificate proves no name. The text names the cause and the cure.
+/// Why a certificate could not be verified. The message gives the cause and the fix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Unverified(pub String);
@@ -117,16 +117,16 @@ pub struct Unverified(pub String);
 pub struct Peer {
     /// SHA-256 of the public key, as the certificate encodes it (`SubjectPublicKeyInfo`).
     pub key: [u8; 32],
-    /// The name, if a trusted authority has signed the certificate and it was valid at the
+    /// The client's name, if a trusted CA signed its certificate and that was valid during the
     /// handshake.
     pub name: Result<Name, Unverified>,
-    /// The authorities on the path that has proved the name.
+    /// The CAs in the chain that verified the name.
     pub(super) signers: Vec<Pin>,
 }
 
 impl Peer {
-    /// Whether this process has stopped trusting the authority that proved the name. A thief of
-    /// that authority must not keep a name by keeping a connection open.
+    /// Whether this process no longer trusts the CA that verified the peer. An attacker who stole
+    /// that CA's key must not stay authenticated by keeping a connection open.
     #[must_use]
     pub fn is_retired(&self) -> bool {
         let is_distrusted = |own: &super::Context| !self.signers.iter().any(|pin| own.trusts(*pin));
@@ -134,7 +134,8 @@ impl Peer {
     }
 }
 
-/// How a connection has arrived. Every HTTP request has this as an extension.
+/// The addresses and the TLS state of an accepted connection. Every HTTP request carries this as an
+/// extension.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Arrival {
     /// The client's address.

@@ -4,10 +4,10 @@ use super::Pin;
 use std::fmt;
 use std::str::FromStr;
 
-/// How every token begins.
+/// The prefix of every token.
 pub const PREFIX: &str = "tepui_";
 
-/// The words for what a token is for.
+/// The valid values of a token's `PURPOSE` part.
 pub const PURPOSES: [&str; 4] = ["agent", "master", "user", "login"];
 
 /// The parts of a token. Only [`TokenText::reveal`] shows the secret.
@@ -15,16 +15,16 @@ pub const PURPOSES: [&str; 4] = ["agent", "master", "user", "login"];
 pub struct TokenText {
     /// One of [`PURPOSES`].
     pub purpose: &'static str,
-    /// The cluster's authority when the token was made.
+    /// The pin of the cluster's CA when the token was created.
     pub pin: Pin,
-    /// Its key in the registry.
+    /// The token's ID in the registry.
     pub id: u64,
-    /// What proves the token.
+    /// The random secret that authenticates the token's holder.
     pub secret: [u8; 16],
 }
 
 impl TokenText {
-    /// The whole text.
+    /// The complete token, including its secret.
     #[must_use]
     pub fn reveal(&self) -> String {
         let purpose = self.purpose;

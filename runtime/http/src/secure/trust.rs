@@ -1,4 +1,4 @@
-//! Decides whether a chain of certificates proves a name.
+//! Verifies certificate chains, and extracts the name of the node.
 
 use super::{Name, SetupError, Unverified};
 use crate::tls::provider;
@@ -14,10 +14,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert, spki_for_anchor};
 
-/// Further certificates of a chain are ignored.
+/// The maximum length of a chain. Further certificates are ignored.
 const CHAIN_MAX: usize = 8;
 
-/// Identifies an authority: the first half of the SHA-256 of its public key.
+/// Identifies a CA: the first half of the SHA-256 of its public key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Pin(pub [u8; 16]);
 
@@ -78,19 +78,19 @@ pub fn time(seconds: u64) -> String {
     time.unwrap_or(jiff::Timestamp::MAX).to_string()
 }
 
-/// The authorities whose certificates prove names.
+/// The CAs that this process trusts.
 #[derive(Debug)]
 pub struct Trust {
     authorities: Vec<TrustAnchor<'static>>,
     pin: Option<Pin>,
-    /// The names of the authorities. A browser that has none of their certificates does not ask its
-    /// user for one.
+    /// The subjects of the CAs. Without these hints, a browser would prompt its user for an
+    /// unrelated client certificate.
     hints: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Trust {
-    /// Trusts these authorities, and the one with this pin if the peer sends it.
+    /// Trusts these CAs, and the CA with this pin if the peer sends its certificate.
     ///
     /// # Errors
     /// If a certificate is invalid.
@@ -113,16 +113,16 @@ impl Trust {
         listed.chain(self.pin).any(|pin| pin == authority)
     }
 
-    /// The name that a chain proves at `now`, in seconds since 1970. The peer's own certificate is
-    /// the first one.
+    /// Verifies a chain at `now`, in seconds since 1970, and returns the peer's name. The peer's
+    /// own certificate comes first.
     ///
     /// # Errors
-    /// The cause and the cure.
+    /// If the chain is invalid or untrusted. The message gives the cause and the fix.
     pub fn verify(&self, chain: &[impl AsRef<[u8]>], now: u64) -> Result<Name, Unverified> {
         self.path(chain, now).map(|(name, _)| name)
     }
 
-    /// Like [`Trust::verify`], with the authorities on the path.
+    /// Like [`Trust::verify`], but also returns the pins of the CAs in the verified chain.
     pub(super) fn path(
         &self,
         chain: &[impl AsRef<[u8]>],
@@ -142,7 +142,8 @@ impl Trust {
         let mut subjects = Vec::new();
         for certificate in rest {
             let anchor = anchor_from_trusted_cert(certificate).map_err(invalid)?;
-            // Certificates with one subject could be tried in thousands of orders.
+            // Keep one certificate per subject. Otherwise path building could try thousands of
+            // orders.
             if !subjects.contains(&anchor.subject) {
                 subjects.push(anchor.subject.clone());
                 between.push(certificate.clone());
@@ -152,7 +153,7 @@ impl Trust {
             }
         }
         let now = UnixTime::since_unix_epoch(Duration::from_secs(now));
-        // Every certificate of the cluster is for servers and for clients.
+        // Every certificate of the cluster is valid for both server and client authentication.
         let all = self.algorithms.all;
         let usage = KeyUsage::server_auth();
         let path = own
@@ -168,8 +169,8 @@ impl Trust {
             .map(|name| (name, signers))
             .ok_or_else(|| {
                 Unverified(String::from(
-                    "the certificate has no name of a host: only those that the masters issue are \
-                 valid here. Other clients use a token",
+                    "the certificate does not identify a host: only certificates that the \
+                     masters issue are valid here. Other clients use a token",
                 ))
             })
     }
@@ -200,15 +201,15 @@ fn explain(error: &webpki::Error, is_pinned: bool) -> Unverified {
             time(not_after.as_secs()),
             time(now.as_secs()),
         ),
-        // A pin is always a part of a token.
+        // Pins only come from tokens, so the token may be at fault.
         UnknownIssuer | InvalidSignatureForPublicKey if is_pinned => String::from(
             "the certificate is of another cluster, or the token has a typo: its fingerprint \
              does not fit. Copy the token again, and check the address",
         ),
         UnknownIssuer | InvalidSignatureForPublicKey => String::from(
-            "the certificate is of another cluster: no trusted authority has signed it. Check the \
-             address, and use a token of the cluster that runs there. A host that is to change \
-             its cluster joins with an empty --work_dir",
+            "the certificate is of another cluster: no trusted CA has signed it. Check the \
+             address, and use a token of the cluster that runs there. To move a host to another \
+             cluster, join it with an empty --work_dir",
         ),
         _ => format!(
             "the certificate is invalid ({error}): only those that the masters issue are valid here"
@@ -238,7 +239,7 @@ macro_rules! verify_signatures {
     };
 }
 
-/// Ends the handshake with a server that proves no name. The error contains an [`Unverified`].
+/// Aborts the handshake if the server cannot be verified. The error contains an [`Unverified`].
 impl ServerCertVerifier for Trust {
     fn verify_server_cert(
         &self,

@@ -12,12 +12,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 /// and a longer queue would spend the server's time on agents that have left.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Lets handshakes begin in the order of their arrival. Others wait instead of failing, because all
-/// agents connect at once after a failover.
+/// A FIFO queue of handshakes. Excess handshakes wait instead of failing, because all agents
+/// connect at once after a failover.
 pub(super) struct Turns {
     all: Semaphore,
     each_max: usize,
-    /// Has only the addresses with a [`Turn`].
+    /// The limit per client address. It contains only addresses that currently have a [`Turn`].
     each: Mutex<BTreeMap<IpAddr, Arc<Semaphore>>>,
 }
 
@@ -43,7 +43,7 @@ impl Turns {
     pub(super) async fn take(&self, from: IpAddr) -> Option<Turn<'_>> {
         let new = || Arc::new(Semaphore::new(self.each_max));
         let share = Arc::clone(self.each.lock().entry(from).or_insert_with(new));
-        // It exists before the wait, so that a cancelled wait removes the address too.
+        // Create the guard before waiting, so that a cancelled wait also removes the address.
         let mut turn = Turn {
             turns: self,
             from,
@@ -51,8 +51,8 @@ impl Turns {
             of_address: None,
             _of_all: None,
         };
-        // The address comes first, so that its backlog does not delay other addresses. Neither
-        // semaphore is ever closed.
+        // Acquire the per-address permit first, so that one address's backlog does not delay
+        // others. Neither semaphore is ever closed.
         turn.of_address = share.acquire_owned().await.ok();
         let of_all = tokio::time::timeout(BUSY_TIMEOUT, self.all.acquire()).await;
         turn._of_all = of_all.ok()?.ok();

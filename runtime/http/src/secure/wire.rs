@@ -24,7 +24,7 @@ pub(super) enum Stream {
 
 impl From<TcpStream> for Wire {
     fn from(tcp: TcpStream) -> Wire {
-        // Only a connection that has ended has no addresses.
+        // The addresses are missing only if the connection is already closed.
         let unknown = SocketAddr::from(([0; 4], 0));
         let arrival = Arrival {
             from: tcp.peer_addr().unwrap_or(unknown),
@@ -41,7 +41,7 @@ impl From<TcpStream> for Wire {
 }
 
 impl Wire {
-    /// A connection whose handshake has ended. `plain` has its addresses.
+    /// Wraps a connection after its handshake. `plain` supplies the addresses.
     pub(super) fn encrypted(
         tls: TlsStream<TcpStream>,
         plain: &Arrival,
@@ -60,19 +60,19 @@ impl Wire {
         }
     }
 
-    /// How an accepted connection has arrived.
+    /// The addresses and the TLS state of an accepted connection.
     #[must_use]
     pub fn arrival(&self) -> &Arrival {
         &self.arrival
     }
 
-    /// The name that the server has proved, if this process is the client and uses TLS.
+    /// The server's verified name, if this process is the client and uses TLS.
     #[must_use]
     pub fn server(&self) -> Option<&Name> {
         self.server.as_ref()
     }
 
-    /// What the client has chosen in the handshake. `None` for a plain connection.
+    /// The protocol that the client chose in the handshake. `None` for a plain connection.
     #[must_use]
     pub fn protocol(&self) -> Option<Protocol> {
         let Stream::Tls(tls) = &self.stream else {
@@ -95,10 +95,10 @@ impl Wire {
         }
     }
 
-    /// Moves the socket to the runtime in which this is called.
+    /// Moves the socket to the current tokio runtime.
     ///
     /// # Errors
-    /// When the host refuses.
+    /// If a system call fails.
     pub fn moved_here(mut self) -> io::Result<Wire> {
         self.stream = match self.stream {
             Stream::Plain(tcp) => Stream::Plain(TcpStream::from_std(tcp.into_std()?)?),

@@ -45,20 +45,20 @@ const WORKERS: usize = 2;
 /// another thread, so that other connections need not wait.
 ///
 /// # Errors
-/// If the process is shutting down: the answer to send.
+/// The response to send if the process is shutting down.
 pub async fn aside<T: Send + 'static>(
     bytes: usize,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Response> {
-    static PLACES: Semaphore = Semaphore::const_new(WORKERS);
+    static PERMITS: Semaphore = Semaphore::const_new(WORKERS);
     if bytes <= AT_ONCE_BYTES_MAX {
         return Ok(work());
     }
     // The semaphore is never closed.
-    let place = PLACES.acquire().await.map_err(|_| super::ending())?;
+    let permit = PERMITS.acquire().await.map_err(|_| super::ending())?;
     let working = tokio::task::spawn_blocking(move || {
         // Release the permit only when the work is done, even if the caller stopped waiting for it.
-        let _place = place;
+        let _permit = permit;
         work()
     });
     working.await.map_err(|_| super::ending())
@@ -84,8 +84,8 @@ impl Bodies {
     /// Reads the whole body, chunked or not.
     ///
     /// # Errors
-    /// The answer to send if the body is too large, too slow or broken, or if the memory budget is
-    /// exhausted.
+    /// The response to send if the body is too large, too slow or broken, or if the memory budget
+    /// is exhausted.
     pub async fn read(&self, body: Body, timeout: Duration) -> Result<Bytes, Response> {
         self.read_within(body, self.bytes_max, timeout).await
     }
@@ -163,9 +163,9 @@ mod tests {
     #[tokio::test]
     async fn work_on_a_long_body_is_done_on_another_thread() {
         let here = std::thread::current().id();
-        let place = || std::thread::current().id();
-        assert_eq!(aside(100, place).await.unwrap(), here);
-        assert_ne!(aside(AT_ONCE_BYTES_MAX + 1, place).await.unwrap(), here);
+        let permit = || std::thread::current().id();
+        assert_eq!(aside(100, permit).await.unwrap(), here);
+        assert_ne!(aside(AT_ONCE_BYTES_MAX + 1, permit).await.unwrap(), here);
     }
 
     #[tokio::test]

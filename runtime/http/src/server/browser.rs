@@ -35,7 +35,7 @@ pub struct Guard {
     scripts: bool,
 }
 
-/// Which security headers the answer to an accepted request needs.
+/// The security headers that the response to an accepted request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Passed {
     is_script: bool,
@@ -55,7 +55,7 @@ impl Guard {
     /// Checks a request before any handler receives it.
     ///
     /// # Errors
-    /// The answer to a request that a foreign page may have caused.
+    /// The response to send if a page of another site may have caused the request.
     pub fn pass(&self, head: &Parts) -> Result<Passed, Box<Response>> {
         let host = self.host(head)?;
         if changes(&head.method) {
@@ -108,8 +108,13 @@ impl Guard {
         let elsewhere = matches!(site, Some("cross-site" | "same-site"));
         let origin = value(headers, &header::ORIGIN);
         let foreign = origin.is_some_and(|origin| {
-            // An attacker on the network can supply the plain page of this node's address.
-            let host = host.filter(|_| !is_tls || origin.starts_with("https://"));
+            // Over TLS, an `http://` origin does not count as this node: an attacker on the network
+            // could have supplied that page.
+            let host = if is_tls && !origin.starts_with("https://") {
+                None
+            } else {
+                host
+            };
             let origin = Authority::of_url(origin);
             origin.is_none_or(|origin| host != Some(&origin) && !self.names.is_allowed(&origin))
         });
@@ -150,7 +155,7 @@ impl Guard {
 
 impl Passed {
     /// Adds the headers that tell browsers what they may do with the answer.
-    pub fn dress(self, headers: &mut HeaderMap) {
+    pub fn add_security_headers(self, headers: &mut HeaderMap) {
         let mut set = |name: &'static str, value: &'static str| {
             let name = HeaderName::from_static(name);
             headers

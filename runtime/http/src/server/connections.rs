@@ -36,7 +36,7 @@ struct Open {
     count: usize,
     /// How many times a connection became idle. The count at that moment is the connection's key in
     /// `silent`.
-    silences: u64,
+    idle_count: u64,
     /// The idle connections, and since when they are idle.
     silent: BTreeMap<u64, (Hangup, Instant)>,
 }
@@ -57,10 +57,10 @@ impl Connections {
         self.0.open.lock().count
     }
 
-    /// Whether a place is free, or is taken by a connection that has been idle for `idle`. In a
-    /// burst, connections count as idle only because their requests were not read yet.
+    /// Whether a new connection fits, if necessary by evicting one that has been idle for `idle`.
+    /// During a burst, connections look idle only because their requests have not been read yet.
     #[must_use]
-    pub fn has_place(&self, idle: Duration) -> bool {
+    pub fn has_capacity(&self, idle: Duration) -> bool {
         let open = self.0.open.lock();
         let longest = open.silent.first_key_value();
         open.count < self.0.connections_max
@@ -99,10 +99,10 @@ impl Connections {
 
 impl Open {
     fn fall_silent(&mut self, hangup: &Hangup) -> u64 {
-        self.silences += 1;
+        self.idle_count += 1;
         let idle = (hangup.clone(), Instant::now());
-        self.silent.insert(self.silences, idle);
-        self.silences
+        self.silent.insert(self.idle_count, idle);
+        self.idle_count
     }
 }
 
@@ -148,7 +148,7 @@ impl Connection {
     }
 
     /// Called when bytes arrive.
-    fn stirred(&self, bytes: usize) {
+    fn on_bytes(&self, bytes: usize) {
         if let Now::Silent {
             head_since,
             head_bytes,
@@ -171,13 +171,14 @@ impl Connection {
         }
     }
 
-    /// Whether reading has failed because a head was incomplete at its limit.
+    /// Whether reading failed because the request headers exceeded their size limit.
     #[must_use]
     pub fn head_is_too_large(&self) -> bool {
         self.0.head_is_too_large.load(Ordering::Relaxed)
     }
 
-    /// Resolves when a head has begun but has not arrived completely within `timeout`.
+    /// Resolves when the client has started to send request headers but has not finished within
+    /// `timeout`.
     pub async fn head_is_late(&self, timeout: Duration) {
         loop {
             let since = match *self.0.now.lock() {
@@ -304,7 +305,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
             ready!(Pin::new(&mut self.stream).poll_read(context, into))?;
         }
         if into.filled().len() > before {
-            self.connection.stirred(into.filled().len() - before);
+            self.connection.on_bytes(into.filled().len() - before);
         }
         Poll::Ready(Ok(()))
     }

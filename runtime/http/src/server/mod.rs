@@ -33,10 +33,10 @@ use tokio::io::{AsyncWriteExt, copy, sink};
 /// The usual limit for a request's first line and headers together.
 pub const HEAD_BYTES_MAX: usize = 512 << 10;
 
-/// How long a client may go on sending a head that was refused.
+/// How long a client may continue to send headers that were already rejected.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a client may take to send a request's head, once it began.
+/// How long a client may take to send its request headers, from their first byte.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What a node serves over HTTP, to whom, and on how many connections.
@@ -48,7 +48,7 @@ pub struct Served {
     pub guard: Guard,
     /// All open HTTP connections of the node.
     pub connections: Connections,
-    /// The largest head of a request, in bytes.
+    /// The maximum size of a request's first line and headers, in bytes.
     pub head_bytes_max: usize,
 }
 
@@ -61,7 +61,9 @@ pub fn serve(stream: impl Into<Wire>, served: Served) -> impl Future<Output = ()
     let connection = served.connections.enter(hangup.clone());
     async move {
         let Some(connection) = connection else {
-            return tracing::warn!("refused an HTTP connection: all places have requests");
+            return tracing::warn!(
+                "refused an HTTP connection: the limit is reached, and no connection is idle"
+            );
         };
         let accepted = tokio::select! {
             biased;
@@ -103,7 +105,7 @@ async fn converse(mut stream: Wire, served: Served, connection: Connection, hang
                 Err(refusal) => *refusal,
                 Ok((answered, passed)) => {
                     let mut answer = answered.await?;
-                    passed.dress(answer.headers_mut());
+                    passed.add_security_headers(answer.headers_mut());
                     answer
                 }
             };
@@ -141,7 +143,7 @@ async fn converse(mut stream: Wire, served: Served, connection: Connection, hang
     }
 }
 
-/// hyper's own answer has no text.
+/// Sends a 431 response with an explanation, which hyper's own response lacks.
 async fn refuse_head(mut stream: Wire, bytes_max: usize) -> std::io::Result<u64> {
     let why = format!("a request's first line and headers may have at most {bytes_max} bytes\n");
     let answer = format!(
@@ -155,9 +157,13 @@ async fn refuse_head(mut stream: Wire, bytes_max: usize) -> std::io::Result<u64>
     copy(&mut stream, &mut sink()).await
 }
 
-/// The answer while the node is shutting down.
+/// The response while the node is shutting down.
 pub fn ending() -> Response {
-    (StatusCode::SERVICE_UNAVAILABLE, "this node is ending").into_response()
+    (
+        StatusCode::SERVICE_UNAVAILABLE,
+        "this node is shutting down",
+    )
+        .into_response()
 }
 
 /// This host's name. `None` if it is not UTF-8.

@@ -33,7 +33,7 @@ impl Parameters {
         self.0.get(name).map(String::as_str)
     }
 
-    /// The function that the answer must call (JSONP).
+    /// The name of the JSONP callback.
     #[must_use]
     pub fn jsonp(&self) -> Option<&str> {
         self.get("jsonp")

@@ -13,7 +13,7 @@ pub struct Routes<S = ()> {
 }
 
 impl<S: Clone + Send + Sync + 'static> Routes<S> {
-    /// No routes.
+    /// Creates an empty router.
     pub fn new() -> Routes<S> {
         Routes {
             router: Router::new(),

@@ -35,10 +35,10 @@ pub enum InvalidDuration {
     Number(String),
 }
 
-/// Reads a duration as Mesos writes it: `15secs`, `1.5mins`, `500ms`; also `15s`, `3m`.
+/// Parses a duration as Mesos writes it: `15secs`, `1.5mins`, `500ms`; also `15s`, `3m`.
 ///
 /// # Errors
-/// Says which units there are.
+/// If the number or the unit is invalid.
 pub fn parse(text: &str) -> Result<Duration, InvalidDuration> {
     let text = text.trim();
     let found = UNITS_NANOS

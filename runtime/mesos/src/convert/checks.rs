@@ -1,5 +1,5 @@
-//! Mesos' master also checks parts of a task's description that Tepui's core does not read. This
-//! module makes the same checks, with the same error texts.
+//! Mesos' master also validates parts of a task's description that Tepui's core does not read. This
+//! module performs the same checks, with the same error messages.
 
 use super::ConvertError;
 use crate::v1::{

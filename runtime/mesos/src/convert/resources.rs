@@ -21,11 +21,11 @@ use tepui_core::resources::{
 /// The format in which reservations are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
-    /// In `role` and `reservation`.
+    /// The format with `role` and `reservation`.
     Old,
-    /// In `reservations`.
+    /// The format with `reservations`.
     Refined,
-    /// In both, for operators.
+    /// Both formats at once, for operators.
     Both,
 }
 

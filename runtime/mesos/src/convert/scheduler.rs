@@ -33,7 +33,7 @@ fn missing(field: &str) -> Reject {
 /// Converts a scheduler's call, after the checks that need only the call itself.
 ///
 /// # Errors
-/// [`Reject::Invalid`] where Mesos answers 400, [`Reject::Refused`] where it opens the stream and
+/// [`Reject::Invalid`] where Mesos returns 400, [`Reject::Refused`] where it opens the stream and
 /// sends an error event, [`Reject::Dropped`] where it accepts the call and ignores it.
 pub fn call_to_core(call: &V1Call) -> Result<Called, Reject> {
     let Some(r#type) = call.r#type else {
@@ -302,7 +302,7 @@ fn words(call: &V1Call, r#type: call::Type) -> Result<Call, Reject> {
                 operations: operations.map_err(|error| invalid(&error))?,
             }
         }
-        // Only the type UNKNOWN is left. For this type, the caller answers 501 instead of this
+        // Only the type UNKNOWN is left. For this type, the caller returns 501 instead of this
         // error.
         _ => return Err(Reject::Dropped("the call is of no known type".to_owned())),
     })

@@ -32,7 +32,7 @@ pub fn to_core(status: &v1::TaskStatus) -> Result<TaskStatus, ConvertError> {
     })
 }
 
-/// A status like that of an executor which says nothing but the state.
+/// A status from an executor that contains only the state.
 #[must_use]
 pub fn plain(task_id: TaskId, agent_id: AgentId, state: TaskState, timestamp: Wall) -> TaskStatus {
     TaskStatus {

@@ -255,7 +255,7 @@ pub fn command_to_v1(command: &CommandInfo) -> v1::CommandInfo {
     }
 }
 
-/// How long a task may take to end after it was asked to, before it is killed.
+/// The grace period: how long a task may take to exit before it is killed.
 #[must_use]
 pub fn grace_to_core(policy: Option<&v1::KillPolicy>) -> Option<std::time::Duration> {
     let grace = policy?.grace_period.as_ref()?;
@@ -285,7 +285,7 @@ pub fn labels_to_v1(labels: &[Label]) -> Option<v1::Labels> {
     })
 }
 
-/// Converts bytes that may be missing. Then the result is empty.
+/// Converts optional bytes. Missing bytes become empty.
 #[must_use]
 pub fn bytes_to_core(bytes: Option<&[u8]>) -> Arc<[u8]> {
     bytes.map(Arc::from).unwrap_or_default()

@@ -16,13 +16,13 @@ const MISSING_NAMED_MAX: usize = 16;
 /// How many bytes of the request's body an error quotes at most.
 const QUOTED_BYTES_MAX: usize = 256;
 
-/// Why a body is not a valid message, with the same texts as in Mesos.
+/// Why a body is not a valid message. The error messages are the same as in Mesos.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum JsonError {
-    /// Not JSON.
+    /// The body is not JSON.
     #[error("Failed to parse body into JSON: {0}")]
     Syntax(String),
-    /// JSON, but not this message.
+    /// The body is valid JSON, but does not match the message type.
     #[error("Failed to convert JSON into {name} protobuf: {problem}")]
     Convert {
         /// The name of the message.
@@ -52,7 +52,8 @@ pub fn decode_list<M: Message>(bytes: &[u8]) -> Result<Vec<M>, JsonError> {
     Ok(messages)
 }
 
-// These two are not generic, so that the parser is compiled once and not for each type and package.
+// `read_one` and its counterpart for lists are not generic, so that the parser is compiled only
+// once.
 fn read_one(message: &mut dyn Reflect, bytes: &[u8]) -> Result<(), JsonError> {
     let context = &Context::default();
     let name = message.name();
@@ -87,8 +88,8 @@ fn check_missing(message: &dyn Reflect) -> Result<(), JsonError> {
 #[derive(Default)]
 struct Context {
     budget: RefCell<Budget>,
-    /// What is wrong with a field. The text is stored here, because serde would add a position to
-    /// it, and Mesos' error texts contain none.
+    /// What is wrong with a field. The message is stored here, because serde would add a position
+    /// to it, and Mesos' messages contain none.
     problem: RefCell<Option<String>>,
 }
 
@@ -129,7 +130,7 @@ fn read<'a>(
             JsonError::Syntax(text.to_owned())
         }),
         (Err(_), Some(problem)) => match serde_json::from_slice::<IgnoredAny>(bytes) {
-            // If the body is not JSON at all, this is reported, and not that a field is invalid.
+            // A syntax error takes precedence over an invalid field.
             Err(error) => Err(syntax(&error, bytes)),
             Ok(_) => Err(JsonError::Convert { name, problem }),
         },

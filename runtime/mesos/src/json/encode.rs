@@ -26,7 +26,7 @@ pub fn to_vec<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
     let mut serializer = serde_json::Serializer::with_formatter(&mut out, Doubles);
     value
         .serialize(&mut serializer)
-        .expect("memory takes every byte, and keys are strings");
+        .expect("writing to memory cannot fail, and keys are strings");
     out
 }
 

@@ -49,8 +49,8 @@ fn requests_are_read_or_refused_as_mesos_does() {
         let refusal = match exchange.path.as_str() {
             "/api/v1/executor" => refused::<executor::Call>(&exchange),
             "/api/v1" if name.starts_with("err.agent_op") || of_agents => {
-                // For agents, the error text also lists RecordIO. Another test compares these
-                // texts.
+                // For agents, the error message also lists RecordIO. Another test compares these
+                // messages.
                 refused::<agent::Call>(&exchange)
             }
             "/api/v1" => refused::<master::Call>(&exchange),

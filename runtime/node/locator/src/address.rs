@@ -11,10 +11,10 @@ pub enum InvalidAddress {
     Format(String),
 }
 
-/// Reads `host:port`, also from the forms `http://host:port/` and `https://host:port/`.
+/// Parses `host:port`, `http://host:port/` or `https://host:port/`.
 ///
 /// # Errors
-/// Says what is missing.
+/// If the host or the port is missing or invalid.
 pub fn parse(text: &str) -> Result<String, InvalidAddress> {
     let bare = text
         .strip_prefix("http://")

@@ -14,7 +14,7 @@ use std::time::Duration;
 #[cfg(feature = "zookeeper")]
 const ASK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The beginning of `--master=file:///path`. The file contains the value to use.
+/// The prefix in `--master=file:///path`. The file contains the value to use.
 const FILE: &str = "file://";
 
 /// The value of `--master`.
@@ -27,12 +27,12 @@ pub struct Masters {
     last: Arc<Mutex<Last>>,
 }
 
-/// The results of the last searches.
+/// The results of the latest attempts to find a master.
 #[derive(Debug, Default)]
 struct Last {
     /// The address of the last connection.
     called: Option<String>,
-    /// The error that was logged since then.
+    /// The last error that was logged since that connection.
     logged: String,
 }
 

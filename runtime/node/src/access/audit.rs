@@ -11,18 +11,19 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The route of every server that answers with its lines, as a JSON list, the oldest first. Its
+/// The route at which every server returns its audit log, as a JSON list, oldest first. Its
 /// parameters are `principal`, `since` (milliseconds since the Unix epoch) and `limit`.
 pub const AUDIT: &str = "/security/audit";
 
-/// A file of this size replaces its predecessor, `NAME.1`.
+/// At this size a file is rotated to `NAME.1`.
 const FILE_BYTES_MAX: u64 = 16 << 20;
-/// The most lines in an answer, and of each kind in a process without a directory.
+/// The maximum number of lines in a response. A process without a directory also keeps this many
+/// changes and this many refusals in memory.
 pub(super) const LINES_MAX: usize = 10_000;
-/// Longer texts are cut.
+/// Longer strings are truncated.
 const TEXT_CHARS_MAX: usize = 400;
 
-/// Refusals have their own file, so that a flood of them displaces no change.
+/// Refusals have their own file, so that a flood of them cannot push changes out of the log.
 const FILES: [&str; 2] = ["audit.jsonl", "refusals.jsonl"];
 /// Indexes into [`FILES`] and into the lines in memory.
 const CHANGES: usize = 0;
@@ -33,9 +34,9 @@ const REFUSALS: usize = 1;
 pub struct AuditLine {
     /// Milliseconds since the Unix epoch.
     pub time: i64,
-    /// Empty if the caller has proved no name.
+    /// The caller's principal. Empty if the caller is not authenticated.
     pub principal: String,
-    /// How the name was proved.
+    /// How the caller authenticated.
     pub how: How,
     /// The id of the token, if there was one.
     pub token: Option<String>,
@@ -45,19 +46,19 @@ pub struct AuditLine {
     pub request: String,
     /// Empty if the request was refused before its action was known.
     pub action: String,
-    /// What the action concerns.
+    /// The object of the action.
     pub object: String,
-    /// The status of the answer.
+    /// The HTTP status of the response.
     pub status: u16,
     /// Why it was refused; `None` if it was allowed.
     pub refusal: Option<String>,
 }
 
-/// Where a server's lines go.
+/// A server's audit log.
 #[derive(Clone, Debug)]
 pub struct Audit {
     directory: Option<Arc<Path>>,
-    /// Its lock also orders the writes to the files.
+    /// The latest lines, if there is no directory. The lock also serializes writes to the files.
     recent: Arc<Mutex<[VecDeque<AuditLine>; 2]>>,
 }
 
@@ -72,7 +73,7 @@ impl Audit {
         }
     }
 
-    /// Records what this server has done by itself, and not in answer to a request.
+    /// Records an action that this server took automatically, not in response to a request.
     pub fn record(&self, server: &str, action: &str, object: String) {
         self.write(AuditLine {
             time: tepui_security::token::now().0,
@@ -103,7 +104,8 @@ impl Audit {
         };
         let mut recent = self.recent.lock();
         if let Some(directory) = &self.directory {
-            // A full disk must not stop the operator who wants to clear it.
+            // Do not fail the request: a full disk must not block the operator who wants to free
+            // space.
             if let Err(error) = append(&directory.join(FILES[kind]), &json) {
                 tracing::error!(%error, "cannot write the audit log: {json}");
             }
@@ -135,7 +137,7 @@ impl Audit {
             .flat_map(|directory| FILES.map(|name| directory.join(name)));
         for path in files.flat_map(|path| [rotated_path(&path), path]) {
             let bytes = fs::read(path).unwrap_or_default();
-            // A line that a crash has cut is skipped.
+            // Skip any line that a crash has truncated.
             let read = bytes
                 .rsplit(|byte| *byte == b'\n')
                 .filter_map(|line| serde_json::from_slice(line).ok());

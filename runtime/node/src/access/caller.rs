@@ -14,13 +14,13 @@ use std::sync::Arc;
 use tepui_core::access::{Action, HostId, Object, Rights};
 use tepui_http::secure::Name;
 
-/// Carries the caller of a request that a server passes on.
+/// The header that identifies the original caller of a forwarded request.
 pub(super) const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-tepui-for");
 
-/// How many decisions of one request the audit log names.
+/// The maximum number of decisions that the audit log records for one request.
 const DECISIONS_MAX: usize = 16;
 
-/// Makes a refusal in the form that a server's clients expect.
+/// Builds an error response in the format that a server's clients expect.
 pub type Refuse = fn(StatusCode, &str) -> Response;
 
 pub(super) fn refuse_in_plain_text(status: StatusCode, why: &str) -> Response {
@@ -37,7 +37,8 @@ pub struct Forbidden {
     pub message: String,
 }
 
-/// The caller of one request or connection. In an insecure cluster it has all rights and no name.
+/// The caller of one request or connection. In an insecure cluster it is unauthenticated and has
+/// all permissions.
 #[derive(Clone, Debug)]
 pub struct Caller(Arc<CallerState>);
 
@@ -87,38 +88,38 @@ impl Caller {
         )
     }
 
-    /// The caller of a request. Without a gate in front, it has no rights.
+    /// The caller of a request. If the request did not pass a gate, the caller has no permissions.
     #[must_use]
     pub fn in_head(head: &Parts) -> Caller {
         let found = head.extensions.get::<Caller>().cloned();
         found.unwrap_or_else(|| Caller::of(Identity::anonymous()))
     }
 
-    /// The name, the rights and how they were proved.
+    /// The caller's name, permissions and authentication method.
     #[must_use]
     pub fn identity(&self) -> &Identity {
         &self.0.identity
     }
 
-    /// The proven name. `None` in an insecure cluster, and for an anonymous caller.
+    /// The authenticated name. `None` in an insecure cluster, and for an anonymous caller.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         Some(self.0.identity.name.as_str()).filter(|name| !name.is_empty())
     }
 
-    /// Whether the cluster has asked this caller for no name.
+    /// Whether the caller was admitted without authentication, because the cluster is insecure.
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.0.identity.how == super::How::Open
     }
 
-    /// The client's address, also if another server has passed the request on.
+    /// The original client's address, even if another server forwarded the request.
     #[must_use]
     pub fn address(&self) -> IpAddr {
         self.0.address
     }
 
-    /// The name in the caller's own certificate. `None` for a request that was passed on.
+    /// The name in the caller's own certificate. `None` for a forwarded request.
     #[must_use]
     pub fn node(&self) -> Option<&Name> {
         self.0.node.as_ref()
@@ -139,7 +140,7 @@ impl Caller {
         &self.0.identity.rights
     }
 
-    /// Whether no view needs a filter.
+    /// Whether the caller may view everything, so that responses need no filtering.
     #[must_use]
     pub fn sees_all(&self) -> bool {
         self.rights().sees_all()
@@ -151,20 +152,20 @@ impl Caller {
         self.rights().allows(action, object)
     }
 
-    /// Like [`Caller::may`], but a change or a refusal gets a line in the audit log.
+    /// Like [`Caller::may`], but records changes and refusals in the audit log.
     ///
     /// # Errors
-    /// The answer 403.
+    /// A 403 response if the caller lacks the permission.
     #[allow(clippy::result_large_err)]
     pub fn require(&self, action: Action, object: &Object<'_>) -> Result<(), Response> {
         let decided = self.decide(action, object);
         decided.map_err(|why| (self.0.refuse)(StatusCode::FORBIDDEN, &why.message))
     }
 
-    /// Like [`Caller::require`], for handlers that make their own answers.
+    /// Like [`Caller::require`], for handlers that build their own responses.
     ///
     /// # Errors
-    /// The sentence for the caller.
+    /// If the caller lacks the permission.
     pub fn decide(&self, action: Action, object: &Object<'_>) -> Result<(), Forbidden> {
         if self.may(action, object) {
             if !action.is_read() {
@@ -187,17 +188,18 @@ impl Caller {
         Err(Forbidden { action, message })
     }
 
-    /// Audits a refusal that the handler has decided. `what` continues "NAME may not". Returns the
-    /// sentence for the caller.
+    /// Audits a refusal that the handler has decided, and returns the message for the caller.
+    /// `what` completes the sentence "NAME may not".
     #[must_use]
     pub fn forbid(&self, action: Action, object: &Object<'_>, what: &str) -> String {
-        let name = self.name().unwrap_or("A caller without a name");
-        let why = format!("{name} may not {what}. `tepui whoami` shows your rights.");
+        let name = self.name().unwrap_or("An unauthenticated caller");
+        let why = format!("{name} may not {what}. `tepui whoami` shows your permissions.");
         self.note(action, object, Some(why.clone()));
         why
     }
 
-    /// Audits a change that a secret in the request has allowed, and not the caller's rights.
+    /// Audits a change that was authorized by a secret in the request, not by the caller's
+    /// permissions.
     pub fn record(&self, done: &str) {
         self.note(Action::Administer, &Object::CLUSTER, None);
         self.specify(done);
@@ -215,7 +217,8 @@ impl Caller {
             return;
         }
         let mut decisions = self.0.decisions.lock();
-        // The last place is overwritten, because a refusal is the last decision of its request.
+        // At the limit, overwrite the last entry: a refusal is always a request's last decision,
+        // and must be logged.
         decisions.truncate(DECISIONS_MAX - 1);
         let object = object.to_string();
         decisions.push(Decision {
@@ -229,8 +232,8 @@ impl Caller {
         std::mem::take(&mut self.0.decisions.lock())
     }
 
-    /// Replaces the credentials in `headers` by this caller's name and rights, so that the next
-    /// server acts for the caller without receiving its secret.
+    /// Replaces the credentials in `headers` with this caller's identity, so that the next server
+    /// acts for the caller without receiving its secret.
     pub fn pass_on(&self, headers: &mut HeaderMap) {
         headers.remove(FORWARDED_FOR);
         // In an insecure cluster, the schedulers check a password of their own.

@@ -1,4 +1,4 @@
-//! What callers send to prove their names, and who checks it.
+//! Credentials, and the identities that they authenticate.
 
 use axum::http::{HeaderMap, header};
 use base64::Engine;
@@ -11,13 +11,14 @@ use std::sync::{Arc, LazyLock};
 use tepui_core::access::{HostId, Mode, Rights, TokenId};
 use tepui_http::secure::Name;
 
-/// The page's cookie has this name, followed by the port: browsers share cookies among ports.
+/// The web UI's cookie has this name followed by the port, because browsers share cookies among
+/// ports.
 pub const COOKIE: &str = "tepui_";
 
 /// The longest `Authorization` header or cookie, in bytes.
 pub const CREDENTIAL_BYTES_MAX: usize = 2 << 10;
 
-/// What a caller has presented. Its `Debug` shows no secret.
+/// The credential that a caller presented. Its `Debug` output shows no secret.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[allow(missing_docs)]
@@ -87,10 +88,10 @@ impl Credential {
         })
     }
 
-    /// The credential in a request's headers. The cookie counts only with a `cookie_port`.
+    /// The credential in a request's headers. The cookie is read only if `cookie_port` is given.
     ///
     /// # Errors
-    /// As [`Credential::parse`].
+    /// The same as [`Credential::parse`].
     pub fn in_headers(
         headers: &HeaderMap,
         cookie_port: Option<u16>,
@@ -112,12 +113,12 @@ impl Credential {
     }
 }
 
-/// How a caller has proved its name.
+/// How a caller authenticated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[allow(missing_docs)]
 pub enum How {
-    /// The cluster asks for no name.
+    /// The cluster is insecure, and requires no authentication.
     Open,
     Anonymous,
     Token,
@@ -127,12 +128,12 @@ pub enum How {
     Executor,
 }
 
-/// A caller whose credential was checked.
+/// Who a caller is, and what it may do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// The principal, or `master/HOST` or `agent/HOST`. Empty if there is no name.
+    /// The principal, or `master/HOST` or `agent/HOST`. Empty for an unauthenticated caller.
     pub name: String,
-    /// How the name was proved.
+    /// How the caller authenticated.
     pub how: How,
     /// What the caller may do.
     pub rights: Arc<Rights>,
@@ -154,7 +155,7 @@ impl Identity {
         }
     }
 
-    /// A caller without a name and without rights.
+    /// An unauthenticated caller without permissions.
     #[must_use]
     pub fn anonymous() -> Identity {
         Identity {
@@ -164,7 +165,7 @@ impl Identity {
         }
     }
 
-    /// A host that is not revoked. A master has all rights, an agent none.
+    /// A host that is not revoked. A master has all permissions, and an agent has none.
     #[must_use]
     pub fn host(id: HostId, is_master: bool) -> Identity {
         let (name, rights) = match is_master {
@@ -180,7 +181,7 @@ impl Identity {
     }
 }
 
-/// Why a caller has no name. The texts name the cause and the cure.
+/// Why authentication failed. The messages give the cause and the fix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
 pub enum Denied {
@@ -197,11 +198,11 @@ pub type Identifying<'a> = Pin<Box<dyn Future<Output = Result<Identity, Denied>>
 
 /// Checks credentials against what the masters have stored.
 pub trait IdentityProvider: fmt::Debug + Send + Sync {
-    /// The mode of this server now.
+    /// This server's current security mode.
     fn mode(&self) -> Mode;
 
-    /// Who has this credential. `plain_from` is the caller's address if it came without TLS: then
-    /// it must be in one of the networks that may do so.
+    /// Authenticates `credential`. `plain_from` is the caller's address if it connected without
+    /// TLS, which only certain networks may do.
     fn identify<'a>(
         &'a self,
         credential: &'a Credential,

@@ -1,4 +1,4 @@
-//! The one place through which every request to a server of the cluster passes.
+//! Authenticates, authorizes and audits every request to a server of the cluster.
 
 use super::audit::{AUDIT, Audit, AuditLine, LINES_MAX};
 use super::caller::{Caller, FORWARDED_FOR, Refuse, parse_forwarded, refuse_in_plain_text};
@@ -21,38 +21,41 @@ use tepui_http::server::Routes;
 /// The route that lists a server's routes, as JSON.
 pub const ROUTES: &str = "/debug/routes";
 
-/// On a refusal of a caller without a name, and on public answers without TLS: the pin of the
-/// cluster's authority.
+/// The header with the pin of the cluster's CA. It is set on 401 responses, and on responses of
+/// public routes without TLS.
 pub const AUTHORITY: HeaderName = HeaderName::from_static("x-tepui-authority");
 
-const RETIRED: &str = "The authority of this connection's certificate was retired. Connect again.";
+const RETIRED: &str = "The CA of this connection's certificate was retired. Connect again.";
 
-/// What a request needs before its handler runs.
+/// What a route requires of its caller before the handler runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
     /// Nothing, not even TLS.
     Public,
-    /// TLS. The handler checks a secret of its own, or shows a login. The caller may be anonymous.
+    /// Only TLS: the caller may be anonymous. The handler checks its own secret, or shows the login
+    /// form.
     Anybody,
-    /// Any name, also that of an agent. The handler decides the rest.
+    /// Any authenticated caller, including agents. The handler checks the permissions.
     Named,
     /// The certificate of a host or of an instance.
     Node,
     /// The certificate of a master.
     Master,
-    /// The action on some object. The handler filters, or checks the object.
+    /// Permission for the action on at least one object. The handler filters its response, or
+    /// checks the actual object.
     Partly(Action),
-    /// The action on the whole cluster.
+    /// Permission for the action on the whole cluster.
     Whole(Action),
-    /// [`Action::GetEndpoints`] on this path of Mesos' ACLs, by whichever name it was requested.
+    /// Permission for [`Action::GetEndpoints`] on this path of Mesos' ACLs, whichever alias the
+    /// request used.
     Endpoint(&'static str),
 }
 
-/// A server's table of needs. A request for which it returns `None` is closed to all but
-/// administrators, so a new route is closed until it is opened.
+/// Maps a request to what its route requires. `None` restricts the route to administrators, so new
+/// routes are restricted by default.
 pub type Needs = fn(&Parts) -> Option<Need>;
 
-/// Finds out who sends each request, refuses those without the right, and writes the audit log.
+/// Authenticates each request, rejects callers who lack the permission, and writes the audit log.
 #[derive(Clone, Debug)]
 pub struct Gate {
     provider: Arc<dyn IdentityProvider>,
@@ -64,7 +67,7 @@ pub struct Gate {
     more_routes: Vec<String>,
 }
 
-/// How a caller was identified, so that it can be checked again.
+/// What a caller authenticated with, kept so that long streams can authenticate it again.
 #[derive(Clone, Debug)]
 pub(super) struct Proof {
     pub(super) arrival: Arrival,
@@ -97,7 +100,7 @@ impl Rejected {
 }
 
 impl Gate {
-    /// A gate that refuses in plain text.
+    /// Creates a gate whose error responses are plain text.
     #[must_use]
     pub fn new(provider: Arc<dyn IdentityProvider>, audit: Audit) -> Gate {
         Gate {
@@ -111,7 +114,7 @@ impl Gate {
         }
     }
 
-    /// Sends browsers without a name to this path.
+    /// Redirects unauthenticated browsers to this path.
     #[must_use]
     pub fn with_login(self, path: &'static str) -> Gate {
         Gate {
@@ -120,7 +123,8 @@ impl Gate {
         }
     }
 
-    /// For an instance of the scheduler `name`: the others may pass requests on to it.
+    /// Configures the gate for an instance of the scheduler `name`, to which the other instances
+    /// may forward requests.
     #[must_use]
     pub fn of_scheduler(self, name: &str, refuse: Refuse) -> Gate {
         Gate {
@@ -130,7 +134,7 @@ impl Gate {
         }
     }
 
-    /// Lists these paths at [`ROUTES`] too. They are for handlers that route by themselves.
+    /// Also lists these paths at [`ROUTES`]. This is for handlers that do their own routing.
     #[must_use]
     pub fn with_routes(mut self, paths: impl IntoIterator<Item = String>) -> Gate {
         self.more_routes.extend(paths);
@@ -143,16 +147,17 @@ impl Gate {
         self.audit.clone()
     }
 
-    /// The mode of this server now.
+    /// This server's current security mode.
     #[must_use]
     pub fn mode(&self) -> Mode {
         self.provider.mode()
     }
 
-    /// The caller of a connection. A credential counts before a certificate.
+    /// Authenticates the caller of a connection. A credential takes precedence over a host's
+    /// certificate.
     ///
     /// # Errors
-    /// If the cluster is secure and no name is proved, or if what was presented is wrong.
+    /// If the cluster is secure and the credential or certificate is missing or invalid.
     pub async fn identify(
         &self,
         arrival: &Arrival,
@@ -221,7 +226,7 @@ impl Gate {
         }
     }
 
-    /// A caller at this connection that has proved no name.
+    /// An unauthenticated caller on this connection.
     #[must_use]
     pub fn anonymous(&self, arrival: &Arrival) -> Caller {
         Caller::new(Identity::anonymous(), arrival.from.ip(), None, self.refuse)
@@ -368,7 +373,8 @@ impl Gate {
         if let Err(why) = check(&caller, need, head.uri.path()) {
             return Err(Rejected::new(caller, StatusCode::FORBIDDEN, why));
         }
-        // Administrators must get through a flood, and masters call for many.
+        // Administrators have no limit: they must get through a flood, and masters forward the
+        // requests of many clients.
         if caller.rights().is_admin() {
             return Ok(Admitted {
                 caller,
@@ -387,7 +393,8 @@ impl Gate {
         }
     }
 
-    /// The caller for whom `sender` has passed the request on, or else `sender` itself.
+    /// The caller on whose behalf `sender` forwarded the request, or `sender` itself if the request
+    /// was not forwarded.
     fn original_caller(&self, sender: Caller, head: &Parts) -> Result<Caller, Rejected> {
         let Some(value) = head.headers.get(FORWARDED_FOR) else {
             return Ok(sender);
@@ -434,7 +441,8 @@ impl Gate {
         }
         let headers = response.headers_mut();
         headers.extend(ca_pin_header());
-        // A browser would show its dialog, and then send the password with requests of other sites.
+        // Do not offer Basic to browsers. They would prompt for a password, and then also send it
+        // with requests that other sites cause.
         let scheme = match head.headers.contains_key("sec-fetch-mode") {
             true => "Bearer realm=\"tepui\"",
             false => "Basic realm=\"tepui\"",
@@ -444,8 +452,8 @@ impl Gate {
     }
 }
 
-/// Audits a request when it ends. A client that leaves before the answer may have changed
-/// something all the same.
+/// Audits a request when it is dropped. A client that disconnects before the response may still
+/// have changed something.
 struct AuditOnDrop<'a> {
     gate: &'a Gate,
     caller: &'a Caller,
@@ -502,7 +510,8 @@ fn check(caller: &Caller, need: Need, path: &str) -> Result<(), String> {
         // Only the handler can tell whether an administrator's request changes anything.
         Need::Whole(Action::Administer) if caller.rights().is_admin() => Ok(()),
         Need::Whole(action) => decide(action, path),
-        // To name the cluster here would advise a wider right than is needed.
+        // Do not mention the cluster as the object: that would suggest a wider permission than the
+        // caller needs.
         Need::Partly(action) => {
             let name = action.name();
             let verb = action.verbs()[0].name();

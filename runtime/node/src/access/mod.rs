@@ -1,7 +1,8 @@
-//! Names and rights at the servers of a secure cluster.
+//! Authentication and authorization for the servers of a secure cluster.
 //!
-//! Each server puts its router behind a [`Gate`], which gives every request a [`Caller`]. Handlers
-//! ask the caller before they act. The decisions are those of [`tepui_core::access`].
+//! Each server puts its router behind a [`Gate`], which attaches a [`Caller`] to every request.
+//! Handlers check the caller's permissions before they act. The rules are in
+//! [`tepui_core::access`].
 
 mod audit;
 mod caller;

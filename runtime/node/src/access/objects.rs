@@ -1,24 +1,25 @@
-//! Whom frameworks, tasks and executors belong to, as the objects of rights.
+//! Maps frameworks, tasks and executors to the objects that permissions apply to.
 //!
-//! A task of `tepui service` or `tepui cron` belongs to the app or job that its id names. Every
-//! other task belongs to its role, whatever its id is.
+//! A task of `tepui service` or `tepui cron` belongs to the app or job in its ID. Every other task
+//! belongs to its role, regardless of its ID.
 
 use crate::http::amounts::{role_of, user_of};
 use tepui_core::access::{Action, Object, Rights};
 use tepui_core::model::{ExecutorInfo, FrameworkInfo, TaskInfo};
 use tepui_core::resources::Role;
 
-/// What rights need of a framework.
+/// The fields of a framework that permission checks use.
 #[derive(Clone, Copy, Debug)]
 pub struct Owner<'a> {
-    /// The user of tasks that name none.
+    /// The default user of the framework's tasks.
     pub user: &'a str,
-    /// Unless the cluster is open, the leader gives `service/NAME` and `cron/NAME` only to elected
-    /// schedulers. So no other framework can pose as one of them.
+    /// In a secure cluster, the leader assigns `service/NAME` and `cron/NAME` only to elected
+    /// schedulers, so no other framework can impersonate them.
     pub principal: Option<&'a str>,
 }
 
-/// The object of a task or an executor. An app's id is not a part of any text that is stored.
+/// The permission object of a task or an executor. It owns the app's ID, which is derived from the
+/// task's ID and cannot be borrowed.
 #[derive(Clone, Debug)]
 pub struct Work<'a> {
     app: Option<String>,
@@ -26,7 +27,7 @@ pub struct Work<'a> {
 }
 
 impl Work<'_> {
-    /// What rights decide on.
+    /// The object to pass to permission checks.
     #[must_use]
     pub fn object(&self) -> Object<'_> {
         Object {
@@ -37,7 +38,7 @@ impl Work<'_> {
 }
 
 impl<'a> Owner<'a> {
-    /// Of a description that the leader has accepted.
+    /// The owner according to a `FrameworkInfo` that the leader has accepted.
     #[must_use]
     pub fn stamped(info: &'a FrameworkInfo) -> Owner<'a> {
         Owner {
@@ -56,8 +57,8 @@ impl<'a> Owner<'a> {
         self.has_principal_prefix("service/") || self.has_principal_prefix("cron/")
     }
 
-    /// A task by its id. Without a role, that of a foreign framework needs rights to
-    /// the whole cluster.
+    /// The object of the task with this ID. If a third-party framework's task has no role, access
+    /// to it requires permission on the whole cluster.
     #[must_use]
     pub fn work(self, id: &'a str, role: Option<&'a str>, user: Option<&'a str>) -> Work<'a> {
         let mut app = None;
@@ -90,7 +91,8 @@ impl<'a> Owner<'a> {
         self.work(task.task_id.as_str(), role_of(&task.resources), user)
     }
 
-    /// One of the framework's executors. Its tasks are more exact, if they are known.
+    /// One of the framework's executors. Prefer checking its tasks if they are known, which is more
+    /// precise.
     #[must_use]
     pub fn executor(self, executor: &'a ExecutorInfo) -> Work<'a> {
         let id = executor.executor_id.as_str();
@@ -103,15 +105,17 @@ impl<'a> Owner<'a> {
     #[must_use]
     pub fn sandbox(self, id: &'a str, role: Option<&'a str>, user: Option<&'a str>) -> Work<'a> {
         let mut work = self.work(id, role, user);
-        // This starts the id of an app's custom executor, but an app's name may start so too.
+        // The ID of an app's custom executor has this prefix, but so may an app's name. The app is
+        // ambiguous then.
         if id.starts_with("marathon-") {
             work.app = None;
         }
         work
     }
 
-    /// The framework as a whole, once for each of its roles; never nothing. A change needs the
-    /// right to each. The built-in schedulers serve all teams, so their roles do not count.
+    /// The objects of the whole framework: one per role, and at least one. A change requires
+    /// permission on each of them. The built-in schedulers work for all teams, so their roles are
+    /// ignored.
     pub fn objects(self, roles: impl IntoIterator<Item = &'a str>) -> Vec<Object<'a>> {
         let whole = Object {
             user: Some(self.user),

@@ -5,13 +5,13 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// The most requests of one client at once, including its open streams.
+/// The maximum number of concurrent requests of one client, including its open streams.
 pub const PERMITS_MAX: usize = 512;
 
-/// Whose requests are counted together.
+/// The key under which requests are counted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Client {
-    /// Until the name is proved.
+    /// A client that is not authenticated yet.
     Address(IpAddr),
     Principal(String),
 }
@@ -19,7 +19,7 @@ pub(super) enum Client {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Permits(Arc<Mutex<HashMap<Client, usize>>>);
 
-/// A request counts until this is dropped.
+/// Counts one request towards its client's limit until it is dropped.
 #[derive(Debug)]
 pub(super) struct Permit {
     permits: Permits,

@@ -1,4 +1,4 @@
-//! How agents and schedulers check credentials: they ask a master, so that they hold no digests.
+//! Agents and schedulers let a master check credentials, so that they store no digests of secrets.
 
 use super::credential::{Credential, Denied, Identifying, Identity, IdentityProvider};
 use crate::http::client;
@@ -14,18 +14,18 @@ use tepui_security::api::WHOIS;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-/// How long an answer is used. A deleted token works for this long.
+/// How long an identity is cached. A deleted token keeps working for this long.
 pub(super) const CACHE_TTL: Duration = Duration::from_secs(5);
-/// The most answers that are kept.
+/// The maximum number of cached identities.
 const CACHE_ENTRIES_MAX: usize = 4_096;
-/// The most questions to masters at once.
+/// The maximum number of concurrent queries to masters.
 const QUERIES_MAX: usize = 8;
-/// How long one master may take.
+/// The timeout for each master except the last.
 const MASTER_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the last one may take: a late answer is better than none.
+/// The timeout for the last master that is tried. A late response is better than none.
 const LAST_MASTER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The body of a request to [`WHOIS`]. A master answers 200 with a `Result<Identity, Denied>`.
+/// The body of a request to [`WHOIS`]. A master returns 200 with a `Result<Identity, Denied>`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Whois {
     /// What the caller has presented.
@@ -34,7 +34,7 @@ pub struct Whois {
     pub plain_from: Option<IpAddr>,
 }
 
-/// The [`IdentityProvider`] of a process that is no master.
+/// The [`IdentityProvider`] of agents and schedulers, which queries the masters.
 #[derive(Debug)]
 pub struct Remote {
     masters: Masters,
@@ -46,7 +46,7 @@ pub struct Remote {
 }
 
 impl Remote {
-    /// Asks `masters` with this process' identity. `mode` is called for each request.
+    /// Queries `masters` with this process' certificate. `mode` is called for each request.
     #[must_use]
     pub fn new(masters: Masters, mode: fn() -> Mode) -> Remote {
         Remote {
@@ -69,7 +69,7 @@ impl Remote {
             return Ok(identity);
         }
         let _turn = self.queries.acquire().await;
-        // In a burst, an earlier request has asked the same meanwhile.
+        // During a burst, another request may have filled the cache while this one waited.
         if let Some(identity) = self.cached(&whois) {
             return Ok(identity);
         }

@@ -1,4 +1,4 @@
-//! Ends a stream when its caller has lost the name or the rights with which it began.
+//! Closes a streaming response when its caller's credential is revoked or its permissions change.
 
 use super::caller::Caller;
 use super::credential::{Credential, Denied};
@@ -14,11 +14,11 @@ use tepui_core::access::Mode;
 use tepui_security::token::TICKET_PREFIX;
 use tokio::task::AbortHandle;
 
-/// The extension of an answer whose handler ends the stream itself when its caller loses the right.
+/// Marks a response whose handler closes the stream itself when the caller loses permission.
 #[derive(Clone, Copy, Debug)]
 pub struct WatchedByHandler;
 
-/// Lives as long as the body of the answer.
+/// Keeps the watcher task and the permit alive for as long as the response body.
 struct Watch {
     task: AbortHandle,
     _permit: Option<Permit>,
@@ -45,7 +45,7 @@ pub(super) fn watched(
     if is_exempt || response.body().size_hint().exact().is_some() {
         return response;
     }
-    // A stream outlasts its ticket, but not the token that the ticket was issued for.
+    // A stream may outlive its ticket, but not the token that the ticket was issued for.
     if let (Some(Credential::Token(text)), Some(id)) = (&proof.credential, caller.identity().token)
         && text.starts_with(TICKET_PREFIX)
     {
@@ -80,10 +80,10 @@ async fn is_unchanged(gate: &Gate, caller: &Caller, proof: &Proof) -> bool {
         .identify(&proof.arrival, proof.credential.as_ref())
         .await
     {
-        // The server that has passed a request on watches its caller.
+        // The request was forwarded, and the forwarding server watches the original caller.
         Ok(now) if now.node().is_some() && caller.node().is_none() => true,
         Ok(now) => now.rights() == caller.rights(),
-        // Streams outlast a time without masters.
+        // Keep streams open while no master is available.
         Err(Denied::Unavailable(_)) => true,
         Err(Denied::Refused(_)) => false,
     }

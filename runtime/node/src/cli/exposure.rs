@@ -5,10 +5,10 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tepui_core::access::Mode;
 
-/// The key in the answer of `/version` that is true for such a node.
+/// The key in the response of `/version` that is true if the node is exposed.
 pub const VERSION_KEY: &str = "tepui_exposed";
 
-/// The label that such a scheduler adds to its framework.
+/// The label that an exposed scheduler adds to its framework.
 pub const LABEL: &str = "tepui.exposed";
 
 static IS_EXPOSED: AtomicBool = AtomicBool::new(false);
@@ -19,15 +19,15 @@ pub fn is_beyond_loopback(ip: IpAddr) -> bool {
     !ip.to_canonical().is_loopback()
 }
 
-/// Whether other hosts need no name for a socket of this process that listens on this address.
+/// Whether other hosts could use a socket of this process on this address without authentication.
 #[must_use]
 pub fn is_open_at(ip: IpAddr) -> bool {
     is_beyond_loopback(ip) && security::mode() < Mode::Secure
 }
 
 /// The `fix` for masters and agents.
-pub const FIREWALL: &str = "Let a firewall admit only hosts that you trust, or make the cluster \
-    secure: a new one with `tepui init`, this one with `tepui security enable`";
+pub const FIREWALL: &str = "Let a firewall admit only hosts that you trust, or make the cluster secure: a new one \
+         with `tepui init`, this one with `tepui security enable`";
 
 /// Logs a warning if `ip` is not a loopback address, unless the process is secure.
 pub fn warn(ip: IpAddr, fix: &str) {

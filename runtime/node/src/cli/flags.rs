@@ -29,10 +29,10 @@ pub enum DomainError {
     Incomplete,
 }
 
-/// Reads a domain in Mesos' format: JSON, or `file://` and the path of a file with the JSON.
+/// Parses a domain in Mesos' format: JSON, or `file://` and the path of a file with the JSON.
 ///
 /// # Errors
-/// When the text is not a domain. The message shows what it must be.
+/// If the file is unreadable or the value is not a domain.
 pub fn domain(text: &str) -> Result<Domain, DomainError> {
     let held = match text.strip_prefix("file://") {
         Some(path) => std::fs::read_to_string(path).map_err(|error| DomainError::Read {
@@ -58,10 +58,10 @@ pub struct Listen {
     /// The port at which other nodes and clients reach this one, if it is not --port.
     #[arg(long = "advertise_port", env = "TEPUI_ADVERTISE_PORT")]
     pub advertise_port: Option<u16>,
-    /// The host's name in offers, /state and web pages [default: the advertised address].
+    /// The host name shown in offers, /state and the web UI [default: the advertised address].
     #[arg(long, env = "TEPUI_HOSTNAME")]
     pub hostname: Option<String>,
-    /// More names by which clients and browsers reach this node, for example of a proxy or a DNS
+    /// Additional names under which clients and browsers reach this node, such as a proxy or a DNS
     /// alias: host[:port][,..]. *.example.com allows all names below example.com. The node's own
     /// names and all IP addresses are always allowed.
     #[arg(
@@ -138,11 +138,11 @@ impl Listen {
 /// How much is logged, how and where.
 #[derive(Clone, Debug, Args)]
 pub struct Logging {
-    /// The least severe messages to log.
+    /// The minimum severity of messages to log.
     #[arg(long = "logging_level", env = "TEPUI_LOGGING_LEVEL", default_value = "INFO",
           value_parser = ["DEBUG", "INFO", "WARNING", "ERROR"], ignore_case = true)]
     pub logging_level: String,
-    /// One line of text for each message, or one JSON object.
+    /// The log format: one line of text, or one JSON object, per message.
     #[arg(long = "logging_format", env = "TEPUI_LOGGING_FORMAT", default_value = "text",
           value_parser = ["text", "json"])]
     pub logging_format: String,
@@ -156,7 +156,7 @@ impl Logging {
     #[must_use]
     pub fn log_file(&self, name: &str) -> Option<PathBuf> {
         let directory = self.log_dir.as_ref()?;
-        // The units of Mesos' names have their own names for these files.
+        // The systemd units that stand in for Mesos' units set their own name for the log file.
         let given = std::env::var_os("TEPUI_LOG_FILE");
         Some(directory.join(given.unwrap_or_else(|| format!("{name}.log").into())))
     }
@@ -165,7 +165,7 @@ impl Logging {
 /// For tests of clusters that are being upgraded.
 #[derive(Clone, Debug, Args)]
 pub struct WireVersion {
-    /// Only for tests: send and store what the release with this version of the wire format does.
+    /// For tests only: send and store data in this version of the wire format.
     #[arg(long = "wire_version", env = "TEPUI_WIRE_VERSION", hide_short_help = true,
           value_parser = wire_format)]
     pub wire_version: Option<Format>,
@@ -192,7 +192,7 @@ fn wire_format(text: &str) -> Result<Format, String> {
 /// For processes that must not outlive the process that started them.
 #[derive(Clone, Debug, Args)]
 pub struct EndWithParent {
-    /// End as if by SIGTERM when the process that started this one is gone.
+    /// Shut down as on SIGTERM when the parent process exits.
     #[arg(long = "end_with_parent", hide = true)]
     pub end_with_parent: bool,
 }

@@ -11,22 +11,22 @@ use rustix::process::{Resource, getrlimit};
 /// How much a master or an agent accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Args)]
 pub struct Limits {
-    /// The largest body of a request, in bytes. A call that launches ten thousand tasks has about
-    /// ten million.
+    /// The maximum size of a request body, in bytes. A call that launches 10,000 tasks is about 10
+    /// MB.
     #[arg(long = "max_request_bytes", env = "TEPUI_MAX_REQUEST_BYTES",
           default_value_t = 64 << 20)]
     pub body_bytes: usize,
-    /// The largest size of all requests' bodies together, in bytes. Further requests are answered
-    /// with 503.
+    /// The maximum total size of all request bodies in progress, in bytes. Further requests get
+    /// status 503.
     #[arg(long = "max_requests_bytes", env = "TEPUI_MAX_REQUESTS_BYTES",
           default_value_t = 512 << 20)]
     pub bodies_bytes: usize,
-    /// The largest size of a request's first line and headers together, in bytes.
+    /// The maximum size of a request's first line and headers together, in bytes.
     #[arg(long = "max_request_head_bytes", env = "TEPUI_MAX_REQUEST_HEAD_BYTES",
           default_value_t = tepui_http::server::HEAD_BYTES_MAX,
           value_parser = head_bytes)]
     pub head_bytes: usize,
-    /// The largest record in a stream that a client sends, in bytes.
+    /// The maximum size of a record in a stream that a client sends, in bytes.
     #[arg(long = "max_record_bytes", env = "TEPUI_MAX_RECORD_BYTES",
           default_value_t = 16 << 20)]
     pub record_bytes: usize,
@@ -34,7 +34,8 @@ pub struct Limits {
     #[arg(long = "max_stream_backlog_bytes", env = "TEPUI_MAX_STREAM_BACKLOG_BYTES",
           default_value_t = 64 << 20)]
     pub backlog_bytes: usize,
-    /// The largest number of HTTP connections. One more replaces the one that was idle for longest.
+    /// The maximum number of HTTP connections. At the limit, a new connection replaces the one that
+    /// has been idle longest.
     #[arg(long = "max_http_connections", env = "TEPUI_MAX_HTTP_CONNECTIONS",
           default_value_t = 16_384,
           value_parser = clap::value_parser!(u32).range(1..))]
@@ -76,14 +77,14 @@ impl Limits {
     }
 }
 
-/// The HTTP parser needs at least this much room for the head of a request.
+/// The smallest header limit that the HTTP parser supports.
 const HEAD_BYTES_MIN: usize = 8 << 10;
 
 fn head_bytes(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(bytes) if bytes >= HEAD_BYTES_MIN => Ok(bytes),
         _ => Err(format!(
-            "'{text}' must be a number from {HEAD_BYTES_MIN} on"
+            "'{text}' must be a number of at least {HEAD_BYTES_MIN}"
         )),
     }
 }

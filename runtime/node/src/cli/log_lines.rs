@@ -85,8 +85,8 @@ impl LogLines {
     }
 }
 
-/// Appends one message. Names from clients stand in messages, so control characters are escaped as
-/// in JSON. Otherwise a name could begin a line that looks like a message of its own.
+/// Appends one message. Messages may contain client input, so control characters are escaped as in
+/// JSON. Otherwise a client could forge a log line.
 fn append_as_one_line(lines: &mut Vec<u8>, message: &[u8]) {
     let text = message.strip_suffix(b"\n").unwrap_or(message);
     if text.iter().all(|byte| matches!(byte, b' '..=b'~')) {

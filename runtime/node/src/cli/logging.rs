@@ -53,8 +53,8 @@ impl Write for LogFile {
         if let Some(bytes_max) = self.bytes_max
             && self.file.metadata()?.len() >= bytes_max
         {
-            // Copy, because renaming needs the right to write the directory. If the disk is too
-            // full for the copy, the old lines are lost.
+            // Copy the file, because renaming it requires write permission on the directory. If the
+            // disk is too full for the copy, the old lines are lost.
             let _ = std::fs::copy(&self.path, format!("{}.1", self.path.display()));
             self.file.set_len(0)?;
         }
@@ -66,7 +66,8 @@ impl Write for LogFile {
     }
 }
 
-/// Children inherit systemd's variable, also if their output goes elsewhere.
+/// Whether standard error is systemd's journal. The variable alone does not tell: child processes
+/// inherit it even if their output goes elsewhere.
 fn stderr_is_journal() -> bool {
     let file = rustix::fs::fstat(std::io::stderr());
     let name = file.map(|file| format!("{}:{}", file.st_dev, file.st_ino));

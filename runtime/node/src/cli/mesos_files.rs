@@ -7,7 +7,7 @@ use std::io::Read;
 use tepui_core::access::{Rights, Verb};
 use tepui_security::acls::{AclFile, repeated};
 
-/// The largest file.
+/// The maximum size of each file.
 const BYTES_MAX: u64 = 1 << 20;
 
 /// The contents of both files. It has no `Debug`, because it holds secrets.
@@ -21,9 +21,9 @@ pub struct MesosFiles {
 /// What the files change in a cluster.
 #[derive(Debug, Default)]
 pub struct Imported {
-    /// The new rights of each principal that the files concern.
+    /// The new permissions of each principal that the files affect.
     pub rights: BTreeMap<String, Rights>,
-    /// What an operator should know, one sentence each.
+    /// Warnings for the operator, one sentence each.
     pub notes: Vec<String>,
 }
 
@@ -89,7 +89,7 @@ impl MesosFiles {
         self.secrets.is_some() && self.secret(principal).is_none()
     }
 
-    /// Combines the files with the principals that a cluster has. Those keep their other rights.
+    /// Merges the files with the cluster's existing principals, which keep their other permissions.
     #[must_use]
     pub fn import(&self, known: &BTreeMap<String, Rights>) -> Imported {
         let mut imported = Imported::default();
@@ -97,26 +97,28 @@ impl MesosFiles {
         let file = self.acls.as_ref().unwrap_or(&absent);
         let mut names = file.principals();
         names.extend(self.secrets.iter().flatten().map(|(name, _)| &**name));
-        // Entries for ANY apply to those of earlier imports, too.
+        // Entries for ANY also apply to the principals of earlier imports.
         let earlier = known.iter().filter(|(_, rights)| rights.acls.is_some());
         names.extend(earlier.map(|(name, _)| &**name));
         let mut is_file_used = self.acls.is_some();
         for name in names {
             let mut rights = match known.get(name) {
-                // ACLs do not limit an administrator, so the secret would get all rights.
+                // Skip administrators: ACLs do not limit them, so the imported secret would grant
+                // all permissions.
                 Some(rights) if rights.is_admin() => {
                     let note = format!("{name} is an administrator here, and is left as it is");
                     imported.notes.push(note);
                     continue;
                 }
                 Some(rights) => rights.clone(),
-                // Mesos shows masters and agents to every principal. This verb does that.
+                // Mesos shows masters and agents to every principal, so new principals get the verb
+                // that allows this.
                 None => Rights {
                     may: vec![Verb::View],
                     ..Rights::default()
                 },
             };
-            // New secrets alone must not widen the rights of a known principal.
+            // Importing only secrets must not widen the permissions of an existing principal.
             if self.acls.is_some() || !known.contains_key(name) {
                 rights.acls = Some(file.of(name));
                 is_file_used = true;
@@ -150,7 +152,7 @@ fn secrets(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
     // This skips byte order marks, and the zeros of wide encodings.
     let first = bytes.iter().find(|byte| byte.is_ascii_graphic());
     if matches!(first, Some(b'{' | b'[')) {
-        let file = json_file::parse(bytes)?;
+        let file = json_file::parse(bytes).map_err(|error| error.to_string())?;
         let list = file
             .get("credentials")
             .ok_or(r#"it needs "credentials": [{"principal": .., "secret": ..}]"#)?;

@@ -14,7 +14,7 @@ pub mod security;
 use std::fmt::Display;
 use std::io::Write;
 
-/// Why a command ended before its work was done.
+/// Why a command failed, and its exit code.
 #[derive(Debug)]
 pub struct Failure {
     /// What went wrong, where, and what to do about it.

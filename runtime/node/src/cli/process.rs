@@ -1,5 +1,5 @@
-//! What the processes of nodes have in common: their runtime, the signals that end them, the lock
-//! on their work directory.
+//! What the processes of nodes have in common: their runtime, signal handling, and the lock on
+//! their work directory.
 
 use super::Failure;
 use super::flags::EndWithParent;
@@ -19,7 +19,7 @@ use tokio::signal::unix::{SignalKind, signal};
 /// Runs `node` on a runtime with `threads` workers.
 ///
 /// # Errors
-/// When `node` fails, or when the host starts no threads.
+/// If `node` fails, or the threads cannot be started.
 pub fn block_on<F>(threads: usize, node: F) -> Result<ExitCode, Failure>
 where
     F: Future<Output = Result<ExitCode, Failure>>,
@@ -30,19 +30,20 @@ where
         .build()
         .map_err(|error| Failure::run(format!("cannot start threads: {error}")))?;
     let result = runtime.block_on(node);
-    // Do not wait for tokio tasks that still wait for a silent peer.
+    // Do not wait for tokio tasks that are blocked on an unresponsive peer.
     runtime.shutdown_background();
     result
 }
 
-/// The exit status of a process that Ctrl-C ended, as shells report it: 128 + SIGINT.
+/// The exit status of a process that Ctrl-C interrupted, as shells report it: 128 + SIGINT.
 const EXIT_INTERRUPTED: i32 = 130;
 
-/// How long work may continue after SIGTERM. Its sender is a program, which sends no second one.
+/// How long work may continue after SIGTERM. That signal comes from a program, which will not send
+/// a second one.
 const TERMINATE_GRACE: Duration = Duration::from_secs(3);
 
-/// From now on the first Ctrl-C or SIGTERM sets `interrupted`, and the second ends the process at
-/// once. Where the host refuses to deliver signals to us, the first one ends the process.
+/// Installs signal handlers: the first Ctrl-C or SIGTERM sets `interrupted`, and the second exits
+/// at once. If the handlers cannot be installed, the first signal terminates the process.
 pub fn watch_interrupts(interrupted: Arc<AtomicBool>) {
     thread::spawn(move || {
         let watched = block_on(1, async {
@@ -55,7 +56,7 @@ pub fn watch_interrupts(interrupted: Arc<AtomicBool>) {
                 _ = signals.retire.recv() => Duration::MAX,
             };
             interrupted.store(true, Ordering::Relaxed);
-            eprintln!("tepui: ending; press Ctrl-C again to end at once");
+            eprintln!("tepui: stopping; press Ctrl-C again to exit at once");
             let _ = tokio::time::timeout(grace, signals.next()).await;
             std::process::exit(EXIT_INTERRUPTED)
         });
@@ -89,7 +90,7 @@ where
     let serving = build("tepui-serve", threads)?;
     let own = build("tepui-node", 1)?;
     let result = own.block_on(node(serving.handle().clone()));
-    // Do not wait for tokio tasks that still wait for a silent peer.
+    // Do not wait for tokio tasks that are blocked on an unresponsive peer.
     serving.shutdown_background();
     own.shutdown_background();
     result
@@ -115,12 +116,13 @@ pub fn default_state_dir() -> PathBuf {
     }
 }
 
-/// How a signal asks the process to end.
+/// The kind of shutdown that a signal requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// End the process (SIGTERM or Ctrl-C).
+    /// Exit the process (SIGTERM or Ctrl-C).
     Stop,
-    /// End the node for good (SIGUSR1): an agent also ends its tasks and unregisters, as in Mesos.
+    /// Shut the node down permanently (SIGUSR1): an agent also kills its tasks and unregisters, as
+    /// in Mesos.
     Retire,
 }
 
@@ -133,13 +135,14 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Starts to listen. With `--end_with_parent`, the kernel also sends SIGTERM when the parent
-    /// process ends.
+    /// Installs the signal handlers. With `--end_with_parent`, the kernel also sends SIGTERM when
+    /// the parent process exits.
     ///
     /// # Errors
-    /// When the host refuses.
+    /// If a system call fails.
     pub fn listen(parent: &EndWithParent) -> Result<Signals, Failure> {
-        let failed = |error: std::io::Error| Failure::run(format!("cannot hear signals: {error}"));
+        let failed =
+            |error: std::io::Error| Failure::run(format!("cannot receive signals: {error}"));
         let signals = Signals {
             terminate: signal(SignalKind::terminate()).map_err(failed)?,
             interrupt: signal(SignalKind::interrupt()).map_err(failed)?,
@@ -162,16 +165,16 @@ impl Signals {
     }
 }
 
-/// A signal that this process receives, unless it ignores it: after `nohup`, for example, SIGHUP
-/// must not end the process.
+/// A signal that this process handles unless it was started with the signal ignored. After `nohup`,
+/// for example, SIGHUP must not terminate the process.
 #[derive(Debug)]
 pub struct UnlessIgnored(Option<tokio::signal::unix::Signal>);
 
 impl UnlessIgnored {
-    /// Starts to listen.
+    /// Installs the signal handler.
     ///
     /// # Errors
-    /// When the host refuses.
+    /// If a system call fails.
     pub fn listen(kind: SignalKind) -> Result<UnlessIgnored, Failure> {
         let is_ignored = ignored_signals() >> (kind.as_raw_value() - 1) & 1 == 1;
         let listening = (!is_ignored)
@@ -199,10 +202,10 @@ pub struct TerminalSignals {
 }
 
 impl TerminalSignals {
-    /// Starts to listen to both signals, except for one that this process ignores.
+    /// Installs handlers for both signals, except for one that this process ignores.
     ///
     /// # Errors
-    /// When the host refuses.
+    /// If a system call fails.
     pub fn listen() -> Result<TerminalSignals, Failure> {
         Ok(TerminalSignals {
             hangup: UnlessIgnored::listen(SignalKind::hangup())?,
@@ -227,7 +230,7 @@ fn ignored_signals() -> u64 {
     bits.unwrap_or_default()
 }
 
-/// The lock of a work directory, within it.
+/// The name of the lock file in a work directory.
 const LOCK: &str = "lock";
 
 /// How long to wait for the lock of a work directory before the process gives up.
@@ -243,11 +246,11 @@ pub struct WorkDirLock {
 }
 
 impl WorkDirLock {
-    /// Creates the directory and locks it. Files that this process creates afterwards can be read
-    /// by its own user only, unless it sets other permissions.
+    /// Creates the directory and locks it. Files that this process creates afterwards are readable
+    /// only by its own user, unless it sets other permissions.
     ///
     /// # Errors
-    /// When another process has locked the directory, or the disk refuses.
+    /// If another process holds the lock, or on an I/O error.
     pub fn take(directory: &Path) -> Result<WorkDirLock, Failure> {
         let failed = |error: &dyn std::fmt::Display| {
             let shown = directory.display();
@@ -256,8 +259,9 @@ impl WorkDirLock {
                  may write to"
             ))
         };
-        // Create the parent directories before the umask is set: other users may need them to reach
-        // their files. Only root has tasks of other users, which must pass whatever its umask is.
+        // Create the parent directories before the umask is set, because other users may need them
+        // to reach their files. Only root runs tasks as other users, and those tasks must be able
+        // to traverse the directories regardless of root's umask.
         if rustix::process::geteuid().is_root() {
             let inherited = umask(Mode::from_raw_mode(0o077));
             umask(inherited - (Mode::XGRP | Mode::XOTH));
@@ -282,7 +286,7 @@ impl WorkDirLock {
     /// # Errors
     /// When another process has locked the directory, or it cannot be read.
     pub fn take_to_read(directory: &Path) -> Result<Option<WorkDirLock>, Failure> {
-        // What the caller copies from the directory is as private as the directory.
+        // Keep the caller's copies of the files as private as the directory.
         umask(Mode::from_raw_mode(0o077));
         match File::open(directory.join(LOCK)) {
             Ok(file) => WorkDirLock::wait(file, directory).map(Some),
@@ -299,7 +303,7 @@ impl WorkDirLock {
         loop {
             match file.try_lock() {
                 Ok(()) => return Ok(WorkDirLock { _file: file }),
-                // A process that is ending may hold the lock for a moment.
+                // A process that is exiting may hold the lock for a moment.
                 Err(TryLockError::WouldBlock) if started.elapsed() < LOCK_TIMEOUT => {}
                 Err(TryLockError::WouldBlock) => {
                     return Err(Failure::usage(format!(

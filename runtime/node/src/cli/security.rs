@@ -20,7 +20,7 @@ use tepui_security::directory::Directory;
 use tepui_security::token::Token;
 use tokio::sync::Notify;
 
-/// What TLS uses now. Like that, it exists once in a process.
+/// The identity that TLS currently uses. Like the TLS context, it is global to the process.
 static INSTALLED: RwLock<Option<Arc<HostIdentity>>> = RwLock::new(None);
 static NUDGE: Notify = Notify::const_new();
 
@@ -42,7 +42,8 @@ pub struct SecurityFlags {
     token_file: Option<PathBuf>,
 }
 
-/// A token on a command line. It is parsed later, since clap would print an invalid one.
+/// A token on a command line. It is parsed later, because clap's error would print an invalid
+/// token.
 #[derive(Clone)]
 pub struct Hidden(pub String);
 
@@ -58,7 +59,7 @@ impl fmt::Debug for Hidden {
     }
 }
 
-/// What a process runs.
+/// The component that a process runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
     /// The master with this number.
@@ -72,19 +73,19 @@ pub enum Part {
 /// A process that needs an identity.
 #[derive(Clone, Debug)]
 pub struct Applicant {
-    /// What it runs.
+    /// The component that the process runs.
     pub part: Part,
-    /// Its own directory, if it has one.
+    /// The process' work directory, if it has one.
     pub work_dir: Option<PathBuf>,
-    /// Where it looks for the leader.
+    /// Where the process looks for the leader.
     pub masters: Masters,
-    /// Its `HOST:PORT`.
+    /// The process' `HOST:PORT`.
     pub address: String,
     /// The IP addresses and DNS names for its certificate.
     pub names: Vec<String>,
 }
 
-/// What [`SecurityFlags::start`] has set up. An open process may become secure while it runs.
+/// The result of [`SecurityFlags::start`]. An insecure process may become secure while it runs.
 #[derive(Clone, Debug)]
 pub struct Security {
     directory: Option<Directory>,
@@ -123,11 +124,11 @@ impl SecurityFlags {
         Ok(Some(token))
     }
 
-    /// Installs the identity, after joining if there is a token, and starts a thread that renews
-    /// it. It blocks until then, for half a minute if no master leads.
+    /// Installs the identity, joining the cluster first if there is a token, and starts a thread
+    /// that renews it. Blocks until then, for up to half a minute if there is no leader.
     ///
     /// # Errors
-    /// If the identity is damaged or does not fit, or the masters refuse the token.
+    /// If the identity is damaged or belongs to another component, or the masters reject the token.
     pub fn start(&self, applicant: &Applicant) -> Result<Security, Failure> {
         let work_dir = applicant.work_dir.as_deref();
         let default = || work_dir.map(|directory| directory.join("security"));
@@ -168,8 +169,8 @@ impl SecurityFlags {
                 "this host has joined as an agent: give its master another --security_dir, and a \
                  --join_token for masters",
             )),
-            // A mistyped path must not make a node open. A master also needs the directory in an
-            // insecure cluster, and its log has the mode.
+            // A mistyped path must not make a node insecure. Masters are exempt: they need the
+            // directory in an insecure cluster too, and read the mode from their log.
             (Part::Agent | Part::Scheduler(_), None, Some(directory)) => Err(format!(
                 "--security_dir={} has no identity: correct the path, or join with a token",
                 directory.display()
@@ -185,7 +186,7 @@ fn read(path: &Path) -> Result<String, String> {
 }
 
 impl Security {
-    /// The gate of an agent or a scheduler, which asks the masters about callers.
+    /// The gate of an agent or a scheduler, which lets the masters authenticate callers.
     #[must_use]
     pub fn gate(&self) -> Gate {
         self.gate.clone()
@@ -204,24 +205,24 @@ impl Security {
     }
 }
 
-/// The identity of this process now. `None` while it is open.
+/// This process' current identity. `None` while the process is insecure.
 #[must_use]
 pub fn identity() -> Option<Arc<HostIdentity>> {
     INSTALLED.read().clone()
 }
 
-/// The mode of that identity.
+/// The security mode of this process' current identity.
 #[must_use]
 pub fn mode() -> Mode {
     INSTALLED.read().as_ref().map_or(Mode::Open, |own| own.mode)
 }
 
-/// Makes this process ask the masters soon whether its identity is still the current one.
+/// Triggers a check with the masters whether this process' identity is up to date.
 pub fn nudge() {
     NUDGE.notify_one();
 }
 
-/// Returns when this process has an identity.
+/// Waits until this process has an identity.
 pub async fn identified() {
     while identity().is_none() {
         tokio::time::sleep(renewal::TICK).await;

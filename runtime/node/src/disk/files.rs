@@ -1,11 +1,11 @@
-//! The files of a journal: how they are named, and how they are filled beforehand.
+//! The files of a journal: their names and their preallocation.
 
 use super::{DiskError, tried};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// The beginning of the name of a journal's file. The file's generation follows.
+/// The prefix of a journal file's name. It is followed by the file's generation.
 const PREFIX: &str = "journal-";
 
 /// The name of the next file while it is being prepared.

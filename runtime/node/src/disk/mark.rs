@@ -35,7 +35,7 @@ pub(super) type Reached = (u64, u64);
 pub struct Marks {
     /// The directory with the marks. It must not be copied together with a journal.
     pub directory: PathBuf,
-    /// The name for a journal that is new: a random number.
+    /// A random number that names the journal if it is new.
     pub drawn: u64,
 }
 
@@ -77,7 +77,7 @@ impl Mark {
             .name(String::from("journal-mark"))
             .spawn(move || {
                 while written.recv().is_ok() {
-                    // If the sync fails, the mark on disk is only older.
+                    // A failed sync is harmless: it only leaves an older mark on disk.
                     let _ = synced.sync_data();
                     thread::sleep(SYNC_PAUSE);
                 }

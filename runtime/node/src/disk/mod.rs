@@ -35,7 +35,7 @@ pub use replaced::ReplacedFile;
 pub use saved_masters::SavedMasters;
 pub use wal::{Wal, WalContents};
 
-/// The error that ends a node whose disk fails.
+/// A disk failure, which stops the node.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{what} {path}: {why}{remedy}")]
 pub struct DiskError {

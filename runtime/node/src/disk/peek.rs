@@ -11,7 +11,7 @@ use tepui_core::journal;
 /// describes what is missing at the end, as far as the file itself shows it.
 ///
 /// # Errors
-/// When the disk refuses.
+/// On an I/O error.
 pub fn read(directory: &Path, initial_bytes: u64) -> Result<WalContents, DiskError> {
     let Some(generation) = generations(directory)?.pop() else {
         return Ok(WalContents {

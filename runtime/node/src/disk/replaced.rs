@@ -53,7 +53,7 @@ impl ReplacedFile {
     /// Opens the file and reads it. `progress` is notified when [`ReplacedFile::durable`] changes.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// On an I/O error.
     pub fn open(path: &Path, progress: Arc<Notify>) -> Result<(ReplacedFile, Content), DiskError> {
         let content = read(path)?;
         let (versions, waiting) = mpsc::sync_channel(WAITING_MAX);
@@ -150,10 +150,10 @@ impl Replacer {
     }
 }
 
-/// Replaces a file, durably.
+/// Replaces a file atomically and durably.
 ///
 /// # Errors
-/// When the disk refuses; then the former version is still there.
+/// On an I/O error. The previous version is then still in place.
 pub fn write(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
     write_with(path, |file| file.write_all(bytes))
 }
@@ -161,7 +161,7 @@ pub fn write(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
 /// Like [`write()`], for a file that all users may read.
 ///
 /// # Errors
-/// When the disk refuses; then the former version is still there.
+/// On an I/O error. The previous version is then still in place.
 pub fn write_public(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
     write_with(path, |file| {
         file.set_permissions(PermissionsExt::from_mode(0o644))?;
@@ -174,8 +174,8 @@ fn write_with(
     fill: impl FnOnce(&mut File) -> std::io::Result<()>,
 ) -> Result<(), DiskError> {
     let fresh = path.with_extension("new");
-    // These files hold the environments of apps, so only their owner may read them. A file that a
-    // crash has left would keep its mode.
+    // These files hold the environments of apps, so only their owner may read them. Remove any
+    // temporary file left by a crash, which would keep its old mode.
     let _ = fs::remove_file(&fresh);
     let created = File::options()
         .write(true)
@@ -193,7 +193,7 @@ fn write_with(
 /// Reads a replaced file.
 ///
 /// # Errors
-/// When the disk refuses.
+/// On an I/O error.
 pub fn read(path: &Path) -> Result<Content, DiskError> {
     match fs::read(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Content::Missing),

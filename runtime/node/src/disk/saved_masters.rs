@@ -1,5 +1,5 @@
 //! The list of masters, kept outside of a master's work directory. Without it, a master that lost
-//! its disk and is started with its original flags would begin a new cluster.
+//! its disk and is restarted with its original flags would create a new cluster.
 
 use super::replaced;
 use std::fs;
@@ -57,7 +57,7 @@ impl SavedMasters {
             // An older list must not replace this one.
             let _ = earlier.map(JoinHandle::join);
             if let Err(error) = replaced::write(&path, text.as_bytes()) {
-                tracing::debug!(%error, "who the masters are is not kept outside of --work_dir");
+                tracing::debug!(%error, "cannot save the list of masters outside of --work_dir");
             }
         }));
     }

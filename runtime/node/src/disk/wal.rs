@@ -108,7 +108,7 @@ impl Wal {
     /// file holds before it must grow. `progress` is notified when [`Wal::durable`] changes.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// On an I/O error.
     pub fn open(
         directory: &Path,
         initial_bytes: u64,
@@ -117,11 +117,11 @@ impl Wal {
         Wal::open_marked(directory, initial_bytes, None, progress)
     }
 
-    /// As [`Wal::open`], with a mark elsewhere that shows when the journal's end is lost. Without
-    /// `marks`, or if they cannot be written, such a loss is not detected.
+    /// Like [`Wal::open`], with a mark in another directory that reveals when the journal's end is
+    /// lost. Without `marks`, or if they cannot be written, such a loss is not detected.
     ///
     /// # Errors
-    /// When the journal's own disk refuses.
+    /// On an I/O error of the journal itself.
     pub fn open_marked(
         directory: &Path,
         initial_bytes: u64,
@@ -143,8 +143,8 @@ impl Wal {
                 found.cut = found.cut.take().or(lost);
                 writer.mark = mark;
                 if found.cut.is_none() {
-                    // The previous process may have ended after it wrote a record and before it
-                    // wrote the mark.
+                    // The previous process may have died between writing a record and writing the
+                    // mark.
                     writer.write_mark();
                 }
             }

@@ -27,7 +27,7 @@ pub trait Driven: Machine {
     /// The most effects that one input may cause. More are a bug, and panic.
     const EFFECTS_MAX: usize;
 
-    /// The input for a deadline that has come.
+    /// The input that signals an expired deadline.
     fn tick() -> Self::Input;
 }
 
@@ -36,7 +36,7 @@ pub trait Driven: Machine {
 pub enum Ended {
     /// The loop was stopped from outside.
     Stopped,
-    /// The state machine has done its work, and requested the end of its process.
+    /// The state machine has finished its work, and requested that its process exit.
     Done,
     /// The node must not continue. The text explains why.
     Failed(String),
@@ -190,7 +190,7 @@ pub struct NodeLoop<M: Machine, P> {
 }
 
 impl<M: Driven, P: Ports<M>> NodeLoop<M, P> {
-    /// Makes a loop that has not handled any input.
+    /// Creates a loop that has not handled any input.
     pub fn new(machine: M, ports: P) -> NodeLoop<M, P> {
         NodeLoop::built(ports, |_| machine)
     }
@@ -285,7 +285,8 @@ impl<M: Driven, P: Ports<M>> NodeLoop<M, P> {
                 }
             };
             tokio::select! {
-                // The disk comes first: what waits for it is older than the inputs in the queue.
+                // Poll the disk first: the work that waits for it is older than the inputs in the
+                // queue.
                 biased;
                 () = progress.notified() => {}
                 count = inputs.recv_many(&mut batch, BATCH_MAX) => {

@@ -1,4 +1,4 @@
-//! Whole files as answers. They are read step by step, as fast as the client receives them.
+//! File downloads. Files are read in steps, as fast as the client receives them.
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, StatusCode, header};
@@ -23,7 +23,7 @@ pub fn answer(file: File, from: u64, name: &str) -> io::Result<Response> {
     rest(file, from, size, name)
 }
 
-/// The answer to a request with `Range: bytes=N-`, where N is `from`: 206, or 416 if the file has
+/// The response to a request with `Range: bytes=N-`, where N is `from`: 206, or 416 if the file has
 /// no such byte.
 ///
 /// # Errors
@@ -33,7 +33,8 @@ pub fn partial(file: File, from: u64, name: &str) -> io::Result<Response> {
     Ok(as_range(rest(file, from, size, name)?, from, size))
 }
 
-/// Turns the download of `size` bytes, from `from` on, into the answer of [`partial`].
+/// Turns the download of a file of `size` bytes, starting at `from`, into the response of
+/// [`partial`].
 #[must_use]
 pub fn as_range(download: Response, from: u64, size: u64) -> Response {
     let (mut answer, status, range) = if from < size {
@@ -89,8 +90,8 @@ fn step(mut file: Source, bytes: u64) -> io::Result<(Source, Vec<u8>)> {
     let mut read = Vec::with_capacity(bytes as usize);
     Read::by_ref(&mut file).take(bytes).read_to_end(&mut read)?;
     match read.is_empty() {
-        // The file became shorter after its length was announced. Fail, so that the client does not
-        // take the answer for the whole file.
+        // The file shrank after its length was announced. Fail, so that the client does not mistake
+        // the response for the whole file.
         true => Err(io::ErrorKind::UnexpectedEof.into()),
         false => Ok((file, read)),
     }

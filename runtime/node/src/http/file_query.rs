@@ -60,7 +60,7 @@ impl Portion {
         Ok((bytes, size))
     }
 
-    /// The answer of `/files/read` for these bytes.
+    /// The response of `/files/read` for these bytes.
     #[must_use]
     pub fn shown(self, bytes: &[u8], size: u64) -> serde_json::Value {
         let (data, at) = match self.offset {

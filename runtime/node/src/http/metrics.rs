@@ -55,7 +55,7 @@ impl Host {
     }
 }
 
-/// Answers `/system/stats.json`.
+/// Handles `/system/stats.json`.
 pub async fn system_page(asked: Parameters) -> Response {
     let host = Host::read();
     let page = serde_json::json!({

@@ -25,7 +25,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 use tepui_core::invariant::Violation;
 
-/// The answer of `/debug/invariants`.
+/// The response of `/debug/invariants`.
 pub fn invariants(violations: &[Violation]) -> Response {
     let list: Vec<Value> = violations
         .iter()

@@ -1,4 +1,4 @@
-//! Facts about a process. The operator APIs of masters and agents answer them alike.
+//! The calls about the process itself, which the operator APIs of masters and agents share.
 
 use super::reply::empty;
 use super::version::info;
@@ -35,7 +35,7 @@ pub fn shown_flags(flags: &BTreeMap<String, String>) -> BTreeMap<String, String>
     flags
 }
 
-/// `GET_FLAGS`
+/// Handles `GET_FLAGS`.
 #[must_use]
 pub fn flags(flags: &BTreeMap<String, String>) -> GetFlags {
     let flags = shown_flags(flags).into_iter().map(|(name, value)| Flag {
@@ -47,7 +47,7 @@ pub fn flags(flags: &BTreeMap<String, String>) -> GetFlags {
     }
 }
 
-/// `GET_VERSION`
+/// Handles `GET_VERSION`.
 #[must_use]
 pub fn version() -> GetVersion {
     GetVersion {
@@ -55,7 +55,7 @@ pub fn version() -> GetVersion {
     }
 }
 
-/// `GET_METRICS`
+/// Handles `GET_METRICS`.
 #[must_use]
 pub fn metrics(metrics: BTreeMap<String, f64>) -> GetMetrics {
     let metrics = metrics.into_iter().map(|(name, value)| Metric {
@@ -67,7 +67,7 @@ pub fn metrics(metrics: BTreeMap<String, f64>) -> GetMetrics {
     }
 }
 
-/// `GET_LOGGING_LEVEL`
+/// Handles `GET_LOGGING_LEVEL`.
 #[must_use]
 pub fn logging_level(logging: &Verbosity) -> GetLoggingLevel {
     GetLoggingLevel {
@@ -75,7 +75,7 @@ pub fn logging_level(logging: &Verbosity) -> GetLoggingLevel {
     }
 }
 
-/// `SET_LOGGING_LEVEL`
+/// Handles `SET_LOGGING_LEVEL`.
 pub fn set_logging_level(logging: &Verbosity, wanted: &SetLoggingLevel) -> Response {
     let nanoseconds = wanted
         .duration

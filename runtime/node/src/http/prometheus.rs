@@ -7,7 +7,8 @@ use axum::response::{IntoResponse, Response};
 use std::collections::{BTreeMap, BTreeSet};
 use tepui_http::server::prometheus::{head, sample};
 
-/// After which beginnings of names things are named, and the labels that these become.
+/// Prefixes of metric names that are followed by variable segments, and the labels that those
+/// segments become.
 const LABELS: [(&str, &[&str]); 5] = [
     ("master/frameworks/", &["framework", "framework_id"]),
     ("allocator/headroom/", &["shape"]),
@@ -19,12 +20,12 @@ const LABELS: [(&str, &[&str]); 5] = [
 /// What can follow the name of a role, which may contain slashes itself.
 const AFTER_ROLES: [&str; 4] = ["/resources/", "/shares/", "/active", "/suppressed"];
 
-/// The statistics of durations, for which there are histograms.
+/// Mesos' summary statistics of durations, which histograms replace here.
 const STATISTICS: [&str; 9] = [
     "/p50", "/p90", "/p95", "/p99", "/p999", "/p9999", "/min", "/max", "/count",
 ];
 
-/// Endings that Prometheus reserves or writes in another way, and what they become.
+/// Suffixes that Prometheus reserves or spells differently, and their replacements.
 const ENDINGS: [(&str, &str); 4] = [
     ("_total", ""),
     ("_secs", "_seconds"),
@@ -32,8 +33,8 @@ const ENDINGS: [(&str, &str); 4] = [
     ("_percent", "_ratio"),
 ];
 
-/// Answers with these metrics, which have Mesos' names, with histograms, and with `others`, which
-/// are in this format already.
+/// Builds the response from metrics with Mesos' names, from histograms, and from `others`, which
+/// are already in Prometheus' format.
 pub fn answer(
     metrics: &BTreeMap<String, f64>,
     histograms: &[&Histogram],
@@ -73,7 +74,7 @@ fn text(metrics: &BTreeMap<String, f64>, histograms: &[&Histogram]) -> String {
     text
 }
 
-/// Takes out of a name what stands for a thing: `a/roles/web/x` becomes `a/roles/x` and
+/// Moves the variable segments of a name into labels: `a/roles/web/x` becomes `a/roles/x` and
 /// `{role="web"}`.
 fn without_label(name: &str) -> (String, Vec<(&str, &str)>) {
     for (prefix, labels) in LABELS {
@@ -100,7 +101,7 @@ fn without_label(name: &str) -> (String, Vec<(&str, &str)>) {
     (name.to_owned(), Vec::new())
 }
 
-/// The name in Prometheus.
+/// Converts a metric's Mesos name to its Prometheus name.
 fn own_name(name: &str) -> String {
     let allowed = |letter: char| match letter.is_ascii_alphanumeric() {
         true => letter.to_ascii_lowercase(),

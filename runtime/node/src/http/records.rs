@@ -1,4 +1,4 @@
-//! The body of a streaming answer: records, one in each chunk.
+//! The body of a streaming response, with one record per chunk.
 
 use axum::body::Bytes;
 use hyper::body::Frame;

@@ -1,14 +1,14 @@
-//! Converts refusals to HTTP answers.
+//! Converts refusals to HTTP responses.
 
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use tepui_core::message::operator;
 use tepui_mesos::media::{Headers, Refusal};
 
-/// Converts a refusal to an HTTP answer. `IntoResponse` cannot do this here, because it and the
-/// refusals belong to other packages.
+/// Converts a refusal to an HTTP response. The orphan rule prevents implementing `IntoResponse` for
+/// the refusals here.
 pub trait IntoAnswer {
-    /// The HTTP answer.
+    /// The HTTP response.
     fn into_answer(self) -> Response;
 }
 

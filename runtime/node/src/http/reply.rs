@@ -1,4 +1,4 @@
-//! Small answers that many endpoints share.
+//! Small responses that many endpoints share.
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Method, StatusCode, header};
@@ -9,15 +9,16 @@ use tepui_mesos::json;
 
 pub use tepui_http::server::Parameters;
 
-/// Both sides are sent to the client. An error ends a handler early.
+/// A handler's result. Both variants are sent to the client; `Err` lets a handler return early with
+/// `?`.
 pub type Answered = Result<Response, Response>;
 
-/// An answer with a line of text.
+/// A response with a line of text.
 pub fn text(status: StatusCode, message: impl Into<String>) -> Response {
     (status, message.into()).into_response()
 }
 
-/// An answer without a body.
+/// A response without a body.
 #[must_use]
 pub fn empty(status: StatusCode) -> Response {
     let mut response = Response::new(Body::empty());
@@ -25,13 +26,13 @@ pub fn empty(status: StatusCode) -> Response {
     response
 }
 
-/// The answer for an unknown path.
+/// The response for an unknown path.
 #[must_use]
 pub fn not_found() -> Response {
     text(StatusCode::NOT_FOUND, "404 Not Found.")
 }
 
-/// The answer for a method that the endpoint does not support.
+/// The response for a method that the endpoint does not support.
 #[must_use]
 pub fn method_not_allowed(method: &Method, allowed: &[&str]) -> Response {
     let quoted: Vec<_> = allowed.iter().map(|name| format!("'{name}'")).collect();
@@ -46,12 +47,12 @@ pub fn method_not_allowed(method: &Method, allowed: &[&str]) -> Response {
     response
 }
 
-/// JSON, or a call of the function that `jsonp` names.
+/// A JSON response, wrapped in a call of `jsonp` if that is given.
 pub fn json<T: Serialize + ?Sized>(value: &T, jsonp: Option<&str>) -> Response {
     written(json::to_vec(value), jsonp)
 }
 
-/// JSON that is written already, or a call of the function that `jsonp` names.
+/// Like [`json`], for JSON that is already serialized.
 #[must_use]
 pub fn written(body: Vec<u8>, jsonp: Option<&str>) -> Response {
     let (kind, body) = match jsonp {
@@ -68,7 +69,7 @@ pub fn written(body: Vec<u8>, jsonp: Option<&str>) -> Response {
     ([(header::CONTENT_TYPE, kind)], body).into_response()
 }
 
-/// The error answer if `timeout` is not a valid duration. Valid values are ignored, because
+/// The error response if `timeout` is not a valid duration. Valid values are ignored, because
 /// nothing here takes long.
 #[must_use]
 pub fn bad_timeout(asked: &Parameters) -> Option<Response> {

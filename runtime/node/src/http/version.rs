@@ -14,7 +14,7 @@ pub const BRANCH_PREFIX: &str = "tepui-";
 
 static COMMIT: OnceLock<&str> = OnceLock::new();
 
-/// Stores the commit from which the program was built. The first call counts.
+/// Stores the commit from which the program was built. Only the first call has an effect.
 pub fn set_commit(commit: &'static str) {
     COMMIT.get_or_init(|| commit);
 }
@@ -65,7 +65,7 @@ pub fn fields() -> [(&'static str, Value); 6] {
     ]
 }
 
-/// The answer of `/version`.
+/// The JSON of `/version`.
 #[must_use]
 pub fn page() -> Value {
     let fields = fields().into_iter();
@@ -82,10 +82,10 @@ fn date(seconds: i64) -> String {
     time.strftime("%Y-%m-%d %H:%M:%S").to_string()
 }
 
-/// Answers `/version`.
+/// Handles `/version`.
 pub async fn answer(asked: reply::Parameters) -> Response {
     let mut page = page();
-    // Otherwise the answer has only Mesos' keys.
+    // Add the key only if it is true, so that the response normally has only Mesos' keys.
     if exposure::is_exposed() {
         page[exposure::VERSION_KEY] = json!(true);
     }

@@ -46,7 +46,7 @@ pub struct Requests<Out> {
     /// The messages to send. When this channel is closed, the connection closes after everything is
     /// written.
     pub queue: mpsc::Receiver<Out>,
-    /// Ends the connection at once.
+    /// Closes the connection at once.
     pub kill: oneshot::Receiver<()>,
 }
 
@@ -131,7 +131,8 @@ async fn speak<Out: Serialize>(
             write(&mut writer, &bytes).await?;
         }
     }
-    // The peer may have closed the connection first. TLS sends an alert, which it may not read.
+    // Ignore errors and limit the wait: the peer may have closed first, or may never read the TLS
+    // alert.
     let _ = tokio::time::timeout(FLUSH_TIMEOUT, writer.shutdown()).await;
     Ok(())
 }

@@ -32,11 +32,11 @@ pub struct Call<M: Machine, In> {
     pub kind: Kind,
     /// The state machine's name for the connection.
     pub peer: Peer,
-    /// Makes the input for an opened connection.
+    /// Builds the input for an opened connection.
     pub connected: fn(Peer) -> M::Input,
-    /// Makes the input for a connection that failed or has ended.
+    /// Builds the input for a connection that failed or was closed.
     pub disconnected: fn(Peer) -> M::Input,
-    /// Makes the input for a received message.
+    /// Builds the input for a received message.
     pub to_input: fn(Peer, In) -> M::Input,
     /// The memory for long frames that arrive, which all connections share.
     pub room: FrameRoom,
@@ -45,8 +45,8 @@ pub struct Call<M: Machine, In> {
 /// Connects to the master at `address` and sends the preface and the hello.
 ///
 /// # Errors
-/// When the connection cannot be opened in time, or the peer proves no master's name. What the
-/// operator must mend is logged.
+/// If the connection times out, or the peer cannot be verified as a master. Errors that the
+/// operator must fix are logged.
 pub async fn connect(address: &str, hello: impl Into<Hello>) -> io::Result<Wire> {
     let opened = open(address, hello.into()).await;
     opened.inspect_err(|error| {
@@ -62,8 +62,8 @@ async fn open(address: &str, mut hello: Hello) -> io::Result<Wire> {
         Kind::Master(_) => MASTER_CONNECT_TIMEOUT,
         _ => CONNECT_TIMEOUT,
     };
-    // The limit is not for the handshake, which takes longer when a master is busy. `TcpTimeouts`
-    // notices a network that fails during it.
+    // The timeout does not cover the handshake, which takes longer when a master is busy.
+    // `TcpTimeouts` detects a network failure during the handshake.
     let dial = || async move {
         let stream = tokio::time::timeout(timeout, tepui_http::dial(address)).await;
         let stream = stream.map_err(|_| io::ErrorKind::TimedOut)??;
@@ -123,7 +123,7 @@ where
                     return;
                 }
                 let to_input = |message| to_input(peer, message);
-                // When a running node gets an identity, it connects again to prove it.
+                // When a running node gets an identity, it reconnects in order to authenticate.
                 let is_nameless = !secure::is_on();
                 let conversing = converse(halves(stream, room), requests, &node, to_input);
                 let ended = tokio::select! {
@@ -135,7 +135,7 @@ where
                         refusal::warn(&target.to_string(), &error.to_string());
                     }
                     Some(Conversation::Broken(error)) => {
-                        tracing::debug!(%target, %error, "the connection is over");
+                        tracing::debug!(%target, %error, "the connection is closed");
                     }
                     _ => {}
                 }

@@ -15,10 +15,10 @@ use tepui_core::message::hello::{Hello, Kind};
 use tepui_core::wire::{self, DecodeError};
 use thiserror::Error;
 
-/// The first bytes of a native connection: a name that is no HTTP method, and the protocol's
-/// version. It changes only with the layout of frames or the encoding of envelopes, and then builds
-/// with different versions reject each other. Messages can get new fields without that: see
-/// [`tepui_core::wire`].
+/// The first bytes of a native connection: a name that is not an HTTP method, and the protocol's
+/// version. The version changes only with the layout of frames or the encoding of envelopes, and
+/// builds with different versions reject each other. Messages can gain fields without a new
+/// version: see [`tepui_core::wire`].
 pub const PREFACE: [u8; 8] = *b"TEPUI\0\0\x01";
 
 /// How many bytes of the preface distinguish it from HTTP.
@@ -45,7 +45,7 @@ pub enum FrameError {
     /// The frame is longer than allowed.
     #[error("a frame of {0} bytes is too long: at most {1}")]
     Long(usize, usize),
-    /// The bytes changed on their way.
+    /// The frame was corrupted in transit.
     #[error("a frame's checksum does not match")]
     Checksum,
     /// The envelope is invalid.
@@ -54,7 +54,7 @@ pub enum FrameError {
     /// The preface is of another protocol or version.
     #[error("the preface is not that of this version: upgrade the older side first")]
     Preface,
-    /// The hello is that of a node of the release 1cf39c78.
+    /// The peer's hello is in version 1 of the wire format.
     #[error("the peer uses version 1 of the wire format")]
     Version1(Kind),
     /// No hello arrived in time.
@@ -66,7 +66,7 @@ pub enum FrameError {
     /// The frames that are arriving already use all the memory that is reserved for them.
     #[error("no memory for a frame of {0} bytes: too many large frames arrive at once")]
     NoRoom(usize),
-    /// The peer does not accept this side. The text has the cause and the cure.
+    /// The peer rejected this node. The message gives the cause and the fix.
     #[error("it refuses the connection: {0}")]
     Refused(String),
 }
@@ -99,16 +99,16 @@ pub fn opening(hello: impl Into<Hello>) -> Vec<u8> {
     bytes
 }
 
-/// The first bytes of a connection on which a master of the release 1cf39c78 logs that the master
-/// `me` has another version: a hello of version 1, and a frame of the present version.
+/// The opening that makes a master with version 1 of the wire format log that the master `me` has
+/// another version: a hello of version 1, followed by a frame of the current version.
 #[must_use]
 pub fn opening_of_version_1(me: MasterId) -> Vec<u8> {
-    // That hello was only the kind, whose encoding has not changed.
+    // The hello of version 1 consisted only of the kind, whose encoding has not changed.
     let mut hello = wire::encode(&Kind::Master(me));
     hello[..2].copy_from_slice(&version_1::VERSION);
     let header = [hello.len() as u32, crc32fast::hash(&hello)].map(u32::to_le_bytes);
     let mut bytes = [&PREFACE, header.as_flattened(), &hello].concat();
-    encode_frame(&(), &mut bytes).expect("nothing is short");
+    encode_frame(&(), &mut bytes).expect("an empty frame is below the limit");
     bytes
 }
 

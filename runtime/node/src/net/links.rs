@@ -120,7 +120,7 @@ impl<Out> Links<Out> {
         self.table().len()
     }
 
-    /// Closes all of them.
+    /// Closes all connections.
     pub fn close_all(&self) {
         self.table().clear();
     }

@@ -27,9 +27,9 @@ const PLAIN_REFUSED: &str = "this cluster is secure, and the connection has no T
 pub enum Incoming {
     /// A native connection, whose hello has arrived. The reader has its `arrival()`.
     Native(Hello, FrameReader<Wire>),
-    /// A node of the release 1cf39c78, and its address. The connection is closed already.
+    /// A node with version 1 of the wire format, and its address. The connection is already closed.
     Version1(Kind, SocketAddr),
-    /// Anything else.
+    /// Any other connection, which is treated as HTTP.
     Http(Wire),
 }
 
@@ -63,7 +63,7 @@ fn listen_hint(error: &io::Error) -> &'static str {
 /// The backlog is large, because all agents reconnect at once after a failover.
 ///
 /// # Errors
-/// Says which port is taken and what to do.
+/// If the address cannot be bound.
 pub fn listen(ip: IpAddr, port: u16) -> Result<TcpListener, ListenError> {
     let address = SocketAddr::new(ip, port);
     let listener = for_many_clients(address).and_then(TcpListener::from_std);
@@ -85,12 +85,12 @@ pub fn for_many_clients(address: SocketAddr) -> io::Result<std::net::TcpListener
     Ok(socket.into())
 }
 
-/// Assigns names to incoming connections.
+/// Assigns IDs to incoming connections.
 #[derive(Clone, Debug, Default)]
 pub struct InboundNames(Arc<AtomicU64>);
 
 impl InboundNames {
-    /// A name that was never used before in this process.
+    /// An ID that was never used before in this process.
     #[must_use]
     pub fn next(&self) -> Peer {
         Peer::Inbound(self.0.fetch_add(1, Ordering::Relaxed) + 1)
@@ -136,8 +136,8 @@ async fn introduce(stream: TcpStream, room: FrameRoom) -> Result<Incoming, Frame
             wire = secure::accept(wire).await?;
             wire.protocol().unwrap_or(Protocol::Http)
         }
-        // A silent connection counts as HTTP: native peers send their preface at once, but HTTP
-        // clients may keep an unused connection open.
+        // A connection that sends nothing counts as HTTP: native peers send their preface at once,
+        // but HTTP clients may keep an unused connection open.
         Opening::Nothing => Protocol::Http,
     };
     if protocol == Protocol::Http {
@@ -162,8 +162,9 @@ enum Opening {
     Other,
 }
 
-/// Waits at most `limit` for the first byte, and as long again for the rest of a preface. With
-/// one deadline for both, a request that arrives at that deadline would pass for a cut preface.
+/// Waits at most `limit` for the first byte, and as long again for the rest of a preface. With a
+/// single deadline, a request that arrives just before it would be mistaken for a truncated
+/// preface.
 async fn opening(stream: &TcpStream, limit: Duration) -> Result<Opening, FrameError> {
     match tokio::time::timeout(limit, stream.peek(&mut [0])).await {
         Ok(first) => first?,

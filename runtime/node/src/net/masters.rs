@@ -238,7 +238,7 @@ impl LinkWriter {
                     reachable = false;
                     let address = &self.address;
                     tracing::warn!(
-                        "cannot reach master {} at {address}: {error}; trying on",
+                        "cannot reach master {} at {address}: {error}; retrying",
                         self.id.0
                     );
                 }

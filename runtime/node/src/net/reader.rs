@@ -42,7 +42,7 @@ const PIECE_BYTES: usize = READ_BYTES;
 pub struct FrameRoom(Arc<Semaphore>);
 
 impl FrameRoom {
-    /// Room for this many bytes.
+    /// A budget of this many bytes.
     #[must_use]
     pub fn new(bytes: usize) -> FrameRoom {
         let pieces = bytes.div_ceil(PIECE_BYTES);
@@ -50,7 +50,7 @@ impl FrameRoom {
     }
 }
 
-/// Room for eight of the longest frames.
+/// A budget for eight frames of the maximum length.
 impl Default for FrameRoom {
     fn default() -> FrameRoom {
         FrameRoom::new(8 * FRAME_BYTES_MAX)
@@ -98,7 +98,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// Where bytes come from.
+    /// The underlying stream.
     pub fn stream(&self) -> &R {
         &self.stream
     }
@@ -247,7 +247,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(count > 0)
     }
 
-    /// Takes budget for the bytes that are in the buffer by now.
+    /// Reserves memory from the budget for the bytes that are now in the buffer.
     fn hold(&mut self, whole: usize) -> Result<(), FrameError> {
         let needed = self.buffer.len() / PIECE_BYTES;
         let has = self
@@ -270,20 +270,20 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 }
 
 impl FrameReader<Wire> {
-    /// How the connection has arrived.
+    /// The addresses and the TLS state of the connection.
     pub fn arrival(&self) -> &Arrival {
         self.stream.arrival()
     }
 
-    /// Closes the connection. The peer logs `why`, which should have the cause and the cure.
+    /// Closes the connection. The peer logs `why`, which should give the cause and the fix.
     pub async fn refuse(self, why: &str) {
         refusal::send(self.stream, why).await;
     }
 
-    /// Moves the stream to the runtime in which this is called.
+    /// Moves the stream to the current tokio runtime.
     ///
     /// # Errors
-    /// When the host refuses.
+    /// If a system call fails.
     pub fn moved_here(self) -> io::Result<FrameReader<Wire>> {
         let stream = self.stream.moved_here()?;
         Ok(FrameReader { stream, ..self })

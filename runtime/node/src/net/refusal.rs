@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 use tepui_http::secure::Wire;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, sink};
 
-/// No frame has this length.
+/// Marks a refusal. It takes the place of a frame's length, and is larger than any valid one.
 pub(super) const MARK: u32 = u32::from_le_bytes(*b"NOPE");
 
 /// The longest text.
 pub(super) const BYTES_MAX: usize = 1_000;
 
-/// How long, and how many bytes, a refused peer may go on sending.
+/// For how long, and for how many bytes, a rejected peer may continue to send.
 const LINGER: (Duration, u64) = (Duration::from_secs(2), 1 << 20);
 
 /// A node tries again several times a second, but logs each cause only this often.
@@ -40,7 +40,7 @@ pub(super) async fn send(mut wire: Wire, why: &str) {
     let _: Result<io::Result<_>, _> = tokio::time::timeout(LINGER.0, refusing).await;
 }
 
-/// The text of a refusal, fit for a log.
+/// The message of a refusal, sanitized for the log.
 pub(super) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).replace(char::is_control, " ")
 }
@@ -48,9 +48,10 @@ pub(super) fn text(bytes: &[u8]) -> String {
 /// Logs why the master at `address` cannot be used, unless that was logged a short time ago.
 pub(super) fn warn(address: &str, why: &str) {
     static LOGGED: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
-    // The cause may be a rotation of the authority that this node has missed.
+    // This node may have missed a CA rotation, so check for a new identity.
     crate::cli::security::nudge();
-    // Times in the text differ between two attempts.
+    // The message may contain times, which differ between attempts and must not count as a new
+    // cause.
     let cause = format!(
         "{address} {}",
         why.replace(|c: char| c.is_ascii_digit(), "")

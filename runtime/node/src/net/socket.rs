@@ -20,8 +20,8 @@ pub struct TcpTimeouts {
 }
 
 impl TcpTimeouts {
-    /// For links between masters. Short, because a new link costs a few milliseconds, but a dead
-    /// one an election.
+    /// For links between masters. They are short, because reconnecting costs a few milliseconds,
+    /// while a dead link costs an election.
     const MASTERS: TcpTimeouts = TcpTimeouts {
         unacknowledged: Duration::from_secs(1),
         idle: Duration::from_secs(1),
@@ -52,7 +52,7 @@ impl TcpTimeouts {
     /// Sets the timeouts on a socket.
     ///
     /// # Errors
-    /// When the host refuses.
+    /// If a system call fails.
     pub fn apply(self, stream: &TcpStream) -> io::Result<()> {
         let socket = SockRef::from(stream);
         let keepalive = TcpKeepalive::new()

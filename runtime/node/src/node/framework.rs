@@ -24,7 +24,7 @@ pub struct FrameworkPorts<F: Logic> {
     pub node: Handle<FrameworkNode<F>>,
     /// Where notices go. They are dropped while the queue is full.
     pub notices: mpsc::Sender<Notice>,
-    /// How the process is to end; set when the framework exits.
+    /// The exit status for the process. It is set when the framework exits.
     pub exit: Option<Exit>,
     /// The tokio task of the last connection. The process waits for it before it ends, so that all
     /// messages are sent.

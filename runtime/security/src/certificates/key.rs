@@ -22,7 +22,7 @@ static ALGORITHMS: [(SignatureScheme, &SignatureAlgorithm); 3] = [
     (SignatureScheme::RSA_PKCS1_SHA256, &rcgen::PKCS_RSA_SHA256),
 ];
 
-/// The private key of a host or of an authority.
+/// The private key of a host or of a CA.
 #[derive(Clone)]
 pub struct Key(Arc<Parts>);
 
@@ -63,7 +63,7 @@ impl Key {
         if text.contains("ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
             return Err(CertificateError::EncryptedKey);
         }
-        // The parser's errors quote the text.
+        // Discard the parser's error, which could quote the key.
         let der = PrivateKeyDer::from_pem_slice(text.as_bytes())
             .map_err(|_| CertificateError::MissingKey)?;
         Key::from_der(der.secret_der())

@@ -145,7 +145,7 @@ fn previous_cas_and_their_pins_verify_the_newest_one() {
         trusting(&all[0]).verify(&sent, ISSUED),
         &["another cluster"],
     );
-    // A replaced authority may be in other hands.
+    // A replaced CA may be compromised.
     let previous = after_rotations(&all[..2], ISSUED);
     assert_fails(
         trusting(&all[2]).verify(&previous, ISSUED),
@@ -207,7 +207,7 @@ fn own_authorities_issue_what_openssl_accepts_in_its_strict_mode() {
         &["another cluster"],
     );
 
-    // Each case has what the client trusts, and the cluster's authorities in their order.
+    // Each case lists the CAs that the client trusts, and the cluster's CAs in order.
     for (trusted, history) in [
         (&ours, vec![ours.clone()]),
         (&root, vec![stored]),

@@ -1,4 +1,4 @@
-//! Makes a secure cluster before its first master runs.
+//! Creates a secure cluster before its first master runs.
 
 use super::{Directory, DirectoryError, json};
 use crate::api::{HostIdentity, Issued, OPERATOR, OwnAuthority, Signer};
@@ -14,7 +14,7 @@ use tepui_http::secure::Name;
 
 const FOUNDING: &str = "founding.json";
 
-/// The first state of a cluster.
+/// The initial state of a new cluster.
 #[derive(Serialize, Deserialize)]
 pub struct Founding {
     /// What the first leader stores.
@@ -23,20 +23,20 @@ pub struct Founding {
 }
 
 impl Directory {
-    /// The founding, until a master has stored it.
+    /// The cluster's initial state. `None` once a master has stored it in the log.
     pub fn founding(&self) -> Result<Option<Founding>, DirectoryError> {
         self.read_json(FOUNDING)
     }
 
-    /// Removes the founding, with the copy of the operator's token in it.
+    /// Deletes the file with the initial state, which contains a copy of the operator's token.
     pub fn forget_founding(&self) {
         // If this fails, the next start tries again.
         let _ = std::fs::remove_file(self.path().join(FOUNDING));
     }
 }
 
-/// A host's id follows from the digest of its key. So a repeated join finds the first one, and a
-/// host with an expired certificate is found by its key.
+/// Derives a host's ID from the digest of its key. A repeated join therefore finds the existing
+/// record, and a host with an expired certificate is still recognized.
 #[must_use]
 pub fn host_id(key_digest: &[u8; 32]) -> HostId {
     HostId(id_of(key_digest))
@@ -60,7 +60,7 @@ pub fn new_host(
     }
 }
 
-/// The operator's own authority, or else a new one.
+/// Loads the operator's CA, or generates a new CA if there is none.
 pub fn new_authority(own: Option<&OwnAuthority>) -> Result<Authority, CertificateError> {
     match own {
         Some(own) => Authority::from_pem(&own.certificate, &own.key, certificates::now()),
@@ -84,9 +84,9 @@ pub fn operator(pin: Pin) -> (Issued, [Change; 2]) {
     )
 }
 
-/// Founds a cluster whose master 1 is this host, at `address`, and returns the operator's token.
-/// `names` are the host's IP addresses and DNS names. Until the master has led, another call
-/// returns the same token.
+/// Creates a cluster whose master 1 is this host, at `address`, and returns the operator's token.
+/// `names` are the host's IP addresses and DNS names. Until that master is first elected, another
+/// call returns the same token.
 pub fn found(
     directory: &Directory,
     address: &str,
@@ -124,7 +124,7 @@ pub fn found(
     ];
     let (Issued { token, .. }, more) = operator(authority.pin());
     changes.extend(more);
-    // A founding that the master rejects would lock everybody out.
+    // Validate the changes now. If the master rejected them later, all users would be locked out.
     let tried = access::Access::default().apply(&changes);
     tried.map_err(|why| DirectoryError::InvalidNames(why.to_string()))?;
     let subject = Subject {
@@ -147,7 +147,7 @@ pub fn found(
     let founding = Founding { changes, token };
     let writer = directory.writer()?;
     writer.write(FOUNDING, &json(&founding))?;
-    // The identity is last: without it, another call begins anew.
+    // Write the identity last: if it is missing, the next call starts from scratch.
     writer.identity(&identity)?;
     Ok(founding.token)
 }

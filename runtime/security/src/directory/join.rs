@@ -31,13 +31,13 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{why}")]
 pub struct Refused {
-    /// The cause and the cure.
+    /// The cause and the fix.
     pub why: String,
     /// Whether the same request would fail again.
     pub is_final: bool,
 }
 
-/// A host's own errors are final.
+/// Local errors are final: a retry would not help.
 impl From<String> for Refused {
     fn from(why: String) -> Refused {
         let is_final = true;
@@ -63,7 +63,7 @@ fn temporary(why: impl std::fmt::Display) -> Refused {
     Refused { why, is_final }
 }
 
-/// A key as requests name it.
+/// The public key in the format of requests.
 #[must_use]
 pub fn public_key(key: &Key) -> String {
     hex(&key.public())
@@ -176,7 +176,7 @@ pub async fn confirm(
     let asked = ask::<HostIdentity>(own.setup(&key)?, masters, api::RENEW, &request, None);
     match tokio::time::timeout(CONFIRM_TIMEOUT, asked).await {
         Ok(Ok(mut new)) => {
-            // A master without a leader may answer from an old state.
+            // Never lower the mode: a master without a leader may respond from stale state.
             new.mode = new.mode.max(own.mode);
             directory.replace(Some(&own), &new)?;
             Ok(new)
@@ -207,7 +207,8 @@ pub async fn join(
         return confirm(directory, identity, masters).await;
     }
     let key = directory.ensure_key()?;
-    // The handshake proves that this host has the key. For that, any signer will do.
+    // The handshake only has to prove that this host has the key, so a throwaway CA signs the
+    // certificate.
     let now = certificates::now();
     let public = key.public();
     let host = host_id(&key_digest(&public)).0;

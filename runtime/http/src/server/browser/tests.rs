@@ -83,7 +83,10 @@ fn every_answer_tells_browsers_what_they_may_do_with_it() {
         let request = request.header("referer", "http://x/");
         let (head, ()) = request.body(()).unwrap().into_parts();
         let mut headers = HeaderMap::new();
-        guard.pass(&head).unwrap().dress(&mut headers);
+        guard
+            .pass(&head)
+            .unwrap()
+            .add_security_headers(&mut headers);
         headers
     };
     let page = dressed("/state");

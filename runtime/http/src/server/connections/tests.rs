@@ -40,13 +40,13 @@ async fn silence_is_no_reason_to_end_but_half_a_head_is() {
     let all = Connections::new(1);
     let only = all.enter(Hangup::default()).unwrap();
     assert!(!is_late(&only).await, "nothing had begun");
-    only.stirred(1);
+    only.on_bytes(1);
     let answering = only.busy();
-    only.stirred(1);
+    only.on_bytes(1);
     assert!(!is_late(&only).await, "that was the body of a request");
     drop(answering);
     assert!(!is_late(&only).await, "nothing had begun again");
-    only.stirred(1);
+    only.on_bytes(1);
     assert!(is_late(&only).await);
 }
 
@@ -58,10 +58,10 @@ async fn more_of_a_head_gives_no_more_time() {
         Now::Silent { head_since, .. } => head_since,
         Now::Busy => None,
     };
-    only.stirred(1);
+    only.on_bytes(1);
     let began = since();
     assert!(began.is_some());
     tokio::time::sleep(Duration::from_millis(2)).await;
-    only.stirred(1);
+    only.on_bytes(1);
     assert_eq!(since(), began);
 }

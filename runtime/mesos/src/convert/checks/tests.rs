@@ -1,4 +1,4 @@
-//! Invalid descriptions with their error texts, and valid ones that pass.
+//! Invalid descriptions with their error messages, and valid ones that pass.
 
 use super::{group, grouped, launched};
 use crate::json;

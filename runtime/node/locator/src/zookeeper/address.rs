@@ -16,7 +16,7 @@ pub struct Address {
     credentials: Option<String>,
 }
 
-/// What is wrong with an address.
+/// Why a `zk://` URL is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("'{text}' must be zk://HOST:PORT[,HOST:PORT..]/PATH: {why}")]
 pub struct AddressError {
@@ -59,7 +59,7 @@ impl FromStr for Address {
 }
 
 impl Address {
-    /// A node of the directory.
+    /// The path of the child node `name`.
     #[must_use]
     pub fn child(&self, name: &str) -> String {
         if self.path == "/" {
@@ -83,7 +83,7 @@ impl Address {
     }
 }
 
-/// Without the password.
+/// Omits the password.
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "zk://{}{}", self.servers, self.path)

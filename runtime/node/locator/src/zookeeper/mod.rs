@@ -11,10 +11,11 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use zookeeper_client::{Client, Error};
 
-/// How the names of the nodes begin.
+/// The prefix of the names of masters' nodes.
 pub const PREFIX: &str = "json.info_";
 
-/// A ZooKeeper that runs has mostly answered by this time, and then needs no second connection.
+/// The delay before checking whether any server accepts connections. A running ZooKeeper has
+/// usually responded by then, which saves the second connection.
 const CHECK_AFTER: Duration = Duration::from_millis(300);
 
 /// How long a server may take to accept a connection. A lost packet is sent again after a second.
@@ -43,11 +44,11 @@ pub enum LookupError {
 /// Reads the leader's address from ZooKeeper once.
 ///
 /// # Errors
-/// Says what is wrong and what to do.
+/// If ZooKeeper is unreachable or lists no leader.
 pub async fn leader(address: &Address, limit: Duration) -> Result<String, LookupError> {
     let result = tokio::select! {
         result = timeout(limit, read_leader(address)) => result,
-        // The client itself would try repeatedly, until the time is over.
+        // Fail early. The ZooKeeper client would keep retrying until the timeout.
         () = until_absent(address) => {
             return Err(LookupError::Unreachable(address.to_string()));
         }

@@ -11,26 +11,27 @@ use tepui_security::certificates::{self, CertificateError, Key};
 use tepui_security::directory::{self, Directory, DirectoryError, Refused};
 use tepui_security::token::Token;
 
-/// How often the directory and the certificate's age are looked at, and the shortest time between
-/// two requests.
+/// How often the directory and the certificate's age are checked. Also the minimum time between two
+/// requests.
 pub(super) const TICK: Duration = Duration::from_millis(500);
 
 /// The longest pause after a failure, and the pause after a refusal.
 const RETRY_MAX: Duration = Duration::from_secs(8);
 const RETRY_REFUSED: Duration = Duration::from_secs(30);
 
-/// How often a host asks whether anything has changed, in case that a nudge was lost.
+/// How often a host polls the masters for changes, in case a nudge was lost.
 const CHECK: Duration = Duration::from_secs(3_600);
-/// The same while the cluster is being secured: until the host asks, it admits everybody.
+/// The polling interval while the cluster is being secured. It is short, because the host admits
+/// all callers until it learns that the cluster is secure.
 const CHECK_SECURING: Duration = Duration::from_secs(30);
-/// The same for an instance, which is never nudged.
+/// The polling interval of a scheduler instance, which is never nudged.
 const CHECK_INSTANCE: Duration = Duration::from_secs(5);
 
 /// Where the identity comes from.
 pub(super) enum Source {
     /// The host's directory, and a token to join with.
     Host(Directory, Option<Token>),
-    /// A token, for a certificate that stays in memory.
+    /// A scheduler's name, token and key, for a certificate that is kept only in memory.
     Instance(String, Token, Box<Key>),
 }
 
@@ -44,7 +45,7 @@ impl Source {
 pub(super) struct Renewal {
     source: Source,
     applicant: Applicant,
-    /// What the directory had at the latest look.
+    /// The identity that the directory contained when it was last read.
     last_read: Mutex<Option<HostIdentity>>,
 }
 
@@ -53,12 +54,13 @@ fn install(identity: HostIdentity, key: &Key) -> Result<(), CertificateError> {
     let name = identity.name()?.uri();
     let until = identity.validity()?.until;
     let until = secure::time(until);
-    tracing::info!(mode = ?identity.mode, "has the certificate of {name}, until {until}");
+    tracing::info!(mode = ?identity.mode, "using the certificate of {name}, valid until {until}");
     *INSTALLED.write() = Some(Arc::new(identity));
     Ok(())
 }
 
-/// From half-life on, and if a clock that was ahead has dated the certificate.
+/// Whether the certificate needs renewal: it is past half of its lifetime, or is not valid yet
+/// because the issuer's clock was ahead.
 fn is_due(identity: &HostIdentity) -> bool {
     let now = certificates::now();
     let valid = identity.validity();
@@ -113,14 +115,15 @@ impl Renewal {
         let Source::Host(directory, _) = &self.source else {
             return Ok(());
         };
-        // A process never becomes open again, even if its directory is deleted.
+        // A process never becomes insecure again, even if its directory is deleted.
         let Some(stored) = directory.identity()? else {
             return Ok(());
         };
         let own = identity();
         let mut last_read = self.last_read.lock();
         let mut wanted = match own.as_deref() {
-            // On a full disk the file stays behind, and must not undo a renewal.
+            // The file is unchanged. It may be stale because the disk was full, and must not undo a
+            // renewal.
             Some(own) if last_read.as_ref() == Some(&stored) => own.clone(),
             _ => stored.clone(),
         };
@@ -167,7 +170,7 @@ impl Renewal {
                 match renewed {
                     Ok(()) => check_at = Instant::now() + self.check_interval(),
                     Err(refused) if refused.is_final || is_due(&own) => outcome = Err(refused.why),
-                    // That is usual while the cluster starts.
+                    // Temporary failures are normal while the cluster starts.
                     Err(refused) => tracing::debug!("cannot check the certificate: {refused}"),
                 }
             }
@@ -195,7 +198,7 @@ impl Renewal {
             Source::Instance(..) => None,
         };
         let mut new = self.ask(Some(own)).await?;
-        // A master without a leader may answer from an old state.
+        // Never lower the mode: a master without a leader may respond from stale state.
         new.mode = new.mode.max(own.mode);
         // Every response has a new certificate. If nothing else differs, the current one will do.
         let with_current_chain = HostIdentity {
@@ -247,7 +250,7 @@ impl Renewal {
                         .transpose()
                         .map_err(CertificateError::from)?
                         .unwrap_or_default(),
-                    // The token's authority may have been retired since.
+                    // Trust the token's pin only at first: that CA may have been retired since.
                     pin: own.is_none().then_some(token.pin),
                     ..Setup::default()
                 };

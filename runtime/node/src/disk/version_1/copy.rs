@@ -1,4 +1,4 @@
-//! The copy of the old files, with which an operator can go back to the release 1cf39c78.
+//! A backup of the files in version 1 of the wire format, so that an operator can downgrade.
 
 use super::wrote;
 use crate::disk::files::{file_path, generations};
@@ -6,12 +6,12 @@ use crate::disk::{DiskError, WalContents, sync_directory, tried};
 use std::fs::{self, File};
 use std::path::Path;
 
-/// Copies the journal and the snapshot in `directory` to `<folder>.1cf39c78`, if that release wrote
-/// all records that were `found`. Call this before the first write. The copy gets its name only
-/// when all of it is on disk, and is never replaced.
+/// Copies the journal and the snapshot in `directory` to a sibling directory, if all records in
+/// `found` are of version 1. Call this before the first write. The copy gets its final name only
+/// when it is completely on disk, and is never replaced.
 ///
 /// # Errors
-/// When the disk refuses. Then the old files are still as they were.
+/// On an I/O error. The old files are then unchanged.
 pub fn keep_copy(directory: &Path, found: &WalContents) -> Result<(), DiskError> {
     let records = || found.payloads.iter().chain(found.behind.iter().flatten());
     let is_old = records().next().is_some() && records().all(|record| wrote(record));
@@ -21,14 +21,14 @@ pub fn keep_copy(directory: &Path, found: &WalContents) -> Result<(), DiskError>
     }
     let partial = directory.with_extension("partial");
     if let Err(error) = fill(directory, &partial) {
-        // Leave the space to others. If this fails too, the next start overwrites the files.
+        // Free the disk space. If this fails too, the next start overwrites the files.
         let _ = fs::remove_dir_all(&partial);
         return Err(error);
     }
     fs::rename(&partial, &copy).map_err(tried("cannot rename", &partial))?;
     sync_directory(directory.parent().unwrap_or(directory))?;
     tracing::info!(
-        "{} is from the release 1cf39c78, and is converted; {} is a copy of the old files",
+        "{} is from a release before 0.2.0, and is converted; {} is a copy of the old files",
         directory.display(),
         copy.display()
     );

@@ -1,12 +1,12 @@
-//! Reads the files of the release 1cf39c78, which wrote version 1 of the wire format.
+//! Reads files in version 1 of the wire format, which the first release wrote.
 //!
-//! No file is converted in place. Its records are converted while they are read, and the node
-//! appends present ones to them. Soon the node writes a snapshot, which replaces the old files in
-//! the same way as every snapshot does. So each state in between can be read after a crash. Before
-//! the first write, [`keep_copy`] copies the old files.
+//! No file is converted in place. Records are converted while they are read, and the node appends
+//! records in the current format. Soon the node writes a snapshot, which replaces the old files as
+//! every snapshot does. So each intermediate state is readable after a crash. Before the first
+//! write, [`keep_copy`] copies the old files.
 //!
-//! Masters convert their logs independently, each as far as it has got. Positions, ballots and
-//! votes stay as they are, so the log's own protocol settles what was not learned yet.
+//! Masters convert their logs independently, each as far as its log reaches. Positions, ballots and
+//! votes are unchanged, so the log's own protocol settles the entries that were not learned yet.
 
 mod copy;
 mod transcode;
@@ -21,10 +21,10 @@ use tepui_core::registry::{Batch, Operation};
 use tepui_core::time::Wall;
 use tepui_core::wire::{self, DecodeError};
 
-/// How an envelope of version 1 begins.
+/// The first bytes of an envelope of version 1.
 pub const VERSION: [u8; 2] = 1_u16.to_le_bytes();
 
-/// Whether the release 1cf39c78 wrote this envelope.
+/// Whether this envelope is of version 1.
 #[must_use]
 pub fn wrote(envelope: &[u8]) -> bool {
     envelope.starts_with(&VERSION)
@@ -92,7 +92,7 @@ fn void(before: &mut Before) {
     before.lives = u64::MAX;
 }
 
-/// Version 1 had no cluster id. At epoch zero, the next leader draws one.
+/// Version 1 had no cluster ID. Epoch zero makes the next leader generate one.
 fn unfounded(membership: &Membership) -> Result<Membership, DecodeError> {
     Membership::new(0, membership.masters().to_vec()).map_err(|error| DecodeError::Malformed {
         expected: "Membership",
@@ -127,8 +127,8 @@ fn operations(old: Operation) -> Vec<Operation> {
         }
         old => return vec![old],
     };
-    // A removed agent could return then, and a later record may admit it again. Now only an agent
-    // that was pruned can.
+    // In version 1 a removed agent could come back, so a later record may admit it again. Today
+    // only a pruned agent can, so prune it.
     let prune = Operation::Prune {
         unreachable: vec![agent_id.clone()],
         gone: Vec::new(),

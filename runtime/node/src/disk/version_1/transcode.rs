@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-/// The version of the envelopes that are made.
+/// The version of the resulting envelopes.
 const MADE: u16 = 2;
 
 /// The longest varint, in bytes.
@@ -73,7 +73,8 @@ fn generic(
         // An option is encoded like a list of at most one element, and a map like a list of pairs.
         _ => (parameters, number(input, out)?),
     };
-    // Each element takes at least one byte, so a wrong count ends with the input.
+    // Each element takes at least one byte, so a corrupt count cannot loop beyond the end of the
+    // input.
     for _ in 0..count {
         let mut depth = 0;
         let is_separator = |c: char| {

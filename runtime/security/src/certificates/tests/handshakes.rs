@@ -16,7 +16,7 @@ fn host(authority: &Authority, name: &Name, issued_at: u64) -> Setup {
     }
 }
 
-/// The client's end and the server's.
+/// Performs a handshake, and returns the client's and the server's end of the connection.
 async fn meet(client: &Setup, server: &Setup, expect: &Expect) -> [io::Result<Wire>; 2] {
     let [client, server] = [client, server].map(|setup| Context::new(setup.clone()).unwrap());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
