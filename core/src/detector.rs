@@ -53,7 +53,7 @@ impl Detector {
     pub fn new(masters: Vec<String>, backoff: Backoff, mut rng: Rng) -> Detector {
         assert!(
             !masters.is_empty(),
-            "without a master's address nobody can be asked"
+            "at least one master address is required"
         );
         // Each node starts with a random master, so that they do not all connect to the same one.
         let next = rng.below(masters.len() as u64) as usize;
@@ -102,8 +102,8 @@ impl Detector {
         self.next_asked %= self.masters.len();
     }
 
-    /// Another master to ask who leads. The silent master is excluded: it was contacted at
-    /// `address`, and has the number `id`, if that is known. `None` if there is no other master.
+    /// Returns another master to ask who the leader is, or `None` if there is none. It excludes the
+    /// unresponsive master, which is identified by `address` and, if known, by `id`.
     pub fn other(&mut self, address: &str, id: Option<MasterId>) -> Option<String> {
         let silent = self
             .named

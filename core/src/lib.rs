@@ -1,15 +1,15 @@
 //! Tepui's whole control plane, as one pure, sans-IO state machine.
 //!
-//! To write a scheduler, start at `tepui_sim::author`, which has the items of this crate that a
-//! scheduler needs. Later releases keep those; the other items may change.
+//! To write a scheduler, start at `tepui_sim::author`, which re-exports the items of this crate
+//! that a scheduler needs. Those items are stable across releases; all others may change.
 //!
 //! # Map
 //!
-//! - `master`: [`master`], and what it consists of: the replicated log ([`log`]), the state that
-//!   all masters agree on ([`registry`]), and who is offered which resources ([`allocator`]).
+//! - `master`: [`master`] and its components: the replicated log ([`log`]), the state that all
+//!   masters agree on ([`registry`]), and the resource allocator ([`allocator`]).
 //! - `agent`: [`agent`], and the [`executor`]s that run its tasks.
 //! - `scheduler`: [`scheduler`], the driver for frameworks, and [`frameworks`] built on it.
-//! - `access`: hosts, principals and their rights in a secure cluster, [`access`].
+//! - `access`: hosts, principals and their permissions in a secure cluster, [`access`].
 //! - `detector`: how agents and schedulers find the leading master, [`detector`].
 //! - `placement`: on which agents a task fits, and which of them is best, [`placement`].
 //! - `data`: agents, frameworks, tasks and offers ([`model`]), [`resources`], and the messages

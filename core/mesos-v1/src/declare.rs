@@ -143,7 +143,7 @@ macro_rules! enumeration {
                 }
             }
 
-            /// Mesos' name.
+            /// The variant's name in Mesos.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {

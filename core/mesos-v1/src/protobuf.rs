@@ -16,14 +16,14 @@ const GROUP_START: u8 = 3;
 const GROUP_END: u8 = 4;
 const FIXED32: u8 = 5;
 
-/// Why bytes are not a valid message.
+/// Why decoding a protobuf message failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ProtobufError {
     /// The bytes end within a field, or a number is too long.
     #[error("the message is cut off or malformed")]
     Malformed,
     /// Messages are nested too deeply.
-    #[error("more than {DEPTH_MAX} messages in each other")]
+    #[error("messages are nested more than {DEPTH_MAX} levels deep")]
     Deep,
     /// The message is small in this format, but would need too much memory.
     #[error("the message would need too much memory")]
@@ -40,7 +40,7 @@ pub enum ProtobufError {
 /// are encoded.
 const USUAL_BYTES: usize = 512;
 
-/// The bytes of `message`.
+/// Encodes `message` as protobuf.
 #[must_use]
 pub fn encode<M: Message>(message: &M) -> Vec<u8> {
     written(message)

@@ -14,15 +14,15 @@ use core::fmt;
 
 /// A message that both codecs read and write.
 pub trait Message: Reflect + Single + Default + Clone + PartialEq + fmt::Debug {
-    /// Mesos' name, without its package.
+    /// The message's name in Mesos, without its package.
     const NAME: &'static str;
 }
 
 /// A message of any type, as the codecs see it.
 pub trait Reflect: Send + Sync {
-    /// Mesos' name, without its package.
+    /// The message's name in Mesos, without its package.
     fn name(&self) -> &'static str;
-    /// Its fields, in the order of the declaration.
+    /// The message's fields, in declaration order.
     fn fields(&self) -> &'static [FieldInfo];
     /// The field with this number.
     fn field(&self, number: u32) -> Option<&dyn Field>;
@@ -94,17 +94,17 @@ pub enum Kind {
 /// The default value of an absent field, if the API defines one.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum FieldDefault {
-    /// Of a `bool`.
+    /// A `bool` value.
     Bool(bool),
-    /// Of an `int32`.
+    /// An `int32` value.
     I32(i32),
-    /// Of a `uint32`.
+    /// A `uint32` value.
     U32(u32),
-    /// Of a `double`.
+    /// A `double` value.
     F64(f64),
-    /// Of a `string`.
+    /// A `string` value.
     Str(&'static str),
-    /// Of an enumeration: its name.
+    /// The name of an enumeration's variant.
     Enum(&'static str),
     /// An empty list: JSON shows this repeated field even if it has no values.
     EmptyList,
@@ -113,63 +113,63 @@ pub enum FieldDefault {
 /// The declaration of a field.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct FieldInfo {
-    /// Its name in JSON.
+    /// The field's name in JSON.
     pub name: &'static str,
-    /// Its number in protobuf.
+    /// The field's number in protobuf.
     pub number: u32,
-    /// How often it may occur.
+    /// How often the field may occur.
     pub label: Label,
-    /// The type of its values.
+    /// The type of the field's values.
     pub kind: Kind,
-    /// Its default value, if the API defines one.
+    /// The field's default value, if the API defines one.
     pub default: Option<FieldDefault>,
 }
 
 /// A value that is not a message, to be stored in a field.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Scalar<'a> {
-    /// For a `bool`.
+    /// A `bool` value.
     Bool(bool),
-    /// For an `int32`.
+    /// An `int32` value.
     I32(i32),
-    /// For a `uint32`.
+    /// A `uint32` value.
     U32(u32),
-    /// For an `int64`.
+    /// An `int64` value.
     I64(i64),
-    /// For a `uint64`.
+    /// A `uint64` value.
     U64(u64),
-    /// For a `double`.
+    /// A `double` value.
     F64(f64),
-    /// For a `string`.
+    /// A `string` value.
     Str(&'a str),
-    /// For `bytes`.
+    /// A `bytes` value.
     Bytes(&'a [u8]),
-    /// For an enumeration.
+    /// The number of an enumeration's variant.
     Enumeration(i32),
 }
 
 /// A value that was read from a field.
 #[derive(Clone, Copy, Debug)]
 pub enum Read<'a> {
-    /// Of a `bool`.
+    /// A `bool` value.
     Bool(bool),
-    /// Of an `int32`.
+    /// An `int32` value.
     I32(i32),
-    /// Of a `uint32`.
+    /// A `uint32` value.
     U32(u32),
-    /// Of an `int64`.
+    /// An `int64` value.
     I64(i64),
-    /// Of a `uint64`.
+    /// A `uint64` value.
     U64(u64),
-    /// Of a `double`.
+    /// A `double` value.
     F64(f64),
-    /// Of a `string`.
+    /// A `string` value.
     Str(&'a str),
-    /// Of `bytes`.
+    /// A `bytes` value.
     Bytes(&'a [u8]),
     /// A variant of an enumeration: its name and its number.
     Enumeration(&'static str, i32),
-    /// Of a message.
+    /// A nested message.
     Message(&'a dyn Reflect),
 }
 
@@ -196,7 +196,7 @@ pub trait Single: Sized + Send + Sync {
     }
 }
 
-/// A field of a message. It has no, one or several values.
+/// A field of a message, which holds zero, one or several values.
 pub trait Field {
     /// Whether the field contains no value.
     fn is_absent(&self) -> bool;

@@ -49,7 +49,7 @@ impl Schema {
             .map(|line| line.split(' ').next()?.parse().ok());
         let numbers: Vec<u16> = (numbers.collect::<Option<_>>())
             .ok_or("a line of versions.txt does not begin with a version: restore the file")?;
-        // Two branches that each take the next number meet here, because both append a line.
+        // If two Git branches each add the next version, the merged file lists that version twice.
         if !numbers.is_sorted_by(|one, next| one < next) {
             return Err("versions.txt has a version twice: give the later change a new one".into());
         }

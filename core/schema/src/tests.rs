@@ -101,7 +101,7 @@ fn a_version_names_one_schema() {
     let versions = first.follows("", "").unwrap();
     let renamed = schema_of::<renamed::Root>();
     assert_eq!(renamed.follows(&pinned, &versions), Ok(versions.clone()));
-    // It does not help to replace the pinned schema, or to delete it.
+    // Replacing or deleting the pinned schema must not make the check pass.
     let attempts = [
         (pinned.clone(), "already names another"),
         (grown.to_string(), "already names another"),

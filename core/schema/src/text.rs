@@ -1,4 +1,4 @@
-//! Schemas as text, and which changes of a schema other builds can read.
+//! The text format of schemas, and the check that a change is compatible with other builds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

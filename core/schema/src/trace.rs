@@ -1,8 +1,8 @@
-//! Finds out how a type is encoded, by deserialising it from nothing.
+//! Discovers how a type is encoded by deserialising it from synthetic input.
 //!
-//! A deserialiser sees which parts a type asks for, but only along one path: one variant of each
-//! enum, and no element of an empty list. So the type is read repeatedly. Each time the path leads
-//! to a part that was not seen before, and is as short as possible otherwise.
+//! A deserialiser sees which parts a type requests, but only along one path: one variant of each
+//! enum, and no element of an empty list. So the tracer reads the type repeatedly. Each time it
+//! takes the shortest path to a part that it has not seen yet.
 
 use super::text::{Kind, Schema};
 use super::type_table::TypeTable;
@@ -19,15 +19,15 @@ use std::vec;
 #[derive(Default)]
 pub struct Tracer {
     found: RefCell<TypeTable>,
-    /// The names of whole values, and the places of their types.
+    /// The names of the top-level types, each with the index of its shape.
     roots: Vec<(&'static str, usize)>,
-    /// The text that is given to types that are stored as JSON; `None` for the wire format.
+    /// The sample string for types that are stored as JSON; `None` for the wire format.
     json_text: Option<&'static str>,
 }
 
 impl Tracer {
-    /// A tracer for types that are stored as JSON. All their texts are read from `text`, so types
-    /// that validate a text must accept it.
+    /// Creates a tracer for types that are stored as JSON. Every string field receives `text`, so
+    /// types that validate a string must accept that value.
     #[must_use]
     pub fn json(text: &'static str) -> Tracer {
         Tracer {
@@ -67,7 +67,7 @@ impl Tracer {
     }
 }
 
-/// Reads the value at one place.
+/// A deserialiser for the value at one position in the traced type.
 #[derive(Clone, Copy)]
 struct At<'t> {
     tracer: &'t Tracer,
@@ -333,7 +333,7 @@ impl<'de> SeqAccess<'de> for Fields<'_> {
     }
 }
 
-/// Values at these places.
+/// Yields one value for each of these positions in the traced type.
 struct Items<'t> {
     tracer: &'t Tracer,
     places: vec::IntoIter<usize>,

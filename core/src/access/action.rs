@@ -1,11 +1,11 @@
-//! What callers do, and which verbs allow it.
+//! The actions that callers can request, and the verbs (permission levels) that allow them.
 
 use crate::model::ResourceOperation;
 use crate::resources::Resources;
 use serde::{Deserialize, Serialize};
 use strum::{EnumString, IntoStaticStr, VariantArray};
 
-/// A right of a principal. `run` and `operate` include `view`, which includes `metrics`.
+/// A permission level of a principal. `run` and `operate` include `view`, which includes `metrics`.
 #[derive(
     Clone,
     Copy,
@@ -31,12 +31,12 @@ pub enum Verb {
     Run,
     /// Drain, kill, tear down, and set quotas, weights and maintenance.
     Operate,
-    /// Everything, also hosts, principals and tokens.
+    /// Do everything, including managing hosts, principals and tokens.
     Admin,
 }
 
-/// What a request does. The actions before [`Action::ViewCluster`] have their names from Mesos'
-/// ACLs. Rules store the name, so the order is free.
+/// What a request does. The actions before [`Action::ViewCluster`] take their names from Mesos'
+/// ACLs. Rules store the name, so the variants can be reordered.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, EnumString, IntoStaticStr, VariantArray,
 )]
@@ -87,7 +87,8 @@ pub enum Action {
     StartMaintenances,
     StopMaintenances,
     GetMaintenanceStatuses,
-    /// Reads what concerns no role, app or job: masters, agents and totals.
+    /// Reads cluster-wide information that belongs to no role, app or job: masters, agents and
+    /// totals.
     ViewCluster,
     KillTasks,
     RescindOffers,
@@ -102,7 +103,7 @@ pub enum Action {
     UseSecrets,
     /// Runs an instance of a replicated scheduler.
     LeadSchedulers,
-    /// Everything else: masters, hosts, principals, tokens and the authority.
+    /// Manages everything else: masters, hosts, principals, tokens and the CA.
     Administer,
 }
 
@@ -146,7 +147,7 @@ impl Action {
         self < Action::ViewCluster
     }
 
-    /// Each of these verbs allows the action, the weakest first. `admin` allows all actions.
+    /// The verbs that allow this action, weakest first. `admin` allows every action.
     #[must_use]
     pub const fn verbs(self) -> &'static [Verb] {
         use Action as A;
@@ -210,7 +211,7 @@ impl Action {
         }
     }
 
-    /// Whether the action changes nothing.
+    /// Whether the action is read-only.
     #[must_use]
     pub fn is_read(self) -> bool {
         use Action as A;
@@ -224,7 +225,7 @@ impl Action {
             )
     }
 
-    /// Whether the action reads what belongs to no role, app or job.
+    /// Whether the action reads cluster-wide information that belongs to no role, app or job.
     pub(super) const fn is_common(self) -> bool {
         use Action as A;
         matches!(
@@ -248,7 +249,7 @@ impl Action {
         )
     }
 
-    /// The part of `object` that an ACL of this action names.
+    /// The field of `object` that a Mesos ACL for this action is matched against.
     pub(super) const fn subject_of<'a>(self, object: &super::Object<'a>) -> Option<&'a str> {
         use Action as A;
         match self {

@@ -16,7 +16,7 @@ use thiserror::Error;
 
 /// How long an expired token is kept, in milliseconds.
 const EXPIRED_TOKEN_RETENTION_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
-/// What sealing may add to a value.
+/// The maximum number of bytes that encryption adds to a value.
 const SEAL_BYTES_MAX: usize = 64;
 
 /// One change. Add new variants at the end, since records encode them by number.
@@ -25,30 +25,30 @@ const SEAL_BYTES_MAX: usize = 64;
 pub enum Change {
     /// Seals new values with the cluster key `key`, if `former` is the one in use.
     UseKey { former: Option<u64>, key: u64 },
-    /// Moves the mode forwards. That needs an authority.
+    /// Switches to a stricter security mode. Requires a CA.
     SetMode(Mode),
-    /// Adds the authority with the next number, which signs from now on.
+    /// Adds the CA with the next number. It signs all new certificates.
     AddAuthority(Authority),
-    /// Stops trusting all authorities before the one with this number.
+    /// Stops trusting all CAs whose number is lower than `before`.
     RetireAuthorities { before: u64 },
-    /// Adds a host, and uses the token once. Masters add their own hosts without a token. Repeating
-    /// it with the same id and key uses nothing.
+    /// Adds a host and consumes one use of the token. Masters add their own hosts without a token.
+    /// Repeating the change with the same id and key does not consume another use.
     Join {
         token: Option<TokenId>,
         id: HostId,
         host: Host,
     },
-    /// Records that a host has a certificate of this authority.
+    /// Records that a host has received a certificate from this CA.
     Renew { id: HostId, authority: u64 },
-    /// Refuses a host forever.
+    /// Revokes a host permanently.
     Revoke { id: HostId, at: Wall },
     /// Adds or replaces a principal.
     SetPrincipal { name: String, principal: Principal },
-    /// Deletes a principal, its tokens, and those that were obtained with them.
+    /// Deletes a principal, its tokens, and all tokens derived from them.
     DeletePrincipal { name: String },
-    /// Adds a token, and forgets those that expired long before it.
+    /// Adds a token, and removes tokens that expired at least a week before its creation.
     AddToken { id: TokenId, token: Token },
-    /// Deletes a token, and those that were obtained with it.
+    /// Deletes a token and all tokens derived from it.
     DeleteToken { id: TokenId },
     /// Uses a token with [`Grant::Login`] once.
     UseLogin { id: TokenId, at: Wall },
@@ -58,7 +58,8 @@ pub enum Change {
         value: Sealed,
         at: Wall,
     },
-    /// Stores the value with this version under another key, if the secret still has it.
+    /// Replaces this version of a secret with the same value encrypted under another key. Does
+    /// nothing if the version no longer exists.
     Reseal {
         name: String,
         version: u64,
@@ -66,7 +67,7 @@ pub enum Change {
     },
     /// Deletes a secret with its history.
     DeleteSecret { name: String },
-    /// Replaces the networks that need no TLS.
+    /// Replaces the list of networks from which callers may connect without TLS.
     SetPlainNetworks(Vec<String>),
     /// Like [`Change::SetSecret`], but keeps up to `keep` previous values.
     ReplaceSecret {
@@ -77,7 +78,7 @@ pub enum Change {
     },
 }
 
-/// Why changes were rejected. The text names the cause and the cure.
+/// Why changes were rejected. The message gives the cause and how to fix it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
 #[error("{0}")]
 pub struct AccessReject(pub String);
@@ -98,22 +99,24 @@ fn check_limit(count: usize, limit: usize, what: &str) -> ApplyResult {
     })
 }
 
-/// Names appear in headers, paths and logs. Basic authentication ends a name at a colon.
+/// Validates a name. Names appear in headers, paths and logs, and basic authentication uses the
+/// colon as a separator.
 fn check_name(name: &str, what: &str) -> ApplyResult {
     let is_allowed = |c: char| c.is_ascii_graphic() && !":%".contains(c);
     let is_valid = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_allowed);
     require(is_valid, || {
         format!(
-            "the name of a {what} has 1 to {NAME_BYTES_MAX} visible ASCII characters, and no ':' \
-             or '%'"
+            "the name of a {what} must have 1 to {NAME_BYTES_MAX} visible ASCII characters, and \
+             no ':' or '%'"
         )
     })
 }
 
-/// Checks the name of a secret. It is also a path below an agent's directory of secrets.
+/// Validates the name of a secret. Agents also use the name as a path below their secrets
+/// directory.
 ///
 /// # Errors
-/// The rule that it breaks.
+/// If the name is invalid. The message states the rule.
 pub fn check_secret_name(name: &str) -> Result<(), AccessReject> {
     check_name(name, "secret")?;
     let is_plain = |part: &str| !part.is_empty() && !part.starts_with('.');
@@ -125,7 +128,10 @@ pub fn check_secret_name(name: &str) -> Result<(), AccessReject> {
 fn check_list(list: &[String]) -> ApplyResult {
     let fits = |entry: &String| (1..=NAME_BYTES_MAX).contains(&entry.len());
     require(list.len() <= PATTERNS_MAX && list.iter().all(fits), || {
-        format!("a list has at most {PATTERNS_MAX} entries, each of 1 to {NAME_BYTES_MAX} bytes")
+        format!(
+            "a list can have at most {PATTERNS_MAX} entries, each of 1 to {NAME_BYTES_MAX} \
+                 bytes"
+        )
     })
 }
 
@@ -161,7 +167,7 @@ impl Access {
             Some(token) => return Ok(token),
         };
         Err(AccessReject(format!(
-            "token {id} {why}. Make a new one with `tepui token create`"
+            "token {id} {why}. Create a new one with `tepui token create`"
         )))
     }
 
@@ -175,17 +181,17 @@ impl Access {
             }
             Change::SetMode(mode) => {
                 require(*mode >= self.mode, || {
-                    String::from("a secure cluster cannot be opened again")
+                    String::from("a secure cluster cannot be made insecure again")
                 })?;
                 require(!self.authorities.is_empty(), || {
-                    String::from("the cluster has no authority: run `tepui security enable`")
+                    String::from("the cluster has no CA: run `tepui security enable`")
                 })?;
                 self.mode = *mode;
             }
             Change::AddAuthority(authority) => self.add_authority(authority)?,
             Change::RetireAuthorities { before } => {
                 require(*before <= self.latest_authority(), || {
-                    format!("there is no authority {before}")
+                    format!("there is no CA number {before}")
                 })?;
                 for authority in Arc::make_mut(&mut self.authorities) {
                     if authority.number < *before {
@@ -247,12 +253,12 @@ impl Access {
     fn add_authority(&mut self, authority: &Authority) -> ApplyResult {
         let is_next = authority.number == self.latest_authority() + 1 && authority.key.is_some();
         require(is_next, || {
-            String::from("the authority has changed meanwhile: try again")
+            String::from("the CA was changed by another request: try again")
         })?;
         let all = Arc::make_mut(&mut self.authorities);
         if all.len() == AUTHORITIES_MAX {
             require(all.remove(0).key.is_none(), || {
-                String::from("too many authorities are in use: complete a rotation first")
+                String::from("too many CAs are in use: complete a rotation first")
             })?;
         }
         all.push(authority.clone());
@@ -282,8 +288,8 @@ impl Access {
         }
         if let Some(token) = token {
             let (wanted, what) = match host.master {
-                Some(_) => (Grant::Master, "the join of a master"),
-                None => (Grant::Agent, "the join of an agent"),
+                Some(_) => (Grant::Master, "joining a master"),
+                None => (Grant::Agent, "joining an agent"),
             };
             self.use_token(token, host.joined, what, |grant| *grant == wanted)?;
         }
@@ -311,9 +317,9 @@ impl Access {
 
     fn set_principal(&mut self, name: &str, principal: &Principal) -> ApplyResult {
         check_name(name, "principal")?;
-        // Such names are those of hosts and replicated schedulers.
+        // Names with a slash are reserved for hosts and replicated schedulers.
         require(!name.contains('/'), || {
-            String::from("the name of a principal has no '/'")
+            String::from("the name of a principal must not contain '/'")
         })?;
         principal
             .rights
@@ -334,7 +340,7 @@ impl Access {
             })?;
         }
         require(token.note.len() <= NAME_BYTES_MAX, || {
-            format!("a note has at most {NAME_BYTES_MAX} bytes")
+            format!("a note can have at most {NAME_BYTES_MAX} bytes")
         })?;
         let mut token = token.clone();
         // The parent may have been deleted since the request was authenticated.
@@ -359,7 +365,8 @@ impl Access {
         Ok(())
     }
 
-    /// Also deletes the tokens that were obtained with these. They may be of other principals.
+    /// Deletes the matching tokens and all tokens derived from them, which may belong to other
+    /// principals.
     fn delete_tokens(&mut self, should_delete: impl Fn(&TokenId, &Token) -> bool) {
         let mut deleted = BTreeSet::new();
         // A child can sort before its parent, so repeat until a pass deletes nothing.
@@ -383,7 +390,7 @@ impl Access {
         check_secret_name(name)?;
         require(
             value.bytes.0.len() <= SECRET_BYTES_MAX + SEAL_BYTES_MAX,
-            || format!("a secret has at most {SECRET_BYTES_MAX} bytes"),
+            || format!("a secret can have at most {SECRET_BYTES_MAX} bytes"),
         )?;
         require(self.key == Some(value.key), || {
             String::from("the cluster key has changed: try again")
@@ -409,7 +416,7 @@ impl Access {
     }
 }
 
-/// The sentence for a host that was revoked.
+/// The error message for a revoked host.
 #[must_use]
 pub fn why_revoked(id: HostId) -> String {
     format!(

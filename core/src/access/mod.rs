@@ -1,8 +1,9 @@
-//! Who belongs to a secure cluster, and who may do what.
+//! Membership and authorization in a secure cluster.
 //!
-//! [`Access`] is part of the registry, so all masters agree on it. It contains no secret in clear:
-//! only digests, and values that are sealed with a key that is kept outside of the log. The runtime
-//! does the cryptography, and asks [`Rights::allows`] before it acts for a caller.
+//! [`Access`] is part of the registry, so all masters agree on it. It contains no plaintext
+//! secrets: only digests, and values that are sealed (encrypted) with a key that is stored outside
+//! the log. The runtime does the cryptography, and calls [`Rights::allows`] before it acts for a
+//! caller.
 
 mod action;
 mod change;

@@ -1,4 +1,4 @@
-//! The one decision: whether a principal may do an action on an object.
+//! Authorization: decides whether a principal may perform an action on an object.
 
 use super::{Action, Verb};
 use crate::resources::Resource;
@@ -18,9 +18,9 @@ const ALL: &str = "%";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rights {
-    /// The verbs. They apply to the roles, apps and jobs below.
+    /// The permission levels. They apply to the roles, apps and jobs listed below.
     pub may: Vec<Verb>,
-    /// Roles of frameworks. They give no right to apps and jobs that run in these roles.
+    /// Framework roles. Listing a role grants no permission on the apps and jobs that run in it.
     pub roles: Vec<String>,
     /// Ids of apps, with their leading slash.
     pub apps: Vec<String>,
@@ -32,11 +32,11 @@ pub struct Rights {
     pub secrets: Vec<String>,
     /// Names of replicated schedulers whose instances the principal may run.
     pub schedulers: Vec<String>,
-    /// Directories of hosts that tasks may use, with all below them: `PATH` or `PATH:ro`.
+    /// Host directories that tasks may use, including their subdirectories: `PATH` or `PATH:ro`.
     pub host_paths: Vec<String>,
-    /// Whether tasks may have what amounts to root on their host.
+    /// Whether tasks may use settings that are equivalent to root access on their host.
     pub privileged: bool,
-    /// If present, these decide Mesos' actions in place of the verbs.
+    /// If set, these ACLs replace the verbs for the actions that Mesos defines.
     pub acls: Option<Acls>,
 }
 
@@ -54,16 +54,18 @@ pub struct Acls {
 pub struct Rule {
     /// The [`Action::name`].
     pub action: String,
-    /// The objects that match; `None` if all do. `ROLE/%` matches the roles below.
+    /// The objects that the rule matches; `None` matches all. `ROLE/%` matches the sub-roles of
+    /// `ROLE`.
     pub objects: Option<Vec<String>>,
-    /// The decision.
+    /// Whether a matching request is allowed or denied.
     pub allows: bool,
 }
 
-/// What a request concerns. Without role, app, job, secret and scheduler, it is the whole cluster.
+/// The target of a request. If role, app, job, secret and scheduler are all `None`, the target is
+/// the whole cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Object<'a> {
-    /// Verbs ignore it if there is an app or a job.
+    /// A role. Permission checks by verb ignore the role if an app or a job is set.
     pub role: Option<&'a str>,
     /// An app or a group, with its leading slash.
     pub app: Option<&'a str>,
@@ -81,16 +83,16 @@ pub struct Object<'a> {
     pub path: Option<&'a str>,
 }
 
-/// What a task needs beyond its resources.
+/// The permissions that launching a task requires, apart from its resources.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Launch {
-    /// The users that its processes run as.
+    /// The users that the task's processes run as.
     pub users: Vec<String>,
-    /// The settings that amount to root on the host, by their names for messages.
+    /// The names of the task's settings that are equivalent to root access on the host.
     pub privileges: Vec<String>,
-    /// The files and directories of the host that it uses.
+    /// The host files and directories that the task uses.
     pub host_paths: Vec<HostPath>,
-    /// The names of its secrets.
+    /// The names of the secrets that the task uses.
     pub secrets: Vec<String>,
 }
 
@@ -99,7 +101,7 @@ pub struct Launch {
 pub struct HostPath {
     /// The absolute path.
     pub path: String,
-    /// Whether the task can change it.
+    /// Whether the task can write to the path.
     pub is_writable: bool,
 }
 
@@ -124,8 +126,8 @@ pub enum LaunchDenied {
     Secret(String),
 }
 
-/// Whether `pattern` covers `name`. A final `%` stands for any text that is not empty, so `/shop/%`
-/// covers all below `/shop`. `%` alone covers everything.
+/// Whether `pattern` matches `name`. A trailing `%` matches any non-empty string, so `/shop/%`
+/// matches everything below `/shop`. `%` alone matches everything.
 #[must_use]
 pub fn covers(pattern: &str, name: &str) -> bool {
     match pattern.strip_suffix(ALL) {
@@ -146,7 +148,7 @@ fn any_covers(patterns: &[String], name: &str) -> bool {
 }
 
 impl Rights {
-    /// The rights of an administrator.
+    /// The permissions of an administrator.
     #[must_use]
     pub fn all() -> Rights {
         Rights {
@@ -170,7 +172,8 @@ impl Rights {
         self.acls.is_none() && self.allows(Action::ViewTasks, &Object::CLUSTER)
     }
 
-    /// Whether `action` may be allowed on some object. If not, a request is refused unread.
+    /// Whether `action` could be allowed on at least one object. If not, a request can be rejected
+    /// without reading its body.
     #[must_use]
     pub fn allows_some(&self, action: Action) -> bool {
         if self.is_admin() {
@@ -200,10 +203,11 @@ impl Rights {
         self.has_verb_for(action) && (action.is_common() || self.covers_object(object))
     }
 
-    /// Checks what a task needs. Its role, app or job is checked by [`Rights::allows`].
+    /// Checks the users, privileges, host paths and secrets that a task requires.
+    /// [`Rights::allows`] checks the task's role, app or job.
     ///
     /// # Errors
-    /// The first thing that is not allowed, as the end of a sentence such as "ci may not ..".
+    /// The first requirement that is not allowed.
     pub fn may_launch(&self, launch: &Launch) -> Result<(), LaunchDenied> {
         if self.is_admin() {
             return Ok(());
@@ -266,7 +270,7 @@ impl Rights {
             (object.scheduler, &self.schedulers),
             (object.app, &self.apps),
             (object.job, &self.jobs),
-            // Apps of all teams may share a role, so it counts last.
+            // The role is checked last, because apps of different teams may share a role.
             (object.role, &self.roles),
         ];
         for (name, patterns) in named {
@@ -281,7 +285,7 @@ impl Rights {
     }
 
     fn lists_user(&self, user: &str) -> bool {
-        // Images and Docker take USER:GROUP, and numbers in any spelling.
+        // Images and Docker accept USER:GROUP and numeric IDs, so `0`, `00` and `+0` all mean root.
         let is_root = |part: &str| part == "root" || part.trim().parse::<i64>() == Ok(0);
         if user.split(':').any(is_root) {
             // No pattern covers root.
@@ -377,7 +381,7 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// An endpoint, by the path that Mesos' ACLs have for it.
+    /// An endpoint, identified by the path that Mesos' ACLs use for it.
     #[must_use]
     pub const fn endpoint(path: &'a str) -> Object<'a> {
         Object {

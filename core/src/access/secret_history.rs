@@ -1,4 +1,4 @@
-//! The previous values of secrets, to which an app returns if a new value breaks it.
+//! The previous values of secrets. An app rolls back to one of them if a new value breaks the app.
 
 use super::state::{Access, SECRET_HISTORY_MAX, Sealed};
 use alloc::collections::BTreeMap;
@@ -6,7 +6,8 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// A task's label with this prefix and the name of a secret selects a previous version of it.
+/// The prefix of a task label that selects a previous version of a secret. The secret's name
+/// follows the prefix.
 pub const SECRET_VERSION_LABEL: &str = "TEPUI_SECRET_VERSION:";
 
 impl Access {

@@ -12,25 +12,25 @@ use serde::{Deserialize, Serialize};
 
 // All masters must use the same limits.
 
-/// The most hosts, including revoked ones.
+/// The maximum number of hosts, including revoked ones.
 pub const HOSTS_MAX: usize = 1 << 18;
-/// The most principals.
+/// The maximum number of principals.
 pub const PRINCIPALS_MAX: usize = 10_000;
-/// The most tokens, including logins of the page.
+/// The maximum number of tokens, including web UI logins.
 pub const TOKENS_MAX: usize = 100_000;
-/// The most secrets.
+/// The maximum number of secrets.
 pub const SECRETS_MAX: usize = 10_000;
-/// The largest value of a secret, before it is sealed.
+/// The maximum size of a secret's value, before encryption.
 pub const SECRET_BYTES_MAX: usize = 500 << 10;
-/// The largest size of all sealed secrets together.
+/// The maximum total size of all encrypted secrets.
 pub const SECRETS_BYTES_MAX: usize = 64 << 20;
-/// The most previous values of one secret. They count towards [`SECRETS_BYTES_MAX`].
+/// The maximum number of previous values of one secret. They count towards [`SECRETS_BYTES_MAX`].
 pub const SECRET_HISTORY_MAX: u8 = 20;
-/// The longest name, pattern or note.
+/// The maximum length of a name, pattern or note.
 pub const NAME_BYTES_MAX: usize = 255;
-/// The most entries in one list of a principal, a host, or of networks.
+/// The maximum number of entries in a list of patterns, host names or networks.
 pub const PATTERNS_MAX: usize = 64;
-/// How many authorities are kept. A host that has missed more rotations must join again.
+/// The maximum number of CAs that are kept. A host that has missed more rotations must join again.
 pub const AUTHORITIES_MAX: usize = 8;
 
 /// Bytes that `Debug` does not show.
@@ -76,20 +76,20 @@ random_id!(
     HostId
 );
 random_id!(
-    /// Identifies a token. It is no secret.
+    /// Identifies a token. The id is not secret.
     TokenId
 );
 
-/// How much a cluster demands of its callers. It only moves forwards.
+/// The security mode of a cluster. It can only become stricter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
-    /// Everybody may do everything.
+    /// The cluster is insecure: every caller may do everything.
     #[default]
     Open,
-    /// Nodes receive their identities. Callers without TLS still may do everything.
+    /// Nodes are receiving their identities. Callers without TLS may still do everything.
     Securing,
-    /// Every caller needs a name.
+    /// Every caller must authenticate.
     Secure,
 }
 
@@ -105,78 +105,79 @@ pub struct Sealed {
 /// A certificate authority of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Authority {
-    /// 1 for the first authority, then without gaps.
+    /// The CA's sequence number, starting at 1.
     pub number: u64,
-    /// In DER.
+    /// The CA's certificate, DER-encoded.
     pub certificate: Bytes,
-    /// Its private key. `None` once it is retired: its certificates are no longer trusted then.
+    /// The CA's private key. `None` once the CA is retired and its certificates are no longer
+    /// trusted.
     pub key: Option<Sealed>,
-    /// Its key, certified by the former authority, for hosts that trust only that one.
+    /// A cross-certificate signed by the previous CA, for hosts that trust only the previous CA.
     pub cross: Option<Bytes>,
 }
 
 /// A host that has joined.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Host {
-    /// The IP addresses and DNS names in its certificate. The first one is shown to people.
+    /// The IP addresses and DNS names in the host's certificate. The first is the display name.
     pub names: Vec<String>,
-    /// Its master's number, if it has one.
+    /// The id of the master on this host, if there is one.
     pub master: Option<MasterId>,
-    /// The digest of its public key.
+    /// The digest of the host's public key.
     pub key: Bytes,
-    /// The [`Authority::number`] of its latest certificate.
+    /// The [`Authority::number`] of the CA that issued the host's latest certificate.
     pub authority: u64,
-    /// When it joined.
+    /// When the host joined.
     pub joined: Wall,
-    /// When it was revoked. That is final.
+    /// When the host was revoked. A revocation cannot be undone.
     pub revoked: Option<Wall>,
 }
 
 /// A person or a program.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Principal {
-    /// What it may do.
+    /// The principal's permissions.
     pub rights: Rights,
     /// The salted hash of a password that a person chose.
     pub password: Option<Bytes>,
 }
 
-/// What a token is good for.
+/// What a token can be used for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Grant {
     /// Joins hosts as agents.
     Agent,
     /// Joins hosts as masters.
     Master,
-    /// Proves this principal's name.
+    /// Authenticates the caller as this principal.
     Principal(String),
-    /// Is exchanged for a token of this principal, by the page's login.
+    /// Logs in to the web UI, which exchanges it for a token of this principal.
     Login(String),
 }
 
 /// A token. Its secret is not stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
-    /// The digest of its secret.
+    /// The digest of the token's secret.
     pub digest: Bytes,
-    /// What it is good for.
+    /// What the token can be used for.
     pub grant: Grant,
-    /// When it was made.
+    /// When the token was created.
     pub created: Wall,
-    /// When it ends, if ever.
+    /// When the token expires, if ever.
     pub expires: Option<Wall>,
-    /// How many more joins or logins it allows; `None` if they are not counted.
+    /// How many more joins or logins the token allows; `None` means unlimited.
     pub uses: Option<u32>,
-    /// The token with which it was obtained. It is deleted with that one.
+    /// The token that was used to obtain this one. Deleting the parent also deletes this token.
     pub parent: Option<TokenId>,
-    /// What it is for, for people.
+    /// A human-readable description of the token's purpose.
     pub note: String,
 }
 
-/// A secret of tasks.
+/// A secret that tasks can use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret {
-    /// Its value.
+    /// The current value, encrypted.
     pub value: Sealed,
     /// The [`Access::revision`] that set the value. It never repeats, even after a deletion.
     pub version: u64,
@@ -199,19 +200,19 @@ impl Secret {
 /// [`Access::apply`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Access {
-    /// How many times it was changed.
+    /// The number of updates applied so far.
     pub revision: u64,
-    /// How much is demanded of callers.
+    /// The cluster's security mode.
     pub mode: Mode,
     /// The id of the cluster key that seals new values.
     pub key: Option<u64>,
-    /// The oldest first. The last one signs.
+    /// The cluster's CAs, oldest first. The last one signs new certificates.
     pub authorities: Arc<Vec<Authority>>,
     /// All hosts that have ever joined.
     pub hosts: Arc<BTreeMap<HostId, Arc<Host>>>,
     /// The principals by their names.
     pub principals: Arc<BTreeMap<String, Arc<Principal>>>,
-    /// The tokens. Expired ones are kept for a week, for clear messages.
+    /// The tokens. Expired tokens are kept for a week, so that errors can report them as expired.
     pub tokens: Arc<BTreeMap<TokenId, Arc<Token>>>,
     /// The secrets by their names.
     pub secrets: Arc<BTreeMap<String, Secret>>,
@@ -231,7 +232,8 @@ impl Grant {
 }
 
 impl Access {
-    /// Whether the host was revoked. A host that a lagging replica does not list yet is not.
+    /// Whether the host was revoked. Returns false for an unknown host, because a lagging replica
+    /// may not list it yet.
     #[must_use]
     pub fn is_revoked(&self, id: HostId) -> bool {
         self.hosts

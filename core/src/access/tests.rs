@@ -161,7 +161,7 @@ fn a_join_token_is_good_for_its_role_time_and_uses() {
             .map(|why| why.0)
             .unwrap_or_default()
     };
-    assert!(refusal(&join(7, Some(2), 1)).contains("not for the join of a master"));
+    assert!(refusal(&join(7, Some(2), 1)).contains("not for joining a master"));
     assert!(refusal(&join(7, None, 100)).contains("has expired"));
     assert_eq!(refusal(&join(7, None, 1)), "");
     assert_eq!(refusal(&join(7, None, 2)), "", "a repetition");

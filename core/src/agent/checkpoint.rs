@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 /// The state that survives a restart.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Checkpoint {
-    /// Assigned by the master that admitted the agent.
+    /// The agent's id, assigned by the master that admitted the agent.
     pub agent_id: Option<AgentId>,
     /// The agent's latest description of itself.
     pub info: Option<Arc<AgentInfo>>,
@@ -52,7 +52,7 @@ pub struct Checkpoint {
     /// Whether a leader has refused this work directory as a copy, and none has accepted it since.
     #[serde(default)]
     pub is_duplicate: bool,
-    /// The id that the agent has given up, until it has a new one.
+    /// The agent's previous id, kept until the agent receives a new one.
     #[serde(default)]
     pub former_id: Option<AgentId>,
 }
@@ -64,8 +64,8 @@ pub struct FrameworkRecord {
     pub info: Option<Arc<FrameworkInfo>>,
     /// Executors whose containers have not exited.
     pub executors: BTreeMap<ExecutorId, ExecutorRecord>,
-    /// Tasks that are live or have unacknowledged updates. In boxes, because a map has room for
-    /// eleven tasks, and many frameworks have one on an agent.
+    /// Tasks that are live or have unacknowledged updates. They are boxed because a `BTreeMap` node
+    /// allocates space for eleven entries, and many frameworks have only one task on an agent.
     pub tasks: BTreeMap<TaskId, Box<TaskRecord>>,
     /// Whether the framework was torn down and the agent only waits for its executors to exit.
     pub torn_down: bool,

@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReconfigurationPolicy {
-    /// None.
+    /// No changes are accepted.
     #[default]
     Equal,
-    /// More resources, more attributes, and a first domain.
+    /// Accepts additional resources, additional attributes, and a domain if there was none.
     Additive,
 }
 
@@ -25,7 +25,7 @@ pub(super) struct Change {
     what: String,
     before: String,
     now: String,
-    /// Whether everything that was there before still is.
+    /// Whether the change only adds to the previous value.
     pub(super) is_addition: bool,
 }
 
@@ -127,7 +127,7 @@ fn of_attributes(sides: [&Attributes; 2], changes: &mut Vec<Change>) {
     }
 }
 
-/// The flags with which an agent has the parts of `before` that changed.
+/// The flags that restore the parts of `before` that changed.
 pub(super) fn former_flags(before: &AgentInfo, now: &AgentInfo) -> String {
     let domain = |domain: &Domain| {
         let names = [&domain.region, &domain.zone].map(|name| format!("{name:?}"));
@@ -182,7 +182,7 @@ mod tests {
         }
     }
 
-    /// Whether each change is an addition, with its text.
+    /// Returns each change as a pair: whether it is an addition, and its description.
     fn found(before: (&str, &str), now: (&str, &str)) -> Vec<(bool, String)> {
         let changes = changes(&agent(before.0, before.1), &agent(now.0, now.1));
         let texts = changes

@@ -10,7 +10,7 @@ use thiserror::Error;
 /// agent registers only after this wait, so a longer wait would delay its registration.
 pub const EXECUTOR_REREGISTRATION_TIMEOUT_MAX: Duration = Duration::from_secs(15);
 
-/// All that can be tuned about an agent.
+/// The configuration of an agent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
@@ -19,8 +19,8 @@ pub struct Config {
     /// Upper bound of the first random wait between two attempts to register. This bound doubles
     /// with each round over all masters. Shorter than Mesos' 1 s, for a quick failover.
     pub registration_backoff: Duration,
-    /// Upper bound for the doubling of `answer_timeout`, and for that of `registration_backoff`,
-    /// which also ends at 3 s.
+    /// The upper limit for `answer_timeout` and `registration_backoff` as they double.
+    /// `registration_backoff` is also capped at 3 s.
     pub registration_backoff_max: Duration,
     /// How long a connection may take to open.
     pub connect_timeout: Duration,
@@ -30,8 +30,8 @@ pub struct Config {
     /// Upper bound of the random wait before the first attempt to register after the leader was
     /// lost.
     pub reconnect_jitter: Duration,
-    /// How long the host may take to start a container: to pull its image and to fetch its files.
-    /// The host has limits of its own for these steps, so this only has to end what hangs.
+    /// How long the host may take to start a container, including pulling its image and fetching
+    /// its files. The host has its own timeouts for these steps, so this one only catches hangs.
     pub container_start_timeout: Duration,
     /// How long an executor may take from the start of its container to its subscription.
     pub executor_registration_timeout: Duration,
@@ -47,14 +47,14 @@ pub struct Config {
     /// Wait before an unacknowledged status update is sent to the master again. Doubles with each
     /// attempt.
     pub update_retry: Duration,
-    /// Upper bound for that doubling.
+    /// The upper limit for `update_retry` as it doubles.
     pub update_retry_max: Duration,
     /// Which changes of the agent's description are accepted while its tasks may still run.
     pub reconfiguration_policy: ReconfigurationPolicy,
-    /// The fewest writes after which the agent replaces its journal by a snapshot.
+    /// The minimum number of writes before the agent replaces its journal with a snapshot.
     pub snapshot_after_writes: u64,
-    /// The most tasks at a time, including those whose terminal update is not acknowledged yet.
-    /// Further ones are rejected.
+    /// The maximum number of tasks, including those whose terminal update is not acknowledged yet.
+    /// The agent rejects additional tasks.
     pub tasks_max: usize,
 }
 
@@ -100,7 +100,7 @@ impl Config {
     /// Checks the configuration.
     ///
     /// # Errors
-    /// Names the invalid value.
+    /// If a value is invalid. The error identifies it.
     pub fn validate(&self) -> Result<(), ConfigError> {
         if self.masters.is_empty() {
             return Err(ConfigError::NoMasters);

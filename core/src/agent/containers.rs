@@ -1,4 +1,4 @@
-//! The life of executors' containers: launch, shutdown, destruction, exit.
+//! The lifecycle of executors' containers: launch, shutdown, destruction and exit.
 
 use super::executor_run::{ExecutorRun, ExecutorState};
 use super::link::Link;
@@ -23,7 +23,7 @@ impl AgentNode {
         cx: &mut Context<'_>,
     ) -> ContainerId {
         let id = UpdateId::draw(&mut self.rng).to_string();
-        let container_id = ContainerId::new(&id).expect("a uuid is an id");
+        let container_id = ContainerId::new(&id).expect("a UUID is a valid id");
         let write = Write::ExecutorLaunched {
             executor: Arc::clone(executor),
             container_id: container_id.clone(),
@@ -59,7 +59,7 @@ impl AgentNode {
     ) {
         let launch = self
             .describe_launch(container_id, executor, command, tasks)
-            .expect("only a registered agent is told to run something");
+            .expect("only a registered agent receives launches");
         self.emit_when_durable(Effect::Launch(Arc::new(launch)), cx);
     }
 
@@ -97,7 +97,7 @@ impl AgentNode {
         })
     }
 
-    /// Ends an executor: with a shutdown event if it is connected, otherwise by destroying its
+    /// Stops an executor: with a shutdown event if it is connected, otherwise by destroying its
     /// container.
     pub(super) fn end_executor(&mut self, container_id: &ContainerId, cx: &mut Context<'_>) {
         let Some(run) = self.runs.get_mut(container_id) else {
@@ -207,7 +207,7 @@ impl AgentNode {
         }
     }
 
-    /// A container exited: ends its tasks and frees its resources.
+    /// Handles the exit of a container: marks its tasks as terminal and frees its resources.
     pub(super) fn on_container_exited(
         &mut self,
         container_id: &ContainerId,
@@ -241,7 +241,7 @@ impl AgentNode {
         self.exit_if_ended(cx);
     }
 
-    /// Ends a running container for a reason that its tasks get.
+    /// Stops a running container. Its tasks report `why` in their terminal updates.
     pub(super) fn on_end(
         &mut self,
         container_id: &ContainerId,
@@ -255,7 +255,8 @@ impl AgentNode {
         }
     }
 
-    /// Ends the tasks of an executor that has exited, and removes its record.
+    /// Generates terminal updates for the tasks of an executor that has exited, and removes its
+    /// record.
     pub(super) fn forget_executor(
         &mut self,
         framework_id: &FrameworkId,

@@ -45,7 +45,7 @@ pub struct ContainerLaunch {
     pub task: Option<Arc<TaskInfo>>,
     /// The operating system's user that runs the executor.
     pub user: String,
-    /// The container's first limits; they change with its tasks.
+    /// The container's initial resource limits. They change as tasks start and finish.
     pub resources: Resources,
     /// Whether the executor must survive the agent's restart.
     pub checkpoint: bool,
@@ -90,7 +90,7 @@ pub enum Effect {
         /// The container.
         container_id: ContainerId,
     },
-    /// Delete all data in these persistent volumes, as they were just created or destroyed.
+    /// Delete all data in these persistent volumes, because they were just created or destroyed.
     WipeVolumes {
         /// The volumes.
         volumes: Resources,
@@ -103,10 +103,10 @@ pub enum Effect {
         /// The record to append.
         write: Write,
     },
-    /// Something happened.
+    /// An event for logs and metrics.
     Notice(Notice),
-    /// The agent was shut down for good and all its containers have exited: end the process.
+    /// Exit the process: the agent was shut down permanently, and all its containers have exited.
     Exit,
-    /// The agent cannot continue: end the process with this error.
+    /// Exit the process with this error, because the agent cannot continue.
     Halt(Fatal),
 }

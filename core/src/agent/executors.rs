@@ -62,7 +62,7 @@ impl AgentNode {
         let run = self
             .runs
             .get_mut(container_id)
-            .expect("checked to be known");
+            .expect("the caller checked that the run exists");
         let before = run.peer.replace(peer);
         if matches!(
             run.state,
@@ -80,12 +80,12 @@ impl AgentNode {
         }
         self.executor_peers.insert(peer, container_id.clone());
         let record = self.checkpoint.executor(&framework_id, &executor_id);
-        let executor = Arc::clone(&record.expect("every run has its record").info);
+        let executor = Arc::clone(&record.expect("every run has a record").info);
         let framework = self.checkpoint.frameworks.get(&framework_id);
         let framework = framework.and_then(|framework| framework.info.clone());
         let event = Event::Subscribed {
             executor,
-            framework: framework.expect("a framework is seen before its executors"),
+            framework: framework.expect("a framework is stored before its executors"),
             agent: self.described(),
             container_id: container_id.clone(),
         };
@@ -104,7 +104,10 @@ impl AgentNode {
         seen: &[Arc<TaskInfo>],
         cx: &mut Context<'_>,
     ) {
-        let run = self.runs.get(container_id).expect("just attached");
+        let run = self
+            .runs
+            .get(container_id)
+            .expect("the run was just attached");
         let framework_id = run.framework_id.clone();
         let executor_id = run.executor_id.clone();
         if run.state == ExecutorState::Terminating {
@@ -127,7 +130,7 @@ impl AgentNode {
             let task = self
                 .checkpoint
                 .task(&framework_id, &task_id)
-                .expect("just listed");
+                .expect("the task was just listed");
             let is_unseen = task.updates.latest() == TaskState::Staging && !seen.contains(&task_id);
             match (is_unseen, task.kill) {
                 (true, None) => unseen.push(task_id),
@@ -210,7 +213,10 @@ impl AgentNode {
         data: Arc<[u8]>,
         cx: &mut Context<'_>,
     ) {
-        let run = self.runs.get(container_id).expect("checked to be known");
+        let run = self
+            .runs
+            .get(container_id)
+            .expect("the caller checked that the run exists");
         let message = ToMaster::ExecutorMessage {
             framework_id: run.framework_id.clone(),
             executor_id: run.executor_id.clone(),

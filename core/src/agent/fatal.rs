@@ -4,7 +4,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// Why an agent cannot continue. Its driver ends the process with this message.
+/// Why an agent cannot continue. The driver prints this message and exits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum Fatal {
     /// The agent was restarted with another description while its tasks may still run.
@@ -12,11 +12,11 @@ pub enum Fatal {
     Incompatible(Reconfiguration),
     /// The agent's resources do not contain its reservations and volumes any more.
     #[error(
-        "the agent's resources no longer contain what is reserved of them, or their volumes: \
-         {why}. Start it with at least the former --resources. To give the rest up, unreserve the \
-         resources and destroy the volumes first, which deletes the files in them. Or start a \
-         new agent with another --work_dir, and keep this one: it contains the persistent volumes \
-         and the sandboxes"
+        "the agent's resources no longer contain its reservations or volumes: {why}. Start it \
+         with at least the previous --resources. To reduce them, first unreserve the resources \
+         and destroy the volumes, which deletes the files in them. Or start a new agent with \
+         another --work_dir, and keep this one: it contains the persistent volumes and the \
+         sandboxes"
     )]
     Reserved {
         /// What is missing.
@@ -29,7 +29,7 @@ pub enum Fatal {
 pub struct Reconfiguration {
     /// The changes that are not accepted, each with the value before and now.
     pub changes: Vec<String>,
-    /// The flags with which the agent can continue.
+    /// The previous values of the flags. With them, the agent can keep its tasks.
     pub former_flags: String,
     /// Whether `ReconfigurationPolicy::Additive` accepts the changes.
     pub is_additive: bool,
@@ -41,12 +41,15 @@ impl fmt::Display for Reconfiguration {
         for change in &self.changes {
             writeln!(f, "  {change}")?;
         }
-        f.write_str("Its tasks can go on")?;
+        f.write_str("Its tasks can keep running")?;
         if self.is_additive {
             f.write_str(" if you accept the changes: add --reconfiguration_policy=additive\nOr")?;
         }
         writeln!(f, " if you start it as before: {}", self.former_flags)?;
-        f.write_str("To end its tasks instead, start it once with --recover=cleanup, then as now")
+        f.write_str(
+            "To kill its tasks instead, start it once with --recover=cleanup, then with the \
+                 new flags",
+        )
     }
 }
 
@@ -68,9 +71,9 @@ mod tests {
             Fatal::Incompatible(changed).to_string()
         };
         let expected = "the agent was changed while its tasks may still run:\n  cpus: 4 before, 5 \
-                        now\nIts tasks can go on if you start it as before: \
-                        --resources='cpus:4'\nTo end its tasks instead, start it once with \
-                        --recover=cleanup, then as now";
+                        now\nIts tasks can keep running if you start it as before: \
+                        --resources='cpus:4'\nTo kill its tasks instead, start it once with \
+                        --recover=cleanup, then with the new flags";
         assert_eq!(message(false), expected);
         assert!(message(true).contains("--reconfiguration_policy=additive\nOr if you start"));
     }

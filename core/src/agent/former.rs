@@ -1,7 +1,8 @@
-//! The executors that ran when the agent ended.
+//! The executors that were running when the agent stopped.
 //!
-//! The agent's own executors may be part of its process, and then end with it. Their tasks go on. A
-//! restarted agent makes these executors anew, and they continue with their tasks.
+//! The agent's own executors may be part of its process, in which case they exit with it while
+//! their tasks keep running. A restarted agent recreates these executors, and they resume their
+//! tasks.
 
 use super::ContainerLaunch;
 use super::node::{AgentNode, Stage};
@@ -10,7 +11,7 @@ use crate::ids::ContainerId;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// An executor that ran when the agent ended.
+/// An executor that was running when the agent stopped.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FormerExecutor {
     /// How its container was launched.
@@ -20,7 +21,7 @@ pub struct FormerExecutor {
 }
 
 impl AgentNode {
-    /// The executors with live tasks that ran when the agent ended.
+    /// The executors that had live tasks when the agent stopped.
     #[must_use]
     pub fn former_executors(&self) -> Vec<FormerExecutor> {
         let executors = self.checkpoint.executors();

@@ -54,8 +54,8 @@ impl AgentNode {
         }
     }
 
-    /// Shuts the agent down for good, and ends all executors: the master removed the agent, or the
-    /// operator requested it.
+    /// Shuts the agent down permanently and stops all executors, because the master removed the
+    /// agent or the operator requested it.
     pub(super) fn on_shutdown(&mut self, unregister: bool, cx: &mut Context<'_>) {
         if matches!(self.stage, Stage::Ending { .. } | Stage::Ended) {
             return;
@@ -128,8 +128,8 @@ impl AgentNode {
         }
     }
 
-    /// New tasks are rejected while the disk is full. Meanwhile the master offers none of the
-    /// agent's resources.
+    /// Handles a change in free disk space. While the disk is full, the agent rejects new tasks and
+    /// the master does not offer its resources.
     fn on_room(&mut self, left: bool, cx: &mut Context<'_>) {
         if self.full != left {
             return;

@@ -5,7 +5,7 @@ use crate::model::Termination;
 use crate::resources::Resources;
 use serde::{Deserialize, Serialize};
 
-/// What an agent reacts to.
+/// The inputs of an agent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input {
     /// The agent's deadline was reached.
@@ -42,11 +42,11 @@ pub enum Input {
         /// id.
         pid: u32,
     },
-    /// A container exceeded a limit, and is being ended. Its exit is reported afterwards.
+    /// A container exceeded a limit and is being killed. Its exit is reported afterwards.
     ContainerLimited {
         /// The container.
         container_id: ContainerId,
-        /// The limit.
+        /// The reason to report in the tasks' terminal updates.
         termination: Termination,
     },
     /// A container exited with all its processes, or could not be started.
@@ -68,27 +68,28 @@ pub enum Input {
         /// Whether the free space is sufficient.
         left: bool,
     },
-    /// A new estimate of what tasks have requested but do not use. It can be lent to others, as
-    /// revocable resources.
+    /// A new estimate of the resources that tasks have requested but do not use. The agent offers
+    /// them to other tasks as revocable resources.
     Oversubscribed {
         /// All revocable resources, including those that are lent already.
         estimate: Resources,
     },
-    /// A container uses more than it has requested, or disturbs others: end it.
+    /// Kill a container, because it uses more than it requested or interferes with other
+    /// containers.
     End {
         /// The container.
         container_id: ContainerId,
-        /// The reason that its tasks get.
+        /// The reason to report in the terminal updates of the container's tasks.
         why: Termination,
     },
-    /// The operator removes the agent for good: end all tasks, unregister, exit.
+    /// The operator removes the agent permanently: kill all tasks, unregister and exit.
     Shutdown,
-    /// The container of a running executor could not be adapted to the tasks of an event. The event
-    /// was not sent.
+    /// The container of a running executor could not be resized for the tasks in an event, so the
+    /// event was not sent.
     ContainerUpdateFailed {
         /// The container.
         container_id: ContainerId,
-        /// For operators: why.
+        /// The cause of the failure, for operators.
         message: alloc::string::String,
     },
 }

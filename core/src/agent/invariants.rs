@@ -23,7 +23,8 @@ pub const INVARIANTS: &[Invariant<AgentNode>] = &[
     },
     Invariant {
         id: "agent.reports-only-when-recovered",
-        why: "After a restart, the agent registers only once it knows which tasks survived.",
+        why: "After a restart, the agent registers only after it has determined which tasks \
+                 survived.",
         cost: Cost::Constant,
         holds: |agent| {
             let early = matches!(agent.stage, Stage::Starting | Stage::Recovering);
@@ -35,8 +36,8 @@ pub const INVARIANTS: &[Invariant<AgentNode>] = &[
     },
     Invariant {
         id: "agent.only-the-head-in-flight",
-        why: "Of a task's updates only the oldest unacknowledged one is in flight, so they arrive \
-              in order, and an acknowledged one is never sent again.",
+        why: "Only the oldest unacknowledged update of a task is in flight, so updates arrive \
+                 in order, and an acknowledged update is never sent again.",
         cost: Cost::Linear,
         holds: |agent| {
             for ((framework_id, task_id), (update_id, _)) in &agent.flights {
@@ -55,7 +56,10 @@ pub const INVARIANTS: &[Invariant<AgentNode>] = &[
                     if task.updates.head().is_some()
                         && (!agent.flights.contains_key(&key) || agent.timers.at(&timer).is_none())
                     {
-                        return Err(format!("{framework_id}/{task_id}: the head is forgotten"));
+                        return Err(format!(
+                            "{framework_id}/{task_id}: the oldest unacknowledged update is \
+                                 not in flight"
+                        ));
                     }
                 }
             }
@@ -128,14 +132,14 @@ pub const INVARIANTS: &[Invariant<AgentNode>] = &[
             }
             let connected = agent.runs.values().filter(|run| run.peer.is_some()).count();
             if connected != agent.executor_peers.len() {
-                return Err(format!("{connected} executors think they are connected"));
+                return Err(format!("{connected} executors are marked as connected"));
             }
             Ok(())
         },
     },
     Invariant {
         id: "agent.ends-are-timed",
-        why: "An executor that registers or shuts down has a bounded time to do so.",
+        why: "The registration and the shutdown of every executor have a timeout.",
         cost: Cost::Linear,
         holds: |agent| {
             for (container_id, run) in &agent.runs {
@@ -145,7 +149,7 @@ pub const INVARIANTS: &[Invariant<AgentNode>] = &[
                     ExecutorState::Registering | ExecutorState::Terminating
                 );
                 if timed && agent.timers.at(&timer).is_none() {
-                    return Err(format!("{container_id} may take forever"));
+                    return Err(format!("{container_id} has no timeout"));
                 }
             }
             Ok(())
@@ -153,7 +157,8 @@ pub const INVARIANTS: &[Invariant<AgentNode>] = &[
     },
     Invariant {
         id: "agent.torn-down-has-no-tasks",
-        why: "Of a framework that was torn down, only the executors that still shut down are kept.",
+        why: "After a framework is torn down, the agent keeps only its executors that are \
+                 still shutting down.",
         cost: Cost::Linear,
         holds: |agent| {
             for (framework_id, framework) in &agent.checkpoint.frameworks {
@@ -185,8 +190,8 @@ pub const INVARIANTS: &[Invariant<AgentNode>] = &[
     },
     Invariant {
         id: "agent.operations-keep-quantities",
-        why: "An agent's resources are those of its flags with the stored reservations and \
-              volumes applied, which never change how much there is.",
+        why: "An agent's resources equal those in its flags with the stored reservations and \
+                 volumes applied. These never change the total amounts.",
         cost: Cost::Linear,
         holds: |agent| {
             if matches!(agent.stage, Stage::Starting | Stage::Ended) {
@@ -210,12 +215,14 @@ pub const INVARIANTS: &[Invariant<AgentNode>] = &[
         holds: |agent| {
             let registered = agent.registration.registered().is_some();
             if !registered && !agent.operation_flights.is_empty() {
-                return Err(String::from("outcomes are in flight to nobody"));
+                return Err(String::from(
+                    "outcomes are in flight although the agent is not registered",
+                ));
             }
             for uuid in agent.checkpoint.operations.keys() {
                 let timed = agent.timers.at(&Timer::Operation(*uuid)).is_some();
                 if registered && !(timed && agent.operation_flights.contains_key(uuid)) {
-                    return Err(format!("the outcome of {uuid} is forgotten"));
+                    return Err(format!("the outcome of {uuid} is not in flight"));
                 }
             }
             Ok(())

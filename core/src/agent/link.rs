@@ -12,8 +12,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// The longest wait between two attempts to find the leader. The agent gets no new task for this
-/// long after a partition has healed. Slow masters are protected by the answer's timeout instead.
+/// The maximum wait between two attempts to find the leader. After a partition heals, the agent may
+/// receive no new tasks for this long. Slow masters are protected by `answer_timeout` instead.
 const SEARCH_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// The state of the connection to the master.
@@ -40,8 +40,8 @@ pub(super) struct Registration {
     pub(super) address: String,
     pub(super) detector: Detector,
     pub(super) watch: LeaderWatch,
-    /// The ends of executors since the agent sent its report on this connection, at most one for
-    /// each executor in that report. They are sent once the master has accepted the agent.
+    /// Executor exits since the agent sent its report on this connection, at most one for each
+    /// executor in that report. They are sent once the master has accepted the agent.
     pub(super) untold_exits: Vec<ToMaster>,
     rng: Rng,
     peers: u64,
@@ -125,7 +125,7 @@ impl Registration {
         self.ping_timeout = ping_timeout;
     }
 
-    /// How long the leader may be silent.
+    /// How long the agent waits for the leader's next ping.
     pub(super) fn ping_timeout(&self) -> Duration {
         self.ping_timeout
     }

@@ -3,19 +3,20 @@
 //!
 //! - [`AgentNode`] is the state machine; [`Input`] and [`Effect`] are its interface to the driver.
 //!   `handle` passes each input to its handler.
-//! - `registration` finds the leader and stays registered with it; `suspicion` checks whether a
-//!   silent leader was replaced; `pings` answers the leader.
-//! - `work_dir` stores what lets a leader tell this agent from a copy of its work directory.
+//! - `registration` finds the leader and stays registered with it; `suspicion` checks whether an
+//!   unresponsive leader was replaced; `pings` answers the leader.
+//! - `work_dir` stores the data by which a leader distinguishes this agent from a copy of its work
+//!   directory.
 //! - `tasks`, `executors` and `containers` execute the leader's commands; `status` is the status
 //!   update manager, and [`updates`] its data.
 //! - `compatibility` decides whether an agent may continue after its description has changed.
-//! - `oversubscription` lends what tasks have requested and do not use.
+//! - `oversubscription` offers resources that tasks have requested but do not use.
 //! - `operations` changes the agent's resources: reservations and volumes.
-//! - [`Checkpoint`] is all that survives a restart; `replay` rebuilds it from the journal's
+//! - [`Checkpoint`] is the state that survives a restart; `replay` rebuilds it from the journal's
 //!   [`Write`]s, and `recovery` continues from it.
 //!
-//! While a write is not durable yet, only further writes, notices and answers to pings leave the
-//! agent. Everything that it has reported is therefore still in its journal after a power failure.
+//! While a write is not durable yet, the agent emits only further writes, notices and answers to
+//! pings. Everything that it has reported is therefore still in its journal after a power failure.
 
 mod checkpoint;
 mod compatibility;

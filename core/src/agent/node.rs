@@ -20,8 +20,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// The most effects that one input can cause, which is the size of a driver's outbox. The worst
-/// case is an executor that exits with as many tasks as [`Config::tasks_max`] allows by default.
+/// The maximum number of effects that one input can cause, which is the size of a driver's outbox.
+/// The worst case is an executor that exits with as many tasks as [`Config::tasks_max`] allows by
+/// default.
 pub const EFFECTS_MAX: usize = 1 << 17;
 
 /// The phases of an agent's life.
@@ -33,7 +34,7 @@ pub(super) enum Stage {
     Recovering,
     /// Registers and runs tasks.
     Serving,
-    /// The agent shuts down for good and waits for its containers to exit.
+    /// The agent is shutting down permanently and waits for its containers to exit.
     Ending {
         /// Whether to unregister from the master at the end.
         unregister: bool,
@@ -49,7 +50,7 @@ pub(super) enum Timer {
     Start,
     /// The next step of the registration, or the master's ping timeout.
     Registration,
-    /// The check of a silent master.
+    /// Checks whether an unresponsive master is still the leader.
     Leader,
     /// The time limit for executors to reconnect after the agent's restart.
     Recovery,
@@ -105,7 +106,7 @@ pub struct AgentNode {
     pub(super) drain: Option<Drain>,
     /// Whether the disk has too little free space for new tasks.
     pub(super) full: bool,
-    /// The revocable resources that the leader was told last.
+    /// The revocable resources that were last reported to the leader.
     pub(super) revocable: Resources,
     pub(super) last: Time,
 }

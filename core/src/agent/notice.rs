@@ -8,12 +8,12 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
-/// Why an agent gave up the connection to its master.
+/// Why an agent dropped the connection to its master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LostMaster {
     /// The connection broke.
     Disconnected,
-    /// The master was silent for too long.
+    /// The master sent nothing for too long.
     Silent,
     /// The master reported that it no longer leads.
     Demoted,
@@ -25,7 +25,7 @@ pub enum LostMaster {
 /// Events for time lines, metrics and test coverage. Drivers may drop them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Notice {
-    /// The process began.
+    /// The agent's process started.
     Started {
         /// The number of this start.
         run: AgentRun,
@@ -124,7 +124,7 @@ pub enum Notice {
         /// Whether the disk has enough free space.
         left: bool,
     },
-    /// A request was rejected: by the agent, or by the master that was asked to register the agent.
+    /// The agent rejected a request, or a master rejected the agent's registration.
     Refused {
         /// The request, and why it was rejected.
         what: String,
@@ -171,8 +171,8 @@ impl fmt::Display for LostMaster {
         f.write_str(match self {
             LostMaster::Disconnected => "the connection broke",
             LostMaster::Silent => "no ping for too long",
-            LostMaster::Demoted => "it does not lead any more",
-            LostMaster::Contradicted => "it is wrong about the agent's resources",
+            LostMaster::Demoted => "it is no longer the leader",
+            LostMaster::Contradicted => "its view of the agent's resources is wrong",
         })
     }
 }
@@ -225,7 +225,7 @@ impl fmt::Display for Notice {
                 status,
             } => match status {
                 Some(code) => write!(f, "executor {id}/{executor_id} exited with status {code}"),
-                None => write!(f, "executor {id}/{executor_id} is over"),
+                None => write!(f, "executor {id}/{executor_id} exited"),
             },
             Notice::TaskAccepted {
                 framework_id,
@@ -239,9 +239,9 @@ impl fmt::Display for Notice {
             Notice::Operation { uuid, name, state } => {
                 write!(f, "operation {name} ({uuid}) is {state}")
             }
-            Notice::Room { left: true } => f.write_str("takes new tasks again"),
+            Notice::Room { left: true } => f.write_str("accepts new tasks again"),
             Notice::Room { left: false } => {
-                f.write_str("takes no new tasks: the disk of its work directory is nearly full")
+                f.write_str("accepts no new tasks: the disk of its work directory is nearly full")
             }
             Notice::Refused { what } => write!(f, "refused: {what}"),
             Notice::Probe(probe) => write!(f, "probe {}", probe.id()),

@@ -12,7 +12,8 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// The most operations that may wait for acknowledgement. Further ones are rejected.
+/// The maximum number of operations that may wait for acknowledgement. The agent rejects additional
+/// ones.
 pub const OPERATIONS_MAX: usize = 4096;
 
 impl AgentNode {
@@ -120,13 +121,12 @@ impl AgentNode {
             .map_err(|error| error.to_string())?;
         let used = self.used().map_err(|error| error.to_string())?;
         if !total.contains_single(&used) {
-            return Err(String::from("what it is about is in use"));
+            return Err(String::from("the resources of the operation are in use"));
         }
         Ok(total)
     }
 
-    /// Whether the agent has the reservations and volumes, made at run time, that `needed`
-    /// contains.
+    /// Whether the agent has all dynamic reservations and persistent volumes in `needed`.
     pub(super) fn has_kept(&self, needed: &Resources) -> bool {
         let kept = needed.kept();
         kept.is_empty() || self.total.contains_single(&kept.unallocated())

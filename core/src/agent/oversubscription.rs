@@ -1,5 +1,5 @@
-//! Revocable resources: what tasks have requested but do not use is lent to others, whose tasks can
-//! be ended at any time.
+//! Revocable resources. The agent lends resources that tasks have requested but do not use to other
+//! tasks, which can be killed at any time.
 
 use super::Context;
 use super::node::AgentNode;
@@ -9,7 +9,8 @@ use crate::resources::{Resources, ResourcesError};
 impl AgentNode {
     /// Tells the leader about a new estimate, if it changes what can be lent.
     pub(super) fn on_oversubscribed(&mut self, estimate: &Resources, cx: &mut Context<'_>) {
-        // What is in use already stays, also if the estimate is smaller now.
+        // Revocable resources that are in use remain available, even if the new estimate is
+        // smaller.
         let revocable = match self.with_lent(estimate) {
             Ok(revocable) => revocable,
             Err(error) => return cx.refuse(alloc::format!("the estimate {estimate}: {error}")),
@@ -20,14 +21,14 @@ impl AgentNode {
         }
     }
 
-    /// The larger one of the estimate and what is in use, for each kind of resource.
+    /// For each kind of resource, returns the estimate or the amount in use, whichever is larger.
     fn with_lent(&self, estimate: &Resources) -> Result<Resources, ResourcesError> {
         let estimate = estimate.filter(|item| item.kind.revocable);
         let lent = self.used()?.filter(|item| item.kind.revocable);
         estimate.checked_add(&lent.checked_sub(&lent.intersection(&estimate))?)
     }
 
-    /// Tells the leader what the agent has for new tasks besides its own resources.
+    /// Sends the leader the agent's disk status and its revocable resources.
     pub(super) fn tell_room(&mut self, cx: &mut Context<'_>) {
         let message = ToMaster::Room {
             left: !self.full,

@@ -10,11 +10,11 @@ use crate::time::Time;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// An agent whose disk has completed no write for this long can neither start nor end tasks. It
-/// stops answering, so that its tasks are replaced.
+/// An agent whose disk has completed no write for this long can neither start nor stop tasks. It
+/// stops answering pings, so that its tasks are replaced.
 const DISK_STALL_MAX: Duration = Duration::from_secs(60);
 
-/// What decides whether an answer may overtake the effects that wait for the disk.
+/// The state that decides whether the answer to a ping may overtake effects that wait for the disk.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Pings {
     /// Whether a ping has arrived since the last registration.

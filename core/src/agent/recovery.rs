@@ -1,4 +1,5 @@
-//! The start after a restart: which executors and tasks survived, and when the agent may register.
+//! Recovery after a restart: determines which executors and tasks survived, and when the agent may
+//! register.
 
 use super::compatibility::{changes, former_flags};
 use super::executor_run::{ExecutorRun, ExecutorState};
@@ -90,8 +91,8 @@ impl AgentNode {
         })
     }
 
-    /// Continues as a new agent. It keeps only the count of its starts, and the reservations and
-    /// volumes that frameworks and operators have made.
+    /// Discards the agent's identity. The new agent keeps only the count of its starts, and the
+    /// reservations and volumes that frameworks and operators have created.
     pub(super) fn retire(&mut self, cx: &mut Context<'_>) {
         self.pause_updates();
         self.persist(Write::Retired, cx);
@@ -138,7 +139,7 @@ impl AgentNode {
             })
             .collect();
         let why = if rebooted {
-            Termination::new(Reason::AgentRestarted, "the host booted")
+            Termination::new(Reason::AgentRestarted, "the host rebooted")
         } else {
             let message = "the executor ended while the agent was down";
             Termination::new(Reason::ExecutorTerminated, message)
@@ -161,7 +162,8 @@ impl AgentNode {
         lost
     }
 
-    /// Ends live tasks whose executor has no record, since no executor would ever report their end.
+    /// Generates terminal updates for live tasks whose executor has no record, since no executor
+    /// would ever report them.
     fn end_tasks_without_executor(&mut self, cx: &mut Context<'_>) {
         let orphaned: Vec<_> = self
             .checkpoint

@@ -18,7 +18,7 @@ impl AgentNode {
     pub(super) fn seek(&mut self, now: Now, wait: Duration) {
         self.registration.link = Link::Idle;
         if self.stage != Stage::Serving {
-            // An agent that shuts down for good does not register again.
+            // An agent that is shutting down permanently does not register again.
             return;
         }
         self.timers.set(Timer::Registration, now.mono + wait);
@@ -34,7 +34,7 @@ impl AgentNode {
         self.stop_watching(cx);
     }
 
-    /// Stops the check for a silent master, as there is no leader to check.
+    /// Stops watching for an unresponsive master, because the agent has no leader.
     pub(super) fn stop_watching(&mut self, cx: &mut Context<'_>) {
         if let Some(question) = self.registration.watch.stop() {
             self.emit_when_durable(Effect::Close { peer: question }, cx);
@@ -108,7 +108,10 @@ impl AgentNode {
             None => ToMaster::Register {
                 info: self.described(),
                 run,
-                nonce: self.checkpoint.nonce.expect("drawn before the first write"),
+                nonce: self
+                    .checkpoint
+                    .nonce
+                    .expect("the nonce is generated before the first write"),
                 kept: self.checkpoint.kept.clone(),
                 work_dir: Some(self.work_dir_report()),
             },
@@ -257,7 +260,10 @@ impl AgentNode {
     }
 
     fn on_not_leading(&mut self, leader: Option<&MasterInfo>, cx: &mut Context<'_>) {
-        let peer = self.registration.peer().expect("it just spoke");
+        let peer = self
+            .registration
+            .peer()
+            .expect("the master has just sent a message");
         if self.registration.registered().is_some() {
             self.note_loss(LostMaster::Demoted, cx);
         }
@@ -282,7 +288,10 @@ impl AgentNode {
     ) {
         let ours = self.checkpoint.agent_id.as_ref();
         if ours.is_some_and(|ours| *ours != agent_id) {
-            let what = alloc::format!("a master wants to call agent {:?} {agent_id}", ours);
+            let what = alloc::format!(
+                "a master assigned a different id to agent {:?}: {agent_id}",
+                ours
+            );
             cx.refuse(what);
             self.ask_elsewhere(cx);
             return;
@@ -304,7 +313,7 @@ impl AgentNode {
         cx: &mut Context<'_>,
     ) {
         let Some(agent_id) = self.checkpoint.agent_id.clone() else {
-            cx.refuse("a master takes back an agent that has no id".into());
+            cx.refuse("a master re-registered an agent that has no id".into());
             self.ask_elsewhere(cx);
             return;
         };
@@ -338,7 +347,10 @@ impl AgentNode {
             self.ask_elsewhere(cx);
             return false;
         }
-        let peer = self.registration.peer().expect("it just spoke");
+        let peer = self
+            .registration
+            .peer()
+            .expect("the master has just sent a message");
         if ballot > highest || self.checkpoint.agent_id.is_none() {
             self.persist(Write::Registered { agent_id, ballot }, cx);
         }
@@ -348,14 +360,14 @@ impl AgentNode {
         self.timers
             .set(Timer::Registration, cx.now.mono + ping_timeout);
         if self.full || !self.revocable.is_empty() {
-            // A master assumes otherwise after a registration.
+            // After a registration, the master assumes free disk space and no revocable resources.
             self.tell_room(cx);
         }
         true
     }
 }
 
-/// A status without the message of the executor to its scheduler, which may be long.
+/// Returns the status without the executor's `data` for its scheduler, which may be large.
 fn without_data(status: &Arc<TaskStatus>) -> Arc<TaskStatus> {
     let mut status = Arc::clone(status);
     if !status.data.is_empty() {

@@ -26,14 +26,20 @@ impl AgentNode {
         status: &Arc<TaskStatus>,
         cx: &mut Context<'_>,
     ) {
-        let run = self.runs.get(container_id).expect("checked to be known");
+        let run = self
+            .runs
+            .get(container_id)
+            .expect("the caller checked that the run exists");
         let framework_id = run.framework_id.clone();
         let executor_id = run.executor_id.clone();
         let task_id = status.task_id.clone();
         let task = self.checkpoint.task(&framework_id, &task_id);
         let launched = task.and_then(|task| task.launched.as_ref());
         if launched.is_some_and(|launched| launched.executor_id != executor_id) {
-            let what = alloc::format!("executor {executor_id} speaks for task {task_id}");
+            let what = alloc::format!(
+                "executor {executor_id} sent an update for task {task_id}, which it does not \
+                     run"
+            );
             cx.refuse(what);
             return;
         }
@@ -119,8 +125,8 @@ impl AgentNode {
         })
     }
 
-    /// A command executor exits by itself after its task. If it does not exit, the timer destroys
-    /// its container.
+    /// A command executor normally exits after its task. This sets a timer that destroys its
+    /// container if it does not.
     fn expect_command_executor_to_exit(&mut self, now: Now, f: &FrameworkId, task: &TaskId) {
         let launched = self
             .checkpoint
@@ -159,7 +165,10 @@ impl AgentNode {
         why: &Termination,
         cx: &mut Context<'_>,
     ) {
-        assert!(state.is_terminal(), "the agent makes up only ends");
+        assert!(
+            state.is_terminal(),
+            "the agent generates only terminal updates"
+        );
         let task = self.checkpoint.task(framework_id, task_id);
         let executor_id = task.and_then(|t| Some(t.launched.as_ref()?.executor_id.clone()));
         let status = TaskStatus {
@@ -183,10 +192,10 @@ impl AgentNode {
         }
     }
 
-    /// Reports a task as dropped that the master has but the agent does not: its launch was lost.
-    /// The update is sent once and not stored, since the master asks again while it has the task. A
-    /// stored update could reach a later leader, after the scheduler was already told that the task
-    /// is unknown.
+    /// Reports a task as dropped if the master has a record of it but the agent does not, which
+    /// means that its launch was lost. The update is sent once and not stored, since the master
+    /// asks again while it has the task. A stored update could reach a later leader, after the
+    /// scheduler was already told that the task is unknown.
     pub(super) fn answer_unknown(
         &mut self,
         framework_id: &FrameworkId,
@@ -278,7 +287,9 @@ impl AgentNode {
         let wait = doubled(config.update_retry, attempt, config.update_retry_max);
         let timer = Timer::Update(key.0.clone(), key.1.clone());
         self.timers.set(timer, cx.now.mono + wait);
-        let id = head.update_id.expect("only updates with an id are taken");
+        let id = head
+            .update_id
+            .expect("only updates with an id are accepted");
         self.flights.insert(key, (id, attempt));
         self.tell_master(ToMaster::Update(update), cx);
     }

@@ -1,5 +1,5 @@
-//! What the agent does when its master is silent: it asks another master for the leader. It keeps
-//! its registration until a new leader is named, or until its connection turns out to be dead.
+//! Handles an unresponsive master. The agent asks another master who the leader is. It keeps its
+//! registration until it learns of a new leader, or until its connection turns out to be dead.
 
 use super::node::{AgentNode, Stage, Timer};
 use super::{Context, Effect, LostMaster};
@@ -23,8 +23,8 @@ impl AgentNode {
         }
     }
 
-    /// A message arrived from the master that the agent uses, so the master is not silent. Closes
-    /// the connection to another master that was being asked for the leader.
+    /// Handles any message from the agent's current master, which shows that the master is
+    /// responsive. Closes the connection to another master that was being asked for the leader.
     pub(super) fn on_any_message(&mut self, cx: &mut Context<'_>) {
         if let Some(question) = self.registration.watch.on_message(cx.now.mono) {
             self.emit_when_durable(Effect::Close { peer: question }, cx);
@@ -41,7 +41,7 @@ impl AgentNode {
 
     pub(super) fn on_silence(&mut self, cx: &mut Context<'_>) {
         if self.stage != Stage::Serving {
-            // An agent that shuts down for good does not register again.
+            // An agent that is shutting down permanently does not register again.
             return self.stop_watching(cx);
         }
         let step = self.registration.watch.on_due(cx.now.mono);
@@ -99,9 +99,9 @@ impl AgentNode {
                 self.ask_another(cx);
             }
             Step::Ask(peer) => {
-                // Any message makes a master answer. The leader answers with a ping which states
-                // that the agent is not registered through this connection. A follower answers with
-                // the leader's address.
+                // Any message makes a master respond. The leader responds with a ping that marks
+                // the agent as not registered on this connection. A follower responds with the
+                // leader's address.
                 let message = ToMaster::Pong;
                 self.emit_when_durable(Effect::ToMaster { peer, message }, cx);
             }

@@ -15,9 +15,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// Why a task with a read-only volume is rejected if it has an executor. Such a task gets its
-/// volumes while the executor's container runs, by links, and a link does not keep a task from
-/// writing.
+/// The error for a task that has both an executor and a read-only volume. Such a task gets its
+/// volumes as links while the executor's container is running, and a link cannot prevent writes.
 const READ_ONLY: &str = "Failed to launch container: disk.volume.mode: this agent cannot make a \
                          persistent volume read-only (RO)";
 
@@ -191,7 +190,7 @@ impl AgentNode {
         }
     }
 
-    /// Why the agent cannot run these tasks at present; `None` if it can.
+    /// Why the agent cannot run these tasks now; `None` if it can.
     fn obstacle(&self, tasks: &[Arc<TaskInfo>]) -> Option<(Reason, &'static str)> {
         let is_other = |task: &Arc<TaskInfo>| Some(&task.agent_id) != self.agent_id();
         let is_missing = |task: &Arc<TaskInfo>| !self.has_kept(&task.resources);
@@ -227,7 +226,7 @@ impl AgentNode {
         let first = &tasks[0];
         let ids: BTreeSet<_> = tasks.iter().map(|task| &task.task_id).collect();
         if ids.len() < tasks.len() {
-            return invalid("the group names a task twice");
+            return invalid("the group contains a task twice");
         }
         let of_executor = first.executor.iter().map(|executor| &executor.resources);
         let mut all = tasks.iter().map(|task| &task.resources).chain(of_executor);
@@ -243,14 +242,14 @@ impl AgentNode {
             (None, None) => return invalid("the task has neither a command nor an executor"),
         };
         if executor.framework_id != *framework_id {
-            return invalid("the executor is of another framework");
+            return invalid("the executor belongs to another framework");
         }
         let same = |task: &Arc<TaskInfo>| {
             let id = task.executor.as_ref().map(|executor| &executor.executor_id);
             command || id == Some(&executor.executor_id)
         };
         if !tasks.iter().all(same) {
-            return invalid("the tasks of one group need one executor");
+            return invalid("all tasks of a group must have the same executor");
         }
         let Some(record) = self
             .checkpoint
@@ -260,10 +259,10 @@ impl AgentNode {
         };
         let run = self.runs.get(&record.container_id);
         if record.terminating || run.is_none_or(|run| run.state == ExecutorState::Terminating) {
-            return dropped(Reason::ExecutorTerminated, "the executor is ending");
+            return dropped(Reason::ExecutorTerminated, "the executor is shutting down");
         }
         if command || record.command {
-            return invalid("another executor of that id runs already");
+            return invalid("another executor with that id is already running");
         }
         Ok((executor, false))
     }
@@ -332,7 +331,7 @@ impl AgentNode {
         }
     }
 
-    /// Ends a task that was not sent to an executor yet, and the others of its group.
+    /// Kills a task that was not sent to an executor yet, and the other tasks of its group.
     pub(super) fn kill_unlaunched(
         &mut self,
         framework_id: &FrameworkId,
@@ -434,7 +433,7 @@ impl AgentNode {
 fn command_executor(framework_id: &FrameworkId, task: &TaskInfo) -> Arc<ExecutorInfo> {
     let id = ExecutorId::new(task.task_id.as_str());
     Arc::new(ExecutorInfo {
-        executor_id: id.expect("a task's id is as good as an executor's"),
+        executor_id: id.expect("a valid task id is also a valid executor id"),
         framework_id: framework_id.clone(),
         command: task.command.clone().unwrap_or_default(),
         resources: Resources::default(),

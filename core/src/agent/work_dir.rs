@@ -1,5 +1,5 @@
-//! What the agent stores and reports, so that a leader can tell it from a copy of its work
-//! directory, such as that of a cloned virtual machine.
+//! Data that lets a leader distinguish an agent from a copy of its work directory, for example on a
+//! cloned virtual machine.
 
 use super::node::AgentNode;
 use super::{Context, Write};
@@ -24,7 +24,7 @@ impl AgentNode {
     /// Stores that the volumes are in use now, and tells the leader. Tasks change their data
     /// without any write of the agent, so nothing else would show that a copy is outdated.
     pub(super) fn record_use(&mut self, cx: &mut Context<'_>) {
-        // A write to a full disk would end the agent.
+        // Skip the write while the disk is full, because a failed write is fatal for the agent.
         if self.full || cx.now.mono < self.next_use_at || !self.checkpoint.kept.has_volumes() {
             return;
         }

@@ -103,8 +103,9 @@ pub enum Write {
         /// The framework.
         framework_id: FrameworkId,
     },
-    /// The agent starts over as a new one. It keeps the run counter, the reservations and volumes
-    /// made at run time, which contain data, and what tells a copy of these from the original.
+    /// The agent discards its identity. It keeps the run counter, its dynamic reservations and
+    /// persistent volumes (which contain data), and the information that distinguishes a copy of
+    /// them from the original.
     Retired,
     /// The whole state; replaces all earlier writes.
     Snapshot(Arc<Checkpoint>),
@@ -134,7 +135,7 @@ pub enum Write {
     },
 }
 
-/// What a driver finds on disk and on the host when it starts an agent.
+/// The state that a driver finds on disk and on the host when it starts an agent.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Recovered {
     /// The journal: all writes that were acknowledged as durable, and possibly later ones.

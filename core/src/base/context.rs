@@ -3,7 +3,8 @@
 use crate::outbox::Outbox;
 use crate::time::Now;
 
-/// The time and the buffer for effects, which a state machine's handlers pass on to each other.
+/// The current time and the buffer for effects, which are passed to each handler of a state
+/// machine.
 pub(crate) struct Context<'a, E> {
     pub(crate) now: Now,
     pub(crate) fx: &'a mut Outbox<E>,

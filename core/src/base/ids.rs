@@ -70,7 +70,7 @@ macro_rules! string_id {
                 Ok($name(Arc::from(text)))
             }
 
-            /// The text.
+            /// The id as a string.
             #[must_use]
             pub fn as_str(&self) -> &str {
                 &self.0
@@ -105,8 +105,8 @@ macro_rules! string_id {
 }
 
 string_id! {
-    /// An agent, until it is shut down for good or loses its work directory. Assigned by the master
-    /// that admits the agent.
+    /// Identifies an agent until it is shut down permanently or loses its work directory. Assigned
+    /// by the master that admits the agent.
     AgentId
 }
 string_id! {

@@ -24,7 +24,7 @@ pub struct Invariant<S: ?Sized> {
     pub why: &'static str,
     /// What the check costs.
     pub cost: Cost,
-    /// The check. The error describes what was found.
+    /// The check. Its error describes the violation.
     pub holds: fn(&S) -> Result<(), String>,
 }
 
@@ -33,7 +33,7 @@ pub struct Invariant<S: ?Sized> {
 pub struct Violation {
     /// The invariant's [`Invariant::id`].
     pub invariant: &'static str,
-    /// What was found.
+    /// A description of the violation.
     pub found: String,
 }
 

@@ -12,11 +12,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 #[derive(Clone, Debug)]
 pub struct Rng {
     key: [u8; 32],
-    /// Exists from the first draw on. It has 300 bytes, and many streams are only forked.
+    /// Created on the first draw, because it takes 300 bytes and many streams are only forked.
     stream: Option<Box<ChaCha8Rng>>,
 }
 
-/// The key, and how far the stream was read.
+/// Serialises the key and the position in the stream.
 impl Serialize for Rng {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let words = self
@@ -75,7 +75,7 @@ impl Rng {
 
     /// Uniform in `[0, bound)`; `bound` must not be 0. Lemire's multiplication, with rejection.
     pub fn below(&mut self, bound: u64) -> u64 {
-        assert!(bound > 0, "an empty range has no member to draw");
+        assert!(bound > 0, "cannot draw from an empty range");
         let reject_below = bound.wrapping_neg() % bound;
         loop {
             let product = u128::from(self.next_u64()) * u128::from(bound);
@@ -101,7 +101,7 @@ impl Rng {
         self.below(denominator) < numerator
     }
 
-    /// Fisher-Yates.
+    /// Shuffles `items` with the Fisher-Yates algorithm.
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
         for i in (1..items.len()).rev() {
             let j = self.below(i as u64 + 1) as usize;

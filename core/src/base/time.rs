@@ -17,7 +17,7 @@ impl Time {
     /// The latest time: a deadline that never comes.
     pub const MAX: Time = Time(u64::MAX);
 
-    /// Only drivers construct times.
+    /// Creates a time from nanoseconds since the epoch. Only drivers should call this.
     #[must_use]
     pub const fn from_nanos(nanos: u64) -> Time {
         Time(nanos)
@@ -63,14 +63,15 @@ pub struct Wall(pub i64);
 /// When an input is handled. The driver passes it with every input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Now {
-    /// For all timeouts, and for ordering.
+    /// The monotonic time, for all timeouts and for ordering.
     pub mono: Time,
-    /// For time stamps, and for the age of old agents in the registry.
+    /// The wall-clock time, for timestamps and for the age of old agents in the registry.
     pub wall: Wall,
 }
 
 impl Now {
-    /// The time of day at another time, if no clock is set in between.
+    /// Converts the monotonic time `at` to wall-clock time, assuming that the clock is not adjusted
+    /// in between.
     #[must_use]
     pub fn wall_at(self, at: Time) -> Wall {
         let millis = |span: Duration| i64::try_from(span.as_millis()).unwrap_or(i64::MAX);

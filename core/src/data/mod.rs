@@ -1,4 +1,4 @@
-//! Plain data: what a cluster consists of, and what nodes send to each other.
+//! Plain data types: the cluster model, and the messages that nodes send to each other.
 
 pub mod message;
 pub mod model;

@@ -1,10 +1,10 @@
-//! Notices when the current leader stops sending, and asks the other masters who leads.
+//! Detects when the current leader stops sending, and asks the other masters who the leader is.
 //!
 //! A host that loses power does not close its connections, and a stopped process keeps them open. A
 //! node that waits until its connection breaks may wait for a minute or more. Leaders therefore
-//! send `Alive` at a fixed interval. Silence alone changes nothing: the node gives up its
-//! connection only after another master has answered who leads. So a stalled host causes a few
-//! requests, and never a mass of registrations.
+//! send `Alive` at a fixed interval. A missing `Alive` alone changes nothing: the node drops its
+//! connection only after another master has reported who the leader is. So a stalled host causes a
+//! few requests, never a flood of registrations.
 
 use crate::ids::{MasterId, Peer};
 use crate::model::MasterInfo;
@@ -26,9 +26,9 @@ const ANSWER_TOLERANCE: Duration = Duration::from_millis(750);
 /// master that does not answer.
 const QUESTION_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// If a master names no other leader, an election may be in progress. The same master is asked
-/// again after the duration of the leader's silence so far, divided by this number. So the question
-/// adds little to any outage, and causes few requests in a long one.
+/// If a master reports no new leader, an election may be in progress. The node asks the same master
+/// again after the time since the leader's last message, divided by this number. This adds little
+/// delay to a short outage, and causes few requests in a long one.
 const AGAIN_PART: u32 = 8;
 
 /// The shortest wait before a question is repeated.
@@ -37,8 +37,8 @@ const WAIT_MIN: Duration = Duration::from_millis(100);
 /// The longest wait before a question is repeated, and the longest wait for an answer.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// If another master still names the silent one as the leader after this many times the tolerated
-/// silence, the connection itself must be dead, and the node opens a new one.
+/// If another master still reports the unresponsive master as the leader after this multiple of the
+/// tolerance, the connection itself must be dead, and the node opens a new one.
 const DEAD_AFTER: u32 = 3;
 
 /// The state of the connection on which another master is asked who leads.
@@ -53,18 +53,19 @@ enum Stage {
 /// Another master's answer to the question who leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer<'a> {
-    /// The master that was asked leads.
+    /// The queried master is the leader.
     Leads,
-    /// The master that was asked does not lead. It names the leader, if there is one.
+    /// The queried master is a follower. It reports the leader, if there is one.
     Follows(Option<&'a MasterInfo>),
 }
 
-/// What the owner of the watch, an agent or a scheduler, must do next about the silent master.
+/// What the owner of the watch, an agent or a scheduler, must do next about the unresponsive
+/// master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Nothing.
     Wait,
-    /// Close this connection, if any, and open one to another master.
+    /// Close this connection, if any, and connect to another master.
     Dial(Option<Peer>),
     /// Ask on this connection which master leads.
     Ask(Peer),
@@ -72,7 +73,7 @@ pub enum Step {
     Adopt(Peer),
     /// Close this connection, and connect to the leader that was named.
     Follow(Peer),
-    /// Close this connection, and replace the connection to the silent master.
+    /// Close this connection, and replace the connection to the unresponsive master.
     Replace(Peer),
 }
 
@@ -94,16 +95,16 @@ impl InUse<'_> {
 /// Watches one connection to a master.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct LeaderWatch {
-    /// How long the master may be silent; `None` while nothing is watched.
+    /// How long the master may send nothing; `None` while no master is watched.
     tolerance: Option<Duration>,
     heard: Time,
     due: Option<Time>,
     question: Option<(Peer, Stage)>,
-    /// The address of the master that was asked last.
+    /// The address of the master that was queried last.
     asked_at: String,
     /// How many questions were sent since the master in use last sent anything.
     asked: u32,
-    /// How often the node gave up a silent master since a master last accepted it.
+    /// How often the node has abandoned an unresponsive master since a master last accepted it.
     moves: u32,
 }
 
@@ -166,8 +167,8 @@ impl LeaderWatch {
         self.question.is_some_and(|(open, _)| open == peer)
     }
 
-    /// Handles a deadline: the master in use was silent for too long, or another master did not
-    /// answer in time who leads.
+    /// Handles a deadline: the current master has sent nothing for too long, or another master did
+    /// not report the leader in time.
     pub fn on_due(&mut self, now: Time) -> Step {
         if self.due.is_none_or(|due| due > now) {
             return Step::Wait;
@@ -207,7 +208,7 @@ impl LeaderWatch {
         self.wait_for_answer(now);
     }
 
-    /// The address of the master that was asked last.
+    /// The address of the master that was queried last.
     #[must_use]
     pub fn asked_at(&self) -> &str {
         &self.asked_at
@@ -224,8 +225,7 @@ impl LeaderWatch {
         }
     }
 
-    /// The connection to the master that was asked who leads broke. Another master will be asked
-    /// soon.
+    /// Handles a broken connection to the queried master. Another master will be queried soon.
     pub fn on_disconnected(&mut self, now: Time) {
         self.question = None;
         self.ask_again(now);

@@ -1,8 +1,8 @@
-//! Sends agents and schedulers a sign of life from their leader at a fixed interval.
+//! Sends a heartbeat from the leader to agents and schedulers at a fixed interval.
 //!
 //! The default interval of one second is a compromise. A node suspects its leader after one
 //! interval plus [`STALL_TOLERANCE`](crate::detector::watch::STALL_TOLERANCE), and the next
-//! leader's first offer should arrive within 3 s of the old leader's last sign of life. But each
+//! leader's first offer should arrive within 3 s of the old leader's last heartbeat. But each
 //! connection costs one small message per interval, which takes half a core for 50,000 agents. The
 //! messages of a round are spread over the interval, so that no input sends more than a twentieth
 //! of them, or 64 if that is more.

@@ -32,7 +32,7 @@ impl<Id> Index<Id> {
     #[must_use]
     pub fn nth(slot: usize) -> Index<Id> {
         Index {
-            slot: u32::try_from(slot).expect("memory ends before slots do"),
+            slot: u32::try_from(slot).expect("memory runs out before slot numbers do"),
             generation: 0,
             of: PhantomData,
         }
@@ -108,7 +108,8 @@ impl<Id, T> Arena<Id, T> {
         let slot = match self.free.pop() {
             Some(slot) => slot,
             None => {
-                let slot = u32::try_from(self.slots.len()).expect("memory ends before slots do");
+                let slot = u32::try_from(self.slots.len())
+                    .expect("memory runs out before slot numbers do");
                 self.slots.push(Slot {
                     generation: 0,
                     item: None,

@@ -1,4 +1,4 @@
-//! Passes on the effects of the state machines in a master: to each other, or to the driver.
+//! Routes the effects of a master's state machines to each other or to the driver.
 
 use super::alive::Listener;
 use super::effect::Effect;
@@ -19,7 +19,7 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use core::mem;
 
-/// The most rounds in which the state machines may exchange effects after one input.
+/// The maximum number of rounds in which the state machines exchange effects after one input.
 const SETTLE_ROUNDS_MAX: usize = 64;
 
 /// Whether the message accepts a scheduler's connection, as a subscription or as an instance.

@@ -24,7 +24,7 @@ pub struct Config {
     /// How many messages of agents and schedulers may wait between the election and the moment when
     /// the new leader is recorded. Further ones are rejected as if this master did not lead.
     pub held_max: usize,
-    /// How often the leader sends agents and schedulers a sign of life.
+    /// How often the leader sends a heartbeat to agents and schedulers.
     pub alive_interval: Duration,
 }
 
@@ -72,7 +72,7 @@ impl Config {
     /// Validates values that were changed after [`Config::new`].
     ///
     /// # Errors
-    /// Names the invalid value.
+    /// If a value is invalid. The error identifies it.
     pub fn validate(&self) -> Result<(), ConfigError> {
         self.log.validate()?;
         let batch = self.registry.batch_bytes_max;

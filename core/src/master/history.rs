@@ -1,4 +1,5 @@
-//! What a master has seen since its process started, and the registry does not store.
+//! In-memory history that a master has collected since its process started. The registry does not
+//! store it.
 
 use super::node::MasterNode;
 use crate::ids::AgentId;

@@ -21,8 +21,8 @@ pub enum Input {
         /// The message.
         message: log::Message,
     },
-    /// The connection to another master broke. If that master leads, this one suspects earlier that
-    /// it has failed.
+    /// The connection to another master broke. If that master is the leader, this master suspects
+    /// it sooner.
     LinkBroken {
         /// The other master.
         with: MasterId,
@@ -74,7 +74,7 @@ pub enum Input {
     },
     /// The result of an [`Effect::EncodeSnapshot`](super::Effect::EncodeSnapshot).
     SnapshotEncoded {
-        /// As in the effect.
+        /// The value of the same field in the effect.
         through: log::Position,
         /// The encoded registry.
         #[serde(with = "crate::wire::bytes")]
@@ -82,24 +82,24 @@ pub enum Input {
     },
     /// An [`Effect::CheckListening`](super::Effect::CheckListening) has failed.
     NotListening {
-        /// As in the effect.
+        /// The value of the same field in the effect.
         address: String,
     },
-    /// A message from a scheduler that has proved a principal. [`Input::FromScheduler`] has all
-    /// rights.
+    /// A message from an authenticated scheduler. In contrast, [`Input::FromScheduler`] has all
+    /// permissions.
     FromPrincipal {
         /// The connection.
         peer: Peer,
-        /// The principal and its rights.
+        /// The principal and its permissions.
         subscriber: Arc<Subscriber>,
         /// The message.
         message: scheduler::ToMaster,
     },
-    /// The rights of a scheduler's principal have changed.
+    /// The permissions of a scheduler's principal have changed.
     RightsChanged {
         /// The connection.
         peer: Peer,
-        /// The principal and its new rights.
+        /// The principal and its new permissions.
         subscriber: Arc<Subscriber>,
     },
     /// From now on, this master offers only agents on these hosts whenever it leads.

@@ -9,8 +9,8 @@ use alloc::string::String;
 pub const INVARIANTS: &[Invariant<MasterNode>] = &[
     Invariant {
         id: "master.acts-only-while-elected",
-        why: "A master has the state that it needs to act on agents and frameworks only from its \
-              election until the log demotes it.",
+        why: "A master holds the state for acting on agents and frameworks only between its \
+                 election and its demotion.",
         cost: Cost::Constant,
         holds: acts_only_while_elected,
     },
@@ -41,27 +41,26 @@ pub const INVARIANTS: &[Invariant<MasterNode>] = &[
     },
     Invariant {
         id: "master.nothing-hangs-on-a-follower",
-        why: "Every connection of agents and schedulers ends with the leadership that served it.",
+        why: "When a leadership ends, all its connections to agents and schedulers are closed.",
         cost: Cost::Constant,
         holds: nothing_hangs_on_a_follower,
     },
     Invariant {
         id: "master.followers-owe-no-answers",
-        why: "Every request of an operator is answered at the latest when the leadership ends.",
+        why: "Every operator request is answered by the time the leadership ends.",
         cost: Cost::Constant,
         holds: followers_owe_no_answers,
     },
     Invariant {
         id: "master.operators-are-answered-once",
-        why: "A request of an operator is unanswered exactly as long as the leader has not \
-              completed it.",
+        why: "An operator request is answered exactly when the leader completes it.",
         cost: Cost::Linear,
         holds: operators_are_answered_once,
     },
     Invariant {
         id: "master.only-the-stored-instance-leads",
-        why: "At most one connection of a replicated scheduler may write and subscribe: that of \
-              the instance whose term the registry records.",
+        why: "At most one connection of a replicated scheduler may write and subscribe: the \
+                 connection of the instance whose term is in the registry.",
         cost: Cost::Linear,
         holds: |node| match &node.state {
             MasterState::Leading(serving) => serving.elections.matches(&node.registry),

@@ -37,7 +37,7 @@ impl MasterNode {
     pub(super) fn on_elected(&mut self, ballot: Ballot, out: &mut Out<'_>) {
         assert!(
             matches!(self.state, MasterState::Following),
-            "elected while {:?} goes on",
+            "elected while still in state {:?}",
             self.state.ballot()
         );
         out.notice(Notice::Elected { ballot });
@@ -50,7 +50,7 @@ impl MasterNode {
                 Operation::SetLeader { master, ballot },
                 &mut self.registrar_fx,
             )
-            .expect("an empty queue takes an operation, and a valid batch holds this one");
+            .expect("the queue is empty, and a valid batch size fits this operation");
         self.state = MasterState::Recording(Box::new(Recording {
             ballot,
             registrar,

@@ -54,7 +54,7 @@ pub struct MasterNode {
     pub(super) history: History,
     #[serde(skip)]
     pub(super) launch_reader: Option<LaunchReader>,
-    /// Each leadership begins with it.
+    /// The whitelist with which each new leadership starts.
     pub(super) whitelist: Option<Whitelist>,
     #[serde(with = "crate::outbox::drained")]
     pub(super) log_fx: Outbox<log::Effect>,
@@ -126,7 +126,8 @@ impl MasterNode {
         node
     }
 
-    /// Call this before the first input. Without it, only schedulers with all rights can launch.
+    /// Sets the function that reads what a task requires. Call this before the first input. Without
+    /// it, only schedulers with all permissions can launch tasks.
     pub fn read_launches_with(&mut self, reader: LaunchReader) {
         self.launch_reader = Some(reader);
         // A master that was read from a recording may lead already.
@@ -135,19 +136,19 @@ impl MasterNode {
         }
     }
 
-    /// Replaces [`Direct`](super::Direct), to record or to replay.
+    /// Replaces the [`Direct`](super::Direct) decoder, for recording or replaying.
     pub fn read_opaque_bytes_with(&mut self, opaque: &'static dyn Opaque) {
         self.registry.reader = Reader(opaque);
         self.log.digest_with(Reader(opaque));
     }
 
-    /// Its replica of the log.
+    /// This master's replica of the log.
     #[must_use]
     pub const fn log(&self) -> &log::Node {
         &self.log
     }
 
-    /// Its replica of the registry.
+    /// This master's replica of the registry.
     #[must_use]
     pub const fn registry(&self) -> &Registry {
         &self.registry
@@ -324,7 +325,8 @@ impl MasterNode {
             MasterState::Recording(recording) if self.connections.contains(&peer) => {
                 recording.held.push(input);
             }
-            // The connection is not subscribed, and its next message has the new rights.
+            // The connection is not subscribed, and its next message will carry the new
+            // permissions.
             _ => {}
         }
     }

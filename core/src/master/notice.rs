@@ -23,12 +23,12 @@ pub enum Notice {
     },
     /// This master was elected. It now records itself as the leader in the registry.
     Elected {
-        /// Its ballot.
+        /// The ballot of this leadership.
         ballot: Ballot,
     },
     /// This master is recorded as the leader and starts to serve.
     Leading {
-        /// Its ballot.
+        /// The ballot of this leadership.
         ballot: Ballot,
         /// The registry's version.
         version: u64,
@@ -37,7 +37,7 @@ pub enum Notice {
     },
     /// This master no longer leads, and has dropped the state of its leadership.
     Demoted {
-        /// Its ballot.
+        /// The ballot of this leadership.
         ballot: Ballot,
         /// The reason.
         why: log::Demotion,
@@ -54,7 +54,7 @@ pub enum Notice {
     },
     /// A batch of operations was stored durably and applied to the registry.
     Stored {
-        /// How many operations.
+        /// The number of operations in the batch.
         operations: u64,
         /// The registry's version now.
         version: u64,
@@ -66,7 +66,7 @@ pub enum Notice {
     },
     /// This follower campaigns against a living leader, because many agents reach only it.
     TakingOver {
-        /// The leader so far.
+        /// The leader that is being replaced.
         leader: MasterId,
         /// How many agents reach this master and not the leader.
         stranded: u32,

@@ -30,7 +30,7 @@ impl OpaqueError {
     }
 }
 
-/// Computes results from opaque bytes. Errors are the texts of those of decoding.
+/// Computes results from opaque bytes. Errors carry the decoder's message.
 pub trait Opaque: Sync {
     /// The bytes that the log stores for a batch that this master has encoded.
     fn record(&self, encoded: Arc<[u8]>) -> Arc<[u8]>;
@@ -74,7 +74,8 @@ impl Opaque for Direct {
     }
 }
 
-/// An [`Opaque`] as a field. It is no part of the state, so all are equal.
+/// Wraps an [`Opaque`] for use as a field. It is not part of the state, so all values compare
+/// equal.
 #[derive(Clone, Copy)]
 pub(crate) struct Reader(pub &'static dyn Opaque);
 

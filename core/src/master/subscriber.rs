@@ -1,4 +1,4 @@
-//! The schedulers of a secure cluster: their names and rights.
+//! The schedulers of a secure cluster: their principals and permissions.
 
 use crate::access::{Action, Launch, Object, Rights};
 use crate::model::{ExecutorInfo, TaskInfo};
@@ -12,19 +12,19 @@ use serde::{Deserialize, Serialize};
 /// provides this, because the core does not read Mesos' messages.
 pub type LaunchReader = fn(&TaskInfo, Option<&ExecutorInfo>, &str) -> Result<Launch, String>;
 
-/// The principals of the frameworks of replicated schedulers begin with one of these. Agents have
-/// no registry, and recognise the tasks of apps and jobs by the first two.
+/// The prefixes of the principals that replicated schedulers use for their frameworks. Agents have
+/// no registry, so they recognise the tasks of apps and jobs by the first two prefixes.
 const INSTANCE_PREFIXES: [&str; 3] = ["service/", "cron/", "scheduler/"];
 
-/// Longer parts of a name are cut in DNS.
+/// DNS truncates longer labels.
 const DNS_LABEL_BYTES_MAX: usize = 63;
 
-/// A scheduler whose name the driver has verified.
+/// A scheduler that the driver has authenticated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscriber {
-    /// Its name.
+    /// The name of the scheduler's principal.
     pub principal: String,
-    /// What it may do.
+    /// The principal's permissions.
     pub rights: Arc<Rights>,
     /// The only replicated scheduler that it may join, if its certificate names one.
     pub scheduler: Option<String>,
@@ -56,8 +56,8 @@ impl Subscriber {
             .any(|prefix| self.principal.starts_with(prefix))
     }
 
-    /// The scheduler of apps or jobs whose name a framework `name` would take without the right.
-    /// DNS has the names of frameworks, and ignores their case and punctuation.
+    /// Returns the app or job scheduler that a framework called `name` would impersonate without
+    /// permission. Framework names appear in DNS, which ignores their case and punctuation.
     pub(super) fn imitated<'a>(&self, name: &str, registry: &'a Registry) -> Option<&'a String> {
         let letters = |text: &str| {
             let kept = text.chars().filter(char::is_ascii_alphanumeric);
@@ -80,7 +80,7 @@ impl Subscriber {
         })
     }
 
-    /// Whether it may run an instance of the replicated scheduler `name`.
+    /// Whether this subscriber may run an instance of the replicated scheduler `name`.
     pub(super) fn may_join(&self, name: &str) -> bool {
         self.scheduler.as_ref().is_none_or(|own| own == name)
             && self

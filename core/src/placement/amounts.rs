@@ -8,20 +8,20 @@ use core::ops::{AddAssign, Index, IndexMut, SubAssign};
 /// A resource that can run out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Dimension {
-    /// In thousandths of a cpu.
+    /// CPU, in thousandths of a CPU.
     Cpu,
-    /// In MiB.
+    /// Measured in MiB.
     Memory,
-    /// In MiB.
+    /// Measured in MiB.
     Disk,
-    /// Whole ports.
+    /// The number of ports.
     Ports,
-    /// In thousandths of a GPU.
+    /// GPU, in thousandths of a GPU.
     Gpu,
 }
 
 impl Dimension {
-    /// All of them, in order.
+    /// All dimensions, in order.
     pub const ALL: [Dimension; 5] = [
         Dimension::Cpu,
         Dimension::Memory,

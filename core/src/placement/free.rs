@@ -3,7 +3,7 @@
 use super::shape::{Models, Shape, WHOLE_GPU_MILLI};
 use serde::{Deserialize, Serialize};
 
-/// The most GPUs that a machine can have.
+/// The maximum number of GPUs of a machine.
 pub const GPUS_MAX: usize = 16;
 
 /// The resources of a machine: what is free on it without tasks.

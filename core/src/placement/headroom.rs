@@ -60,9 +60,9 @@ fn by_devices(free: &Free, shape: &Shape) -> i64 {
         .map(|d| i64::from(d / milli))
         .collect();
     let gpus = i64::from(shape.gpus);
-    // A slot is room for one task on one GPU. A task needs slots on different GPUs, so with `tasks`
-    // tasks at most `tasks` slots of each GPU count. That many tasks fit if `tasks * gpus` slots
-    // are left.
+    // A slot is the capacity for one task on one GPU. A task needs slots on different GPUs, so with
+    // `tasks` tasks at most `tasks` slots of each GPU count. That many tasks fit if `tasks * gpus`
+    // slots are left.
     let fits =
         |tasks: i64| slots.iter().map(|slots| (*slots).min(tasks)).sum::<i64>() >= tasks * gpus;
     let most: i64 = slots.iter().sum::<i64>() / gpus;

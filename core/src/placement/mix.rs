@@ -38,7 +38,7 @@ impl Mix {
         let count = self
             .counts
             .get_mut(shape)
-            .expect("only what was added is taken away");
+            .expect("only a task that was added can be removed");
         *count -= 1;
         self.total -= 1;
         self.changes += 1;

@@ -38,8 +38,8 @@ pub enum Policy {
     WorstFit,
     /// The machine with the smallest dot product of its free cpu and GPU capacity and the task's.
     DotProd,
-    /// Machines on which a partly used GPU has room for the task come first, then others with GPUs
-    /// in use, and last those whose GPUs are all idle.
+    /// Prefers machines with a partly used GPU on which the task fits, then others with GPUs in
+    /// use, and last those whose GPUs are all idle.
     GpuPacking,
     /// Machines that run GPU tasks of the same kind come first.
     GpuClustering,

@@ -2,10 +2,10 @@
 //!
 //! A [`Policy`] scores a machine for a given task, but an offer is made before the task is known.
 //! Therefore the machine on which the fewest typical tasks fit comes first: most tasks cannot use
-//! it, and those that do leave machines with more room to others. Among machines on which equally
-//! many tasks fit, the policy's score decides. It is the mean score over the classes that fit,
-//! weighted by their task counts. (The mean alone would compare tasks with one GPU on one machine
-//! to tasks with eight GPUs on another.)
+//! it, and those that can leave the machines with more free capacity to others. Among machines on
+//! which equally many tasks fit, the policy's score decides. It is the mean score over the classes
+//! that fit, weighted by their task counts. (The mean alone would compare tasks with one GPU on one
+//! machine to tasks with eight GPUs on another.)
 //!
 //! `BestFit` and `WorstFit` order machines in the same way for every task. They are compared
 //! exactly here, not in the hundred steps of their scores.

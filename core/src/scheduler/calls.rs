@@ -191,8 +191,8 @@ impl SchedulerDriver {
             deadline: cx.now.mono + self.config.teardown_timeout,
             call: None,
         });
-        // Ask no more questions about tasks. A question that stays due would set every deadline to
-        // the present, and the process would spin until the master answers.
+        // Stop reconciling. A request that stays due would keep the deadline in the past, and the
+        // process would spin until the master answers.
         self.reconciler.stop();
         if teardown && self.is_subscribed() {
             self.call(Call::Teardown, cx);

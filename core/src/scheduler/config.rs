@@ -67,7 +67,7 @@ pub struct Config {
     /// After a connection broke, the first attempt to connect again starts after a random time up
     /// to this.
     pub reconnect_jitter: Duration,
-    /// After this many missed heartbeats, a silent connection counts as broken.
+    /// After this many missed heartbeats, the connection counts as broken.
     pub heartbeats_missed_max: u32,
     /// How long the scheduler waits for the master's answers about its tasks before it asks again.
     /// Doubles each time.
@@ -81,7 +81,7 @@ pub struct Config {
     /// The longest wait before the scheduler asks about all tasks again, and so the interval of
     /// periodic reconciliation. Zero disables it.
     pub reconcile_interval: Duration,
-    /// The most tasks in one `RECONCILE` call.
+    /// The maximum number of tasks in one `RECONCILE` call.
     pub reconcile_tasks_max: usize,
     /// How many calls may wait for the disk. Further ones are dropped.
     pub calls_parked_max: usize,
@@ -120,7 +120,7 @@ impl Config {
     /// Checks every setting.
     ///
     /// # Errors
-    /// Names the first invalid field.
+    /// If a field is invalid. The error identifies the first such field.
     pub fn validate(&self) -> Result<(), ConfigError> {
         positive("detection_backoff_factor", self.detection_backoff_factor)?;
         positive(

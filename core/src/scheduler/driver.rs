@@ -204,7 +204,7 @@ impl SchedulerDriver {
         self.counters
     }
 
-    /// About how many tasks the master has yet to answer since the last subscription.
+    /// The number of tasks that the master has not reported on since the last subscription.
     #[must_use]
     pub fn unreconciled(&self) -> usize {
         self.reconciler.open()

@@ -5,7 +5,8 @@ use crate::message::scheduler;
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
-/// What a framework's node gets to handle an input: the time, and the buffer for its effects.
+/// The context in which a framework's node handles an input: the time, and the buffer for its
+/// effects.
 pub(super) type Context<'a> = crate::context::Context<'a, Effect>;
 
 impl Context<'_> {
@@ -45,7 +46,7 @@ pub enum Effect {
     },
     /// An event for the timeline and the log file. It may be dropped.
     Notice(Notice),
-    /// End the process. No further effects follow.
+    /// Exit the process. No further effects follow.
     Exit(Exit),
 }
 

@@ -4,7 +4,7 @@ use crate::message::scheduler;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
-/// What happens to a framework's node. The node answers with [`Effect`](super::Effect)s.
+/// The inputs of a framework's node. The node responds with [`Effect`](super::Effect)s.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input {
     /// The node's deadline was reached.

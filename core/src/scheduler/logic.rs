@@ -100,10 +100,10 @@ pub enum Action {
     Stop {
         /// Whether to remove the framework with all its tasks.
         teardown: bool,
-        /// How the process ends.
+        /// The exit status and message of the process.
         exit: Exit,
     },
-    /// End the process, because the framework cannot continue. The current event counts as not
+    /// Exit the process, because the framework cannot continue. The current event counts as not
     /// handled: it is not acknowledged, so the next scheduler process receives it again (MESOS-107,
     /// MESOS-2078).
     Abort {

@@ -103,7 +103,7 @@ pub enum Notice {
         /// How long this wait is.
         wait: Duration,
     },
-    /// A job has ended for good.
+    /// A job has ended permanently.
     JobOver {
         /// The job's number.
         job: u64,
@@ -131,7 +131,7 @@ pub enum Notice {
 pub enum LinkEnd {
     /// The connection could not be opened, or not in time.
     Unreachable,
-    /// It broke.
+    /// The connection broke.
     Broken,
     /// Several heartbeats in a row were missing.
     Silent,
@@ -180,7 +180,7 @@ impl fmt::Display for KillCause {
         f.write_str(match self {
             KillCause::ScaledDown => "fewer are wanted",
             KillCause::Replaced => "another took its place",
-            KillCause::Unknown => "nobody knows it",
+            KillCause::Unknown => "the framework has no record of it",
             KillCause::Requested => "requested",
         })
     }
@@ -219,7 +219,7 @@ impl fmt::Display for Notice {
             Notice::Task { .. } => self.fmt_task(f),
             Notice::Killing { task_id, why } => write!(f, "killing {task_id}: {why}"),
             Notice::Replacing { task_id } => write!(f, "replacing {task_id}: out of reach"),
-            Notice::Adopted { task_id } => write!(f, "{task_id} is back and taken"),
+            Notice::Adopted { task_id } => write!(f, "{task_id} is back and adopted"),
             Notice::BackingOff { task_id, wait } => {
                 write!(f, "{task_id} ended, next start in {wait:?}")
             }
@@ -231,10 +231,10 @@ impl fmt::Display for Notice {
                 let how = if *finished { "finished" } else { "failed" };
                 write!(f, "job {job} {how} after {attempts} starts")
             }
-            Notice::Settled => f.write_str("all that was wanted is there"),
+            Notice::Settled => f.write_str("all requested work is running or done"),
             Notice::RequestRefused { why } => write!(f, "request refused: {why}"),
             Notice::Stopping { teardown: true } => f.write_str("tearing the framework down"),
-            Notice::Stopping { teardown: false } => f.write_str("stopping, tasks go on"),
+            Notice::Stopping { teardown: false } => f.write_str("stopping, tasks keep running"),
         }
     }
 }

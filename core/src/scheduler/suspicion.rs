@@ -1,5 +1,5 @@
-//! What the driver does when its master is silent: it asks another master who leads. Meanwhile it
-//! keeps its subscription, until another leader is named or the connection turns out to be broken.
+//! Handles an unresponsive master: the driver asks another master who the leader is. It keeps its
+//! subscription until it learns of another leader, or the connection turns out to be broken.
 
 use super::{Context, Effect, LinkEnd, Notice, SchedulerDriver};
 use crate::detector::watch::{Answer, InUse, Step};
@@ -11,8 +11,8 @@ use alloc::borrow::ToOwned;
 use core::time::Duration;
 
 impl SchedulerDriver {
-    /// Call this for every message from the master that the driver is connected to: the master is
-    /// not silent.
+    /// Call this for every message from the driver's current master, which shows that the master is
+    /// responsive.
     pub(super) fn on_any_message(&mut self, cx: &mut Context<'_>) {
         if let Some(question) = self.watch.on_message(cx.now.mono) {
             cx.push(Effect::Close { peer: question });

@@ -17,7 +17,7 @@ pub enum Write {
     Framework(FrameworkId),
     /// A record of the framework's logic, which has its own encoding.
     Logic(#[serde(with = "crate::wire::bytes")] Arc<[u8]>),
-    /// A leader with this ballot has accepted the framework. From now on, also after a restart, the
+    /// A leader with this ballot has accepted the framework. From now on, even after a restart, the
     /// driver rejects leaders with a lower ballot, because they would report outdated task states.
     Leader(Ballot),
     /// The state after all earlier records. These may be deleted once the snapshot is durable.

@@ -48,7 +48,7 @@ fn guarantees() -> Vec<Guarantee> {
 }
 
 fn table() -> String {
-    let mut table = String::from("| invariant | what it promises |\n|---|---|\n");
+    let mut table = String::from("| invariant | guarantee |\n|---|---|\n");
     for Guarantee { id, why } in guarantees() {
         table.push_str(&format!("| `{id}` | {} |\n", sentence(why)));
     }
@@ -83,7 +83,7 @@ fn the_guide_lists_what_the_code_checks() {
     let checked: BTreeSet<&str> = table.lines().collect();
     panic!(
         "the guide's guarantees are not the invariants of the code; in the code only: \
-         {:#?}; in the guide only: {:#?}; write the list anew with\n  \
+         {:#?}; in the guide only: {:#?}; regenerate the list with\n  \
          TEPUI_REWRITE=1 cargo test -p tepui-core --test machines guarantees",
         checked.difference(&listed).collect::<Vec<_>>(),
         listed.difference(&checked).collect::<Vec<_>>(),
@@ -95,18 +95,21 @@ fn ids_are_unique_and_reasons_fit_a_table() {
     let mut ids = BTreeSet::new();
     for Guarantee { id, why } in guarantees() {
         assert!(ids.insert(id), "{id} is declared twice");
-        let (part, promise) = id.split_once('.').unwrap_or_default();
+        let (component, guarantee) = id.split_once('.').unwrap_or_default();
         let named = |text: &str| {
             let letter = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
             !text.is_empty() && text.chars().all(letter)
         };
-        assert!(named(part) && named(promise), "{id} is not part.promise");
+        assert!(
+            named(component) && named(guarantee),
+            "{id} is not component.guarantee"
+        );
         let fits = why.len() > 10 && !why.contains(['|', '\n']);
         assert!(fits, "{id}: '{why}' does not fit a table");
     }
 }
 
-/// Every table of invariants must be in the guide, or users cannot know what it promises.
+/// Every table of invariants must be in the README, so that users can read all guarantees.
 #[test]
 fn no_table_is_forgotten() {
     let listed: BTreeSet<&str> = guarantees().into_iter().map(|g| g.id).collect();

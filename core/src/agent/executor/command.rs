@@ -56,7 +56,7 @@ struct Task {
     /// Whether the task was killed only because another task of its group ended.
     ends_with_group: bool,
     last_update: Option<UpdateId>,
-    /// In a box, because most tasks have none, and a simulated cluster has a million tasks.
+    /// Boxed, because most tasks are not monitored, and a simulated cluster has a million tasks.
     watched: Option<Box<Watched>>,
     /// The limit that the task's container exceeded.
     termination: Option<Termination>,
@@ -86,7 +86,8 @@ pub struct CommandExecutor {
     mode: Mode,
     rng: Rng,
     driver: ExecutorDriver,
-    /// In boxes, because a map has room for eleven tasks, and most executors run one.
+    /// The tasks are boxed because a `BTreeMap` node allocates space for eleven entries, and most
+    /// executors run only one task.
     tasks: BTreeMap<TaskId, Box<Task>>,
     timers: Timers<Timer>,
     agent_id: Option<AgentId>,
@@ -255,8 +256,8 @@ impl CommandExecutor {
         }
         let killed = task.kill.is_some();
         let overdue = task.watched.as_ref().is_some_and(|watched| watched.overdue);
-        // The tasks of a group share a limit. The end of the task that exceeded it may be reported
-        // after that of another one.
+        // The tasks of a group share a resource limit. The exit of the task that exceeded the limit
+        // may be reported after the exit of another task, which has already triggered a kill.
         let is_requested = killed && !task.ends_with_group;
         if !is_requested && let Some(termination) = &task.termination {
             let message = termination.message.clone();
@@ -420,8 +421,8 @@ impl CommandExecutor {
         }
     }
 
-    /// Exits if no more tasks are expected and all updates are acknowledged, or if the connection
-    /// to the agent is given up.
+    /// Exits if no more tasks are expected and all updates are acknowledged, or if the executor has
+    /// given up on reaching the agent.
     fn settle(&mut self, cx: &mut Context<'_>) {
         if self.over {
             return;

@@ -1,7 +1,7 @@
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// All that can be tuned about an executor.
+/// The configuration of an executor.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
@@ -10,10 +10,10 @@ pub struct Config {
     /// Upper bound of the first random wait before the executor reconnects to its agent. Doubles
     /// with each failure.
     pub reconnect_backoff: Duration,
-    /// The most that `reconnect_backoff` grows to. It is short because a restarted agent waits only
+    /// The upper limit for `reconnect_backoff`. It is short because a restarted agent waits only
     /// about 2 s for its executors.
     pub reconnect_backoff_max: Duration,
-    /// After this time without its agent, an executor ends its tasks and exits (MESOS-632).
+    /// After this time without its agent, an executor kills its tasks and exits (MESOS-632).
     pub recovery_timeout: Duration,
     /// Wait before unacknowledged updates are sent again.
     pub update_retry: Duration,

@@ -11,7 +11,7 @@ use alloc::sync::Arc;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// The most updates that may wait for the agent's acknowledgement.
+/// The maximum number of updates that may wait for the agent's acknowledgement.
 pub const UNACKNOWLEDGED_MAX: usize = 1 << 16;
 
 /// How many unacknowledged updates each retry sends again.
@@ -230,7 +230,7 @@ impl ExecutorDriver {
             Link::Connecting(ours) | Link::Subscribing(ours) if ours == peer => {
                 self.reconnect(now);
             }
-            // An old connection.
+            // The input belongs to a previous connection.
             Link::Connecting(_) | Link::Subscribing(_) | Link::Subscribed(_) => {}
             Link::Idle | Link::GivenUp => {}
         }

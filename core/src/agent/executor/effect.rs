@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// The context in which an executor handles one input.
 pub(super) type Context<'a> = crate::context::Context<'a, Effect>;
 
-/// What an executor reacts to.
+/// The inputs of an executor.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input {
     /// The executor's deadline was reached.
@@ -51,7 +51,7 @@ pub enum Input {
     Limited {
         /// The task.
         task_id: TaskId,
-        /// The limit.
+        /// The reason to report in the task's terminal update.
         termination: Termination,
     },
     /// A task that is about to start must be monitored.
@@ -124,6 +124,6 @@ pub enum Effect {
         /// The kind of the check.
         kind: CheckKind,
     },
-    /// End the executor's process once all messages were sent.
+    /// Exit the executor's process once all messages have been sent.
     Exit,
 }

@@ -98,7 +98,7 @@ fn started() -> World {
     panic!("the agent does not register");
 }
 
-/// What must hold once the world is idle.
+/// Checks the properties that must hold once the simulated world is idle.
 fn judge(world: &World) -> Result<(), TestCaseError> {
     for (task_id, count) in &world.starts {
         prop_assert!(*count <= 1, "{task_id} ran {count} times");

@@ -1,4 +1,4 @@
-//! Draining: the leader requests that the agent ends all its tasks.
+//! Draining: the leader requests that the agent kill all its tasks.
 
 use super::bench::*;
 use crate::agent::Effect;

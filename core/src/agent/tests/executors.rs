@@ -40,7 +40,8 @@ fn an_executor_that_does_not_register_in_time_is_destroyed() {
     let (mut bench, peer) = Bench::registered();
     bench.run(peer, &[command_task("t")]);
     let container = bench.container("t");
-    // Its files may be large. The time for that does not count.
+    // Fetching the container's files can take long, and does not count towards the registration
+    // timeout.
     for _ in 0..10 {
         bench.master(peer, ToAgent::Ping { registered: true });
         assert_eq!(destroyed(&bench.advance(Duration::from_secs(30))), []);

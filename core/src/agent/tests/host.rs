@@ -90,7 +90,7 @@ impl World {
         }
     }
 
-    /// One of the processes ends by itself.
+    /// Lets one of the processes exit without being killed.
     pub fn end_some_process(&mut self, index: usize, status: i32) {
         let all: Vec<_> = self
             .containers

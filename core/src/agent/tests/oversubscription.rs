@@ -15,7 +15,7 @@ fn revocable(text: &str) -> Resources {
     Resources::new(items).unwrap()
 }
 
-/// The revocable resources that the leader was told.
+/// The revocable resources that the agent reported to the leader.
 fn told(said: &[Effect]) -> Vec<Resources> {
     let told = said.iter().filter_map(|effect| match effect {
         Effect::ToMaster {

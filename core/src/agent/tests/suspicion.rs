@@ -29,8 +29,8 @@ fn alive() -> ToAgent {
     }
 }
 
-/// An agent that asks another master for the leader, its connection to the silent leader, and its
-/// connection to the other master.
+/// Returns an agent that is asking another master for the leader, its connection to the
+/// unresponsive leader, and its connection to the other master.
 fn asking() -> (Bench, Peer, Peer) {
     let (mut bench, leader) = Bench::registered();
     assert_eq!(bench.master(leader, alive()), []);

@@ -89,7 +89,7 @@ pub fn seal(buffer: &mut [u8], start: usize, file: u64, number: u64, durable: u6
     let header = &mut buffer[start..start + HEADER_BYTES];
     header[4..8].copy_from_slice(&MAGIC.to_le_bytes());
     header[8..16].copy_from_slice(&number.to_le_bytes());
-    // Plus one, so that no word of a header is zero.
+    // Add one, so that no word of a header is zero.
     header[16..24].copy_from_slice(&(durable + 1).to_le_bytes());
     header[24..28].copy_from_slice(&body.to_le_bytes());
     let own = checksum(file, number, &header[..28]);

@@ -43,14 +43,14 @@ pub struct Scan {
     pub used: usize,
     /// How the journal ends.
     pub tail: Tail,
-    /// What can be read after a corrupt record.
+    /// The records that can still be read after a corrupt record.
     pub behind: Behind,
 }
 
 /// The records after the first corrupt one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Behind {
-    /// Runs of valid records. Before each run lies a damaged part.
+    /// Sequences of valid records. Each sequence follows a damaged region.
     pub runs: Vec<Vec<Record>>,
     /// The offset just after the last valid record.
     pub end: usize,
@@ -162,7 +162,7 @@ fn judge(bytes: &[u8], end: usize, used: usize, file: u64, number: u64) -> Tail 
         return Tail::Clean;
     }
     if is_vouched_for(bytes, end, used, file, number) {
-        let why = "a later record says that it was durable";
+        let why = "a later record shows that it was durable";
         return Tail::Corrupt { at: end, why };
     }
     let Some(header) = valid_header(bytes, end, file) else {
@@ -187,7 +187,7 @@ fn judge(bytes: &[u8], end: usize, used: usize, file: u64, number: u64) -> Tail 
     if !whole || has_unwritten_sector(bytes, end, stop) {
         return Tail::Torn;
     }
-    let why = "its checksum does not fit, though all of it was written";
+    let why = "its checksum does not match, although it was written completely";
     Tail::Corrupt { at: end, why }
 }
 

@@ -18,7 +18,7 @@ pub trait FromBytes: AsRef<[u8]> {
 impl FromBytes for Arc<[u8]> {
     fn from_slice(bytes: &[u8]) -> Arc<[u8]> {
         match bytes {
-            // Needs no allocation.
+            // An empty slice needs no allocation.
             [] => Arc::default(),
             bytes => Arc::from(bytes),
         }

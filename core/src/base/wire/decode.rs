@@ -15,8 +15,8 @@ pub(super) struct Decoder<'de> {
     /// Whether decoding fails at a field that this build does not have, unless the field has its
     /// default value.
     exact: bool,
-    /// How many bytes the elements of lists and maps may still take in memory. An empty text takes
-    /// one byte in the input but 24 in memory, so a limit on the input is not enough.
+    /// How many more bytes of memory the elements of lists and maps may use. An empty string takes
+    /// one byte in the input but 24 in memory, so limiting the input is not enough.
     memory: usize,
 }
 
@@ -228,7 +228,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match core::str::from_utf8(self.bytes()?) {
             Ok(text) => visitor.visit_borrowed_str(text),
-            Err(_) => Err(Error::new("a text is not valid UTF-8")),
+            Err(_) => Err(Error::new("a string is not valid UTF-8")),
         }
     }
 

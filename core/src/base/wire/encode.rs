@@ -354,7 +354,7 @@ macro_rules! fields {
                 }
 
                 fn skip_field(&mut self, _: &'static str) -> Result<(), Error> {
-                    Err(Error::new("fields are found by their order: none can be left out"))
+                    Err(Error::new("fields are identified by position, so none can be skipped"))
                 }
 
                 #[inline]

@@ -13,9 +13,9 @@ pub enum DecodeError {
     Short(usize),
     /// Written by a build that is too old for this one.
     #[error(
-        "version {found} of the wire format is too old for messages (this build reads {OLDEST} and \
-         later): to upgrade, stop all nodes of the release 1cf39c78, and start this build on their \
-         work directories"
+        "version {found} of the wire format is too old for messages (this build reads {OLDEST} \
+         and later): to upgrade, stop all nodes that run that release, and start this build on \
+         their work directories"
     )]
     Version {
         /// The version in the envelope.
@@ -31,7 +31,7 @@ pub enum DecodeError {
         expected: &'static str,
         /// The version in the envelope.
         found: u16,
-        /// What this build lacks.
+        /// The field or variant that this build does not support.
         part: String,
     },
     /// The header is valid, but the body is not.
@@ -53,7 +53,7 @@ pub struct Error(Box<Cause>);
 
 #[derive(Debug)]
 enum Cause {
-    /// This build's types lack a part of the value.
+    /// The value contains a field or variant that this build does not support.
     Lacking(String),
     Other(String),
 }

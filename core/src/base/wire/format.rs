@@ -5,11 +5,12 @@ use alloc::vec::Vec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The release whose schema a node uses: the present one, or an earlier one in tests of upgrades.
+/// Selects the release whose schema a node uses: the current release, or an earlier one in upgrade
+/// tests.
 ///
-/// A node of the former release writes only what that release had, and drops the rest of what it
-/// reads. Records that are opaque to the core, such as those of a scheduler's own logic, stay as
-/// they are.
+/// A node with an earlier format writes only the fields of that release, and drops all others when
+/// it reads. Records that are opaque to the core, such as those of a scheduler's own logic, are not
+/// changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Format(Option<Arc<Former>>);
 
@@ -17,14 +18,14 @@ impl Format {
     /// The format of this release.
     pub const PRESENT: Format = Format(None);
 
-    /// The format of the former release. Its clones share one schema.
+    /// The format of the previous release. Its clones share one schema.
     #[must_use]
     pub fn former() -> Format {
         Format::of_schema(PINNED[PINNED.len() - 1])
     }
 
     /// The format of the oldest version that this build can write. Unlike [`Format::former`], it
-    /// always differs from the present one.
+    /// always differs from the current format.
     #[must_use]
     pub fn oldest() -> Format {
         Format::of_schema(PINNED[0])
@@ -44,7 +45,7 @@ impl Format {
         earlier.find(|format| format.version() == version)
     }
 
-    /// Whether this is the format of the present release.
+    /// Whether this is the format of the current release.
     #[must_use]
     pub fn is_present(&self) -> bool {
         self.0.is_none()
@@ -59,10 +60,10 @@ impl Format {
         }
     }
 
-    /// As [`encode_into`](super::encode_into).
+    /// Like [`encode_into`](super::encode_into), in this format.
     ///
     /// # Panics
-    /// When the former release cannot represent `value`. Such a value must not be sent or stored
+    /// If the previous release cannot represent `value`. Such a value must not be sent or stored
     /// before the next release.
     pub fn encode_into<T: Serialize + ?Sized>(&self, value: &T, buffer: &mut Vec<u8>) {
         let start = buffer.len();
@@ -70,14 +71,18 @@ impl Format {
         if let Some(former) = &self.0 {
             let reduced = former.reduce::<T>(&buffer[start..], false);
             buffer.truncate(start);
-            buffer.extend(reduced.expect("the former release can write what this one sends"));
+            buffer.extend(
+                reduced.expect(
+                    "the previous release can represent everything that this release sends",
+                ),
+            );
         }
     }
 
-    /// As [`encode`](super::encode).
+    /// Like [`encode`](super::encode), in this format.
     ///
     /// # Panics
-    /// As [`Format::encode_into`].
+    /// See [`Format::encode_into`].
     #[must_use]
     pub fn encode<T: Serialize + ?Sized>(&self, value: &T) -> Vec<u8> {
         let mut buffer = Vec::new();
@@ -85,10 +90,10 @@ impl Format {
         buffer
     }
 
-    /// As [`decode`](super::decode).
+    /// Like [`decode`](super::decode), in this format.
     ///
     /// # Errors
-    /// The same, and when the former release could not read the bytes.
+    /// Also fails if the previous release could not read the bytes.
     pub fn decode<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, DecodeError> {
         match &self.0 {
             None => super::decode(bytes),
@@ -96,10 +101,10 @@ impl Format {
         }
     }
 
-    /// As [`decode_exact`](super::decode_exact).
+    /// Like [`decode_exact`](super::decode_exact), in this format.
     ///
     /// # Errors
-    /// The same, and when the former release could not read the bytes.
+    /// Also fails if the previous release could not read the bytes.
     pub fn decode_exact<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, DecodeError> {
         match &self.0 {
             None => super::decode_exact(bytes),

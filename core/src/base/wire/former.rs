@@ -1,7 +1,7 @@
-//! Rewrites an envelope as the former release has it: without the fields that were added since.
+//! Converts an envelope to the schema of an earlier release, by removing the fields added since.
 //!
-//! This reads only the schema that was pinned for that release, and none of the present types. So a
-//! type that was changed against the rules no longer fits, as if an older build read it.
+//! This module reads only the schema that was pinned for that release, never the current types. So
+//! a type with an incompatible change fails here as it would in an older build.
 
 use super::decode::Decoder;
 use super::encode::{Sink, varint};
@@ -13,7 +13,7 @@ use alloc::format;
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// The schemas of earlier versions, oldest first. The last one is that of the former release.
+/// The schemas of earlier versions, oldest first. The last one belongs to the previous release.
 pub(super) const PINNED: [&str; 5] = [
     include_str!("earlier/2.txt"),
     include_str!("earlier/3.txt"),
@@ -55,7 +55,7 @@ struct Type {
     entries: Vec<Shape>,
 }
 
-/// The types of the former release.
+/// The schema of an earlier release.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Former {
     pub(super) version: u16,
@@ -108,8 +108,8 @@ impl Former {
         }
     }
 
-    /// Rewrites the envelope of a `T` without the fields that the former release lacks. If `exact`,
-    /// these fields must be zero. Types that are not in [`roots`] are left as they are.
+    /// Rewrites the envelope of a `T` without the fields that the earlier release lacks. If `exact`
+    /// is set, these fields must be zero. Types that are not in [`roots`] are not changed.
     pub(super) fn reduce<T: ?Sized>(
         &self,
         envelope: &[u8],

@@ -2,38 +2,38 @@
 //!
 //! An envelope is the version of its writer, a `u16`, and one value. Numbers are varints. Fields
 //! and variants are identified by their order, not by their names. Each struct, and each variant
-//! with named fields, begins with the number of its bytes. So a reader skips fields that were
-//! appended later, and uses the defaults of fields that the writer did not have yet.
+//! with named fields, begins with its length in bytes. So a reader skips fields that were appended
+//! later, and uses the defaults of fields that the writer did not have yet.
 //!
 //! # How to change a type that is sent or stored
-//! During an upgrade the builds of two neighbouring releases run together, and either of them may
-//! have written what the other one reads. After a rollback the older one reads files of the newer.
+//! During an upgrade, two consecutive releases run together, and each reads what the other wrote.
+//! After a rollback, the older release reads the files of the newer one.
 //!
 //! 1. Append fields, with `#[serde(default)]`, and append variants. Never move, remove or retype
-//!    any. To rename one in the code, keep its old name in the schema with
-//!    `#[serde(rename = "old")]`.
-//! 2. Increase [`VERSION`], also for a type of services or jobs, and write the pinned schemas anew
-//!    with `TEPUI_REWRITE=1 cargo test --workspace --lib schema`. The tests refuse other changes.
+//!    any. To rename one in the code, keep its old name in the schema with `#[serde(rename =
+//!    "old")]`.
+//! 2. Increase [`VERSION`], even for a type of services or jobs, and regenerate the pinned schemas
+//!    with `TEPUI_REWRITE=1 cargo test --workspace --lib schema`. The tests reject other changes.
 //!    `former.txt` is the schema of the last release: copy `schema.txt` there after each release.
 //!    If that changes its version, keep the old file in `earlier`, and list it in `former.rs`.
-//! 3. A new variant is only read in the first release that has it. It is sent or stored from the
-//!    next release on. The same holds for fields of what the masters agree on, the registry and the
-//!    list of masters: they keep their defaults for one release, and these must be encoded as zeros
-//!    (a number, a text, a list, an option). The test rejects fields with other defaults there.
-//!    A feature that operators must start themselves may use its variants and fields at once, if
-//!    its documentation requires that all masters are upgraded first.
+//! 3. The first release with a new variant only reads it. The next release may send or store it.
+//!    The same applies to fields of the state that the masters agree on, the registry and the list
+//!    of masters: they keep their defaults for one release, and these must be encoded as zeros (a
+//!    number, a string, a list, an option). The test rejects fields with other defaults there. A
+//!    feature that operators must enable explicitly may use its variants and fields at once, if its
+//!    documentation requires that all masters are upgraded first.
 //!
-//! Where this rule was broken, for example by skipping a release, nodes reject what they cannot
+//! If this rule is broken, for example by skipping a release, nodes reject values that they cannot
 //! represent with [`DecodeError::Newer`]. Connections ignore such a message. A master stops at such
 //! a record of the registry, because its state would differ from that of other masters. Every node
 //! stops if its own files contain such a value.
 //!
-//! [`Format::former`] makes a node of this build write and read as one of the last release, and
-//! [`Format::of_version`] as one of any earlier version. So simulations and tests with real
-//! processes can run them together.
+//! [`Format::former`] makes a node of this build write and read like a node of the last release,
+//! and [`Format::of_version`] like one of any earlier version. So simulations and tests with real
+//! processes can run mixed versions.
 //!
-//! The encoding itself has no version. If it ever changes, the preface of connections and the mark
-//! of journal records must change with it.
+//! The encoding itself has no version. If it ever changes, the preface of connections and the
+//! marker of journal records must change with it.
 
 pub mod bytes;
 mod decode;
@@ -69,7 +69,7 @@ pub fn encode_into<T: Serialize + ?Sized>(value: &T, buffer: &mut Vec<u8>) {
     *buffer = encoder.0;
 }
 
-/// The envelope of `value`.
+/// Encodes `value` in a new envelope.
 #[must_use]
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
     let mut buffer = Vec::new();

@@ -16,7 +16,7 @@ macro_rules! roots {
             found.map(|(name, _)| name)
         }
 
-        /// Finds out how all these types are encoded.
+        /// Passes all these types to `tracer`, which records their encoding.
         #[cfg(test)]
         pub(super) fn trace(tracer: &mut tepui_schema::Tracer) {
             $(tracer.trace::<$type>($name);)*

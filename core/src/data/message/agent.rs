@@ -58,7 +58,8 @@ pub struct OperationReport {
 )]
 pub struct AgentRun(pub u64);
 
-/// What a leader needs to tell an agent from a copy of its work directory on another host.
+/// The data by which a leader distinguishes an agent from a copy of its work directory on another
+/// host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkDirReport {
     /// Identifies the current boot of the host.
@@ -68,7 +69,7 @@ pub struct WorkDirReport {
     pub used_at: Wall,
     /// Whether a leader has refused this work directory as a copy, and none has accepted it since.
     pub is_duplicate: bool,
-    /// The id that an agent without one had before, for example until its host was renamed.
+    /// The previous id of an agent that has lost its id, for example because its host was renamed.
     pub former_id: Option<AgentId>,
 }
 
@@ -145,16 +146,16 @@ pub enum ToMaster {
         /// The executor's exit code, or 128 plus the signal that ended it; -1 if unknown.
         status: i32,
     },
-    /// The agent is being shut down for good by its operator.
+    /// An operator is shutting the agent down permanently.
     Unregister,
     /// The outcome of an operation on the agent's resources.
     Operation(Arc<OperationReport>),
-    /// What the agent has for new tasks besides its own resources. After a registration the master
-    /// assumes that it has disk space, and no revocable resources.
+    /// The agent's disk status and revocable resources. After a registration, the master assumes
+    /// that the agent has disk space and no revocable resources.
     Room {
         /// False while the agent's disk is nearly full. The agent's resources are not offered then.
         left: bool,
-        /// What other tasks have requested but do not use, by the agent's estimate.
+        /// The agent's estimate of the resources that tasks have requested but do not use.
         #[serde(default)]
         revocable: Resources,
         /// The latest [`WorkDirReport::used_at`]. It is durable.
@@ -259,12 +260,13 @@ pub enum ToAgent {
         #[serde(with = "crate::wire::bytes")]
         data: Arc<[u8]>,
     },
-    /// Ends all tasks and stops the agent, since the agent was removed permanently.
+    /// Kills all tasks and stops the agent, because the agent was removed permanently.
     Shutdown {
         /// The reason.
         message: String,
     },
-    /// Ends all tasks, since the agent is being drained. Sent again whenever the agent reregisters.
+    /// Kills all tasks, because the agent is being drained. Sent again whenever the agent
+    /// re-registers.
     Drain {
         /// How to drain the agent.
         config: DrainConfig,

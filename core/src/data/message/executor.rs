@@ -93,7 +93,7 @@ pub enum Event {
         #[serde(with = "crate::wire::bytes")]
         data: Arc<[u8]>,
     },
-    /// The executor must end all tasks and exit.
+    /// The executor must kill all tasks and exit.
     Shutdown,
     /// The subscription is rejected.
     Error {

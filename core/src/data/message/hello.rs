@@ -1,4 +1,4 @@
-//! How the side that opens a connection introduces itself.
+//! The greeting that a node sends when it opens a connection.
 
 use crate::ids::MasterId;
 use alloc::string::String;

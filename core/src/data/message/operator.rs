@@ -42,7 +42,7 @@ pub struct QuotaConfig {
     pub role: String,
     /// The amounts that the role is guaranteed.
     pub guarantees: Vec<Amount>,
-    /// The most that the role may have.
+    /// The maximum amounts that the role may use.
     pub limits: Vec<Amount>,
 }
 
@@ -110,7 +110,7 @@ pub enum Request {
         /// The agent.
         agent_id: AgentId,
     },
-    /// Ends all tasks on an agent and stops offers of its resources.
+    /// Kills all tasks on an agent and stops offering its resources.
     DrainAgent {
         /// The agent.
         agent_id: AgentId,
@@ -146,10 +146,10 @@ pub enum Request {
         framework_id: FrameworkId,
         /// The task.
         task_id: TaskId,
-        /// How long the task may take to end. `None`: as its description states.
+        /// How long the task may take to exit. `None` uses the task's own grace period.
         grace: Option<Duration>,
     },
-    /// Takes back all offers that a framework has not answered.
+    /// Rescinds all offers that a framework has not answered.
     RescindOffers {
         /// The framework.
         framework_id: FrameworkId,
@@ -169,7 +169,7 @@ pub enum Request {
     RemoveScheduler {
         /// The scheduler's name.
         name: String,
-        /// Its latest term. The request fails if an instance was elected since.
+        /// The scheduler's latest term. The request fails if an instance was elected since.
         term: u64,
     },
     /// Changes hosts, principals, tokens or secrets: all of these changes, or none. All masters

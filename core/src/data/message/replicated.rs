@@ -16,26 +16,26 @@ pub const NAME_BYTES_MAX: usize = 255;
 /// The longest address that an instance may advertise.
 pub const ADDRESS_BYTES_MAX: usize = 1 << 10;
 
-/// The longest key of an entry. All masters must use the same number.
+/// The maximum length of an entry's key. All masters must use the same limit.
 pub const KEY_BYTES_MAX: usize = 4 << 10;
 
-/// The largest value of an entry. All masters must use the same number.
+/// The maximum size of an entry's value. All masters must use the same limit.
 pub const VALUE_BYTES_MAX: usize = 32 << 20;
 
-/// What an entry costs besides its key and its value: about its memory in a master.
+/// The overhead that is counted for each entry, roughly its memory use in a master.
 pub const ENTRY_BYTES: u64 = 128;
 
-/// The most that the entries of one scheduler may [cost]. All masters must use the same number.
+/// The maximum total [cost] of one scheduler's entries. All masters must use the same limit.
 pub const STATE_BYTES_MAX: u64 = 512 << 20;
 
-/// The most that the entries and the incomplete transactions of all schedulers may [cost] together.
-/// A snapshot contains them all, and is limited to 4 GiB. All masters must use the same number.
+/// The maximum total [cost] of the entries and incomplete transactions of all schedulers. A
+/// snapshot contains them all, and is limited to 4 GiB. All masters must use the same limit.
 pub const TOTAL_BYTES_MAX: u64 = 768 << 20;
 
 /// The largest encoded [`Transaction`]. All masters must use the same number.
 pub const TRANSACTION_BYTES_MAX: u64 = 128 << 20;
 
-/// The most writes in one [`Transaction`]. All masters must use the same number.
+/// The maximum number of writes in one [`Transaction`]. All masters must use the same limit.
 pub const WRITES_MAX: u64 = 1 << 20;
 
 /// The largest [`Part`]. It fits into the smallest batch that the registry allows.
@@ -44,11 +44,11 @@ pub const PART_BYTES_MAX: usize = 256 << 10;
 /// How many parts a leader may have sent that are not stored yet.
 pub const PARTS_IN_FLIGHT_MAX: usize = 8;
 
-/// How often an instance sends a [`ToMaster::Ping`]. Both sides measure silence in these intervals
-/// and not by the clock, so that a process that was stalled does not take its peer for silent.
+/// How often an instance sends a [`ToMaster::Ping`]. Both sides count missed intervals instead of
+/// reading the clock, so that a stalled process does not consider its peer unresponsive.
 pub const PING_INTERVAL: Duration = Duration::from_millis(500);
 
-/// After this many intervals without a message, the peer counts as silent.
+/// After this many intervals without a message, the peer counts as unresponsive.
 pub const SILENT_INTERVALS: u32 = 6;
 
 /// How many bytes an entry counts against the limits.
@@ -73,7 +73,7 @@ pub struct Transaction {
 pub struct Part {
     /// The term of the leader that writes.
     pub term: u64,
-    /// 1 for the first part of a term, then without gaps. A part that is repeated has no effect.
+    /// The part's sequence number within the term, starting at 1. A repeated part has no effect.
     pub number: u64,
     /// At most [`PART_BYTES_MAX`] bytes.
     #[serde(with = "crate::wire::bytes")]
@@ -91,7 +91,7 @@ pub enum ToMaster {
         name: String,
         /// A random number that identifies the process.
         instance: u64,
-        /// Where other instances and clients reach it.
+        /// The address at which other instances and clients reach this instance.
         address: String,
         /// The term that the instance requests to continue, if it led on its last connection.
         term: Option<u64>,
@@ -101,12 +101,12 @@ pub enum ToMaster {
     },
     /// Shows that the instance is alive, and requests a [`ToInstance::Pong`].
     Ping {
-        /// Repeated in the answer.
+        /// The ping's number, which the answer echoes.
         number: u64,
     },
     /// The leader requests the next [`ToInstance::Entries`].
     Fetch {
-        /// The last key that it has received.
+        /// The last key that the leader has received.
         after: Option<String>,
     },
     /// The leader stores a part.

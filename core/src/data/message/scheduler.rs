@@ -16,8 +16,8 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use strum::EnumDiscriminants;
 
-/// The most offers, tasks and operations that one call may name. Each causes a few effects, and the
-/// number of effects per input is limited.
+/// The maximum number of offers, tasks and operations in one call. Each causes a few effects, and
+/// the number of effects per input is limited.
 pub const CALL_ENTRIES_MAX: usize = 1 << 19;
 
 /// From a scheduler to the master.

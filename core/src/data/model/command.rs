@@ -19,8 +19,9 @@ pub struct CommandInfo {
 }
 
 impl CommandInfo {
-    /// The variable that names the account for a command without a `user`, if the framework's user
-    /// is root and the agent refuses root. It is no field, because Mesos' messages have none.
+    /// The environment variable that selects the account for a command without a `user`, if the
+    /// framework's user is root and the agent refuses root. It is a variable because Mesos'
+    /// messages have no such field.
     pub const USER_INSTEAD_OF_ROOT: &str = "TEPUI_USER_INSTEAD_OF_ROOT";
 
     /// The value of [`Self::USER_INSTEAD_OF_ROOT`], unless the command names a user.

@@ -17,13 +17,13 @@ pub enum OperationError {
     Empty,
     /// The resource belongs to a resource provider. Only resources of the agent itself support
     /// operations.
-    #[error("{0} is of a resource provider, and no provider takes operations")]
+    #[error("{0} belongs to a resource provider, and providers do not support operations")]
     Provider(String),
     /// The resource has no dynamic reservation.
     #[error("{0} is not dynamically reserved")]
     NotDynamic(String),
     /// A persistent volume cannot be unreserved before it is destroyed.
-    #[error("{0} is a persistent volume: destroy it first, then unreserve what it was made of")]
+    #[error("{0} is a persistent volume: destroy it first, then unreserve its disk space")]
     IsVolume(String),
     /// The operation requires a persistent volume.
     #[error("{0} is not a persistent volume")]
@@ -49,13 +49,13 @@ pub enum OperationError {
     #[error("the 'gpus' resource must be an unsigned integer, not {0}")]
     Gpus(Scalar),
     /// The resources before or after a re-reservation have different reservations.
-    #[error("{0} have different reservations, and are to have one together")]
+    #[error("{0} have different reservations, but must all have the same one")]
     Mixed(String),
     /// The resources before and after a re-reservation have different amounts.
     #[error("{source} and {target} are not the same amounts", source = .0, target = .1)]
     Amounts(String, String),
     /// The operation names more or fewer than one volume to resize.
-    #[error("one volume is resized at a time, not {0}")]
+    #[error("only one volume can be resized at a time, not {0}")]
     Several(usize),
     /// Shared volumes keep their size.
     #[error("shared persistent volume {0} cannot be resized")]
@@ -65,12 +65,12 @@ pub enum OperationError {
     Size {
         /// The volume.
         volume: String,
-        /// By how much.
+        /// The requested change in size.
         by: String,
     },
     /// The volume lies on a device that is allocated only as a whole, or the added disk space
     /// differs in kind from the volume's.
-    #[error("{addition} is not of the kind that volume {volume} is made of")]
+    #[error("{addition} is not the same kind of disk space as volume {volume}")]
     Incompatible {
         /// The volume.
         volume: String,
@@ -178,8 +178,8 @@ impl ResourceOperation {
         })
     }
 
-    /// Checks the operation by itself. Authorization, and whether the resources exist, must be
-    /// checked separately.
+    /// Validates the operation in isolation. The caller must check authorization, and whether the
+    /// resources exist.
     ///
     /// # Errors
     /// The first problem found.

@@ -32,7 +32,7 @@ pub struct Capabilities {
 /// A framework's description, sent when it subscribes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FrameworkInfo {
-    /// Assigned by the master and permanent; `None` on the first subscription.
+    /// The framework's permanent id, assigned by the master; `None` on the first subscription.
     pub id: Option<FrameworkId>,
     /// The user that runs the framework's tasks, unless a task names another.
     pub user: String,

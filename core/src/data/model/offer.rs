@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// An offer: what one agent had free for one role of one framework.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Offer {
-    /// Never reused.
+    /// The offer's id, which is never reused.
     pub id: OfferId,
     /// The framework that receives the offer.
     pub framework_id: FrameworkId,
@@ -37,7 +37,7 @@ pub struct Offer {
 /// Asks a framework to leave an agent before its maintenance. The framework may decline.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct InverseOffer {
-    /// Never reused, and different from the ids of all offers.
+    /// The inverse offer's id. It is never reused, and differs from the ids of all offers.
     pub id: OfferId,
     /// The framework that receives the inverse offer.
     pub framework_id: FrameworkId,

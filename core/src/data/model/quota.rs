@@ -63,7 +63,7 @@ impl fmt::Display for Limits {
 pub struct Quota {
     /// The amounts that are kept free for the role until it has received them.
     pub guarantees: Quantities,
-    /// The most that the role can hold. It receives no offers beyond these limits.
+    /// The maximum amounts that the role can hold. It receives no offers beyond these limits.
     pub limits: Limits,
 }
 

@@ -125,7 +125,7 @@ impl Reason {
 pub struct Termination {
     /// The reason.
     pub reason: Reason,
-    /// For operators.
+    /// A message for operators.
     pub message: String,
     /// A status in Mesos' v1 protobuf form with further fields, such as the resources of which the
     /// container used too much. May be empty.
@@ -134,7 +134,7 @@ pub struct Termination {
 }
 
 impl Termination {
-    /// Without details.
+    /// Creates a termination without details.
     #[must_use]
     pub fn new(reason: Reason, message: impl Into<String>) -> Termination {
         Termination {
@@ -144,7 +144,8 @@ impl Termination {
         }
     }
 
-    /// The state of the container's tasks. An interrupted launch is no failure of theirs.
+    /// The terminal state of the container's tasks. An interrupted launch does not count as a task
+    /// failure.
     #[must_use]
     pub const fn state(&self) -> TaskState {
         match self.reason {

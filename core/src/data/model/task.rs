@@ -34,7 +34,7 @@ pub struct ExecutorInfo {
     /// Opaque data for the executor.
     #[serde(with = "crate::wire::bytes")]
     pub data: Arc<[u8]>,
-    /// How long the executor may take to end its tasks after a shutdown request.
+    /// How long the executor may take to stop its tasks after a shutdown request.
     pub shutdown_grace: Option<Duration>,
     /// The original description in Mesos' v1 protobuf form, which the core does not read. It
     /// preserves the fields that the core does not use. Empty if there is no original.
@@ -61,7 +61,7 @@ pub struct TaskInfo {
     /// Opaque data for the executor.
     #[serde(with = "crate::wire::bytes")]
     pub data: Arc<[u8]>,
-    /// For display and for tools.
+    /// Labels, for display and for tools.
     pub labels: Vec<Label>,
     /// Time between SIGTERM and SIGKILL; Mesos' default is 3 s.
     pub kill_grace: Option<Duration>,

@@ -123,8 +123,8 @@ impl Pattern {
             let built = builder.size_limit(PATTERN_BYTES_MAX).build();
             built.map_err(PatternError)
         };
-        // Compile `text` by itself first: unbalanced parentheses in it could close the group that
-        // is added below.
+        // Compile `text` alone first: unbalanced parentheses in it could close the group that is
+        // added below.
         translate(text)?;
         Ok(Pattern {
             text: text.to_string(),

@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use core::str::FromStr;
 use thiserror::Error;
 
-/// Why a text cannot be parsed as resources or attributes, and where the error is.
+/// Why a string cannot be parsed as resources or attributes, and where the error is.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("'{item}' at byte {offset}: {why}")]
 pub struct ParseError {
@@ -42,7 +42,7 @@ pub enum ParseProblem {
     #[error("'{0}' is not a range: write FIRST-LAST in whole numbers, such as 31000-32000")]
     Range(String),
     /// One name is used with values of different types.
-    #[error("'{0}' is a {1} here and a {2} before: one name has one type")]
+    #[error("'{0}' is a {1} here but was a {2} before: a resource can have only one type")]
     Type(String, &'static str, &'static str),
     /// See [`RoleError`].
     #[error(transparent)]

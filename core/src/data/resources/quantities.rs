@@ -142,14 +142,14 @@ impl Quantities {
     pub fn sub(&mut self, other: &Quantities) {
         for (ours, theirs) in self.dense.iter_mut().zip(other.dense) {
             *ours -= theirs;
-            assert!(*ours >= 0, "more was taken than there was");
+            assert!(*ours >= 0, "subtracted more than was available");
         }
         for (name, milli) in &other.rest {
             let at = self
                 .find(name)
-                .expect("only what was added is ever taken away");
+                .expect("only amounts that were added are subtracted");
             self.rest[at].1 -= milli;
-            assert!(self.rest[at].1 >= 0, "more was taken than there was");
+            assert!(self.rest[at].1 >= 0, "subtracted more than was available");
             if self.rest[at].1 == 0 {
                 self.rest.remove(at);
             }

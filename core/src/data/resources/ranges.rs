@@ -5,7 +5,8 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// The most separate ranges in one value. A thousand ports can be up to five hundred ranges.
+/// The maximum number of separate ranges in one value. A thousand ports can be up to five hundred
+/// ranges.
 pub const RANGES_MAX: usize = 16_384;
 
 /// From `begin` to `end`, both included.
@@ -23,9 +24,9 @@ pub enum RangesError {
     /// A range that ends before it begins.
     #[error("range {begin}-{end} ends before it begins")]
     Reversed {
-        /// As given.
+        /// The bound as it was given.
         begin: u64,
-        /// As given.
+        /// The bound as it was given.
         end: u64,
     },
     /// Two ranges contain the same number.
@@ -151,7 +152,7 @@ impl Ranges {
     /// When they overlap, since each number exists only once.
     pub fn checked_add(&self, other: &Ranges) -> Result<Ranges, RangesError> {
         let mut all = Vec::with_capacity(self.0.len() + other.0.len());
-        // Mostly one port is added. In its place, it leaves nothing to sort.
+        // Usually a single port is added. Inserting it at its sorted position avoids a full sort.
         let is_before = |ours: &Range| Some(ours) < other.0.first();
         let (before, after) = self.0.split_at(self.0.partition_point(is_before));
         all.extend_from_slice(before);

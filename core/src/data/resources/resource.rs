@@ -11,7 +11,7 @@ use core::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// The most levels of one reservation.
+/// The maximum number of levels in one reservation.
 pub const RESERVATIONS_MAX: usize = 16;
 
 /// How a reservation was made.
@@ -192,7 +192,7 @@ pub enum KindError {
         allocated: Role,
     },
     /// A resource other than `disk` has disk information.
-    #[error("only 'disk' lies on a disk")]
+    #[error("only the 'disk' resource can have disk information")]
     Disk,
     /// A revocable resource is reserved or has a volume.
     #[error("a revocable resource can neither be reserved nor hold a volume")]

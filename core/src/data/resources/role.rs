@@ -70,7 +70,7 @@ impl Role {
         &*self.0 == "*"
     }
 
-    /// The text.
+    /// The role's name as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0

@@ -15,7 +15,7 @@ pub enum ScalarError {
     #[error("{0} is negative: an amount is at least 0")]
     Negative(String),
     /// The amount is larger than [`Scalar::MAX`].
-    #[error("{0} is too much: an amount is at most {max}", max = Scalar::MAX)]
+    #[error("{0} is too large: an amount is at most {max}", max = Scalar::MAX)]
     Large(String),
 }
 

@@ -8,7 +8,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// The most members of one set.
+/// The maximum number of members of one set.
 pub const SET_ITEMS_MAX: usize = 16_384;
 
 /// Why a set is invalid.
@@ -18,7 +18,7 @@ pub enum SetError {
     #[error(transparent)]
     Name(#[from] NameError),
     /// A member occurs twice.
-    #[error("'{0}' is in it twice")]
+    #[error("the set contains '{0}' twice")]
     Twice(String),
     /// More than [`SET_ITEMS_MAX`].
     #[error("{0} members are too many: at most {SET_ITEMS_MAX}")]

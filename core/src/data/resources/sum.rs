@@ -12,7 +12,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize, Serializer};
 use thiserror::Error;
 
-/// The most kinds in one collection.
+/// The maximum number of resource kinds in one collection.
 pub const RESOURCES_MAX: usize = 4_096;
 
 /// How many kinds [`Resources::find`] compares one by one before it uses a binary search.
@@ -44,7 +44,7 @@ pub enum ResourcesError {
     #[error("resource '{0}' exists already, and there can be only one")]
     Twice(String),
     /// The number of copies is invalid: a resource that is not shared has exactly one.
-    #[error("resource '{0}' is not shared, so it is held exactly once")]
+    #[error("resource '{0}' is not shared, so it cannot have several copies")]
     Copies(String),
     /// There are more than [`RESOURCES_MAX`] kinds.
     #[error("{0} kinds of resources are too many: at most {RESOURCES_MAX}")]
@@ -185,8 +185,8 @@ impl Resources {
             Err(at) => {
                 let items = self.items_mut();
                 if items.len() == items.capacity() {
-                    // Most tasks use only CPUs and memory, and there may be millions of them. By
-                    // default there would be room for four items.
+                    // Most tasks use only CPUs and memory, and there may be millions of tasks. By
+                    // default, the vector would allocate space for four items.
                     items.reserve_exact(2);
                 }
                 items.insert(at, item.clone());

@@ -84,7 +84,7 @@ impl Value {
         }
     }
 
-    /// What is in both, or `None` if the types differ.
+    /// The intersection of both values, or `None` if their types differ.
     #[must_use]
     pub fn intersection(&self, other: &Value) -> Option<Value> {
         match (self, other) {

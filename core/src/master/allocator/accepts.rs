@@ -54,7 +54,7 @@ impl Accepts {
     }
 }
 
-/// Properties of an agent because of which some frameworks may not be offered all its resources.
+/// Properties of an agent that prevent some frameworks from being offered all its resources.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Traits {
     /// The agent has GPUs.

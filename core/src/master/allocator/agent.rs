@@ -10,7 +10,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// Stands for all removed clients that still hold resources of an agent.
+/// A placeholder client that stands for all removed clients that still hold resources of an agent.
 pub(super) const NOBODY: u32 = u32::MAX;
 
 /// Resources of this agent that one client holds, offered or in use.
@@ -53,8 +53,8 @@ pub(super) struct Ledger {
     pub(super) id: AgentId,
     pub(super) total: Resources,
     pub(super) total_quantities: Quantities,
-    /// What is allocated beyond the total: the total shrank, or the agent reregistered with tasks
-    /// that use more than it has.
+    /// The resources allocated beyond the total, because the total shrank or the agent
+    /// re-registered with tasks that use more than it has.
     pub(super) deficit: Resources,
     /// This agent's part of the sums in `Quotas`. `None` while no role has a quota.
     pub(super) counted: Option<Box<Counted>>,
@@ -96,7 +96,10 @@ impl Agent {
     /// Replaces `total` and the allocated resources. The part of `allocated` that `total` does not
     /// contain becomes the deficit.
     pub(super) fn rebook(&mut self, total: Resources, allocated: &Resources) {
-        assert!(!allocated.has_shared(), "what is shared is counted apart");
+        assert!(
+            !allocated.has_shared(),
+            "shared volumes are counted separately"
+        );
         let covered = total.intersection(allocated);
         let free = total.checked_sub(&covered);
         let deficit = allocated.checked_sub(&covered);
@@ -188,8 +191,8 @@ impl Agent {
         }
     }
 
-    /// Takes back allocated `resources`: they reduce the deficit first, and the rest becomes free.
-    /// Tasks may have described their volumes in another way, so the descriptions in the total are
+    /// Releases allocated `resources`: they reduce the deficit first, and the rest becomes free.
+    /// Tasks may have described their volumes differently, so the descriptions in the total are
     /// restored. Changes nothing if the resources cannot have been allocated.
     pub(super) fn put_back(
         &mut self,

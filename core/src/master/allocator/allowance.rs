@@ -1,4 +1,4 @@
-//! How much of an agent quotas allow for a client.
+//! Computes how much of an agent's resources the quotas allow a client to receive.
 
 use super::counted::{add_item, is_bounded};
 use super::quotas::Quotas;
@@ -23,9 +23,10 @@ pub(super) struct Allowance {
 }
 
 impl Quotas {
-    /// How much of an agent's resources in `free` the quota `bound` allows for a client. `None` in
-    /// the first stage if the agent does not contribute to the role's unmet guarantees. `surplus`
-    /// is what is free in the cluster beyond what must be kept for guarantees.
+    /// Returns how much of an agent's `free` resources the quota `bound` allows a client to
+    /// receive. Returns `None` in the first stage if the agent does not contribute to the role's
+    /// unmet guarantees. `surplus` is the cluster's free capacity beyond what must be kept for
+    /// guarantees.
     pub(super) fn allowance(
         &self,
         free: &Resources,

@@ -110,7 +110,7 @@ impl Agent {
         let quantities = total.quantities();
         assert_eq!(
             quantities, self.ledger.total_quantities,
-            "what resources are changes, how much there is does not"
+            "a conversion changes the kind of resources, never their amounts"
         );
         self.ledger.total = total;
         self.ledger.shared = shared;

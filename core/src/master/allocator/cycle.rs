@@ -176,7 +176,11 @@ impl Allocator {
                         continue;
                     };
                     let quantities = self.give(slot, client, out);
-                    assert_eq!(quantities.dense(), columns, "nothing else takes of it");
+                    assert_eq!(
+                        quantities.dense(),
+                        columns,
+                        "nothing else allocates from this agent during the cycle"
+                    );
                     let leaf = self.clients.at(client).node;
                     self.tree.hand_over(leaf, &quantities);
                 }
@@ -223,7 +227,7 @@ impl Allocator {
     fn give(&mut self, slot: u32, client: u32, out: &mut Vec<Allocation>) -> Quantities {
         assert!(
             self.active.has(client),
-            "only who takes part is offered anything"
+            "only active clients receive offers"
         );
         let entry = self.clients.at(client);
         let accepts = self.frameworks.at(entry.framework.slot()).accepts;

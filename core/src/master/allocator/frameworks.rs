@@ -279,7 +279,7 @@ impl Allocator {
 
     /// Makes the next cycle run at once, and consider unchanged agents for this client too.
     pub(super) fn wake(&mut self, client: u32) {
-        assert!(self.active.has(client), "only who takes part can be woken");
+        assert!(self.active.has(client), "only active clients can be woken");
         self.woken.set(client);
         self.urgent = true;
     }
@@ -305,8 +305,14 @@ impl Allocator {
 
     /// Removes a client, with its filters and all that it still holds.
     fn drop_client(&mut self, client: u32) {
-        assert!(!self.active.has(client), "deactivated first");
-        assert!(!self.conditional.clients.has(client), "forgotten first");
+        assert!(
+            !self.active.has(client),
+            "the client is deactivated before it is removed"
+        );
+        assert!(
+            !self.conditional.clients.has(client),
+            "the client's conditions are removed first"
+        );
         self.forget_filters(client);
         let removed = self.clients.remove(client);
         self.tree.remove_client(removed.node, &removed.role);

@@ -4,7 +4,7 @@ use super::accepts::Accepting;
 use super::agent::Agent;
 use super::bits::Bits;
 use super::client::{Client, Conditional, Framework, Reservations};
-use super::order::{AllocationIndices, Place};
+use super::order::{Place, PlaceCache};
 use super::quotas::Quotas;
 use super::records::Records;
 use super::slots::Slots;
@@ -18,7 +18,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// See the [module](super).
+/// Allocates agents' resources to frameworks. See the [module documentation](super).
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Allocator {
     pub(super) options: Options,
@@ -55,7 +55,7 @@ pub struct Allocator {
     pub(super) candidates: Vec<Candidate>,
     pub(super) order: Vec<u64>,
     /// Cached positions of agents in the order of a placement policy.
-    pub(super) places: AllocationIndices,
+    pub(super) places: PlaceCache,
     /// Agents to sort by a placement policy: position, slot, and index in `candidates`.
     pub(super) ranked: Vec<(Place, u32, u32)>,
     pub(super) eligible: Bits,
@@ -79,7 +79,7 @@ pub(super) enum Choice {
         client: Option<u32>,
     },
     /// The eligible clients must be determined for this agent. Its resources are allocated before
-    /// the cycle goes on to the next agent.
+    /// the cycle continues with the next agent.
     Complex,
 }
 
@@ -111,7 +111,7 @@ impl Allocator {
             urgent: false,
             candidates: Vec::new(),
             order: Vec::new(),
-            places: AllocationIndices::new(),
+            places: PlaceCache::new(),
             ranked: Vec::new(),
             eligible: Bits::new(),
         }

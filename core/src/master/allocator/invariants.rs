@@ -128,14 +128,22 @@ fn no_double_offer(allocator: &Allocator) -> Result<(), String> {
         })?;
         let both: Resources = agent.free.intersection(&agent.ledger.deficit);
         require(both.is_empty(), || {
-            format!("agent {}: {both} is free and owed", agent.ledger.id)
+            format!(
+                "agent {}: {both} is both free and in deficit",
+                agent.ledger.id
+            )
         })?;
         for (at, holder) in agent.holders.iter().enumerate() {
             let name = (holder.client, holder.generation);
             let mut before = agent.holders[..at].iter();
             require(
                 before.all(|other| (other.client, other.generation) != name),
-                || format!("agent {}: a client holds twice", agent.ledger.id),
+                || {
+                    format!(
+                        "agent {}: a client is listed twice as a holder",
+                        agent.ledger.id
+                    )
+                },
             )?;
         }
     }
@@ -195,12 +203,12 @@ fn only_willing_clients(allocator: &Allocator) -> Result<(), String> {
         })?;
     }
     require(willing == allocator.active, || {
-        String::from("the set of active clients is not that of the willing")
+        String::from("the set of active clients differs from a recount")
     })?;
     let woken = allocator.woken.iter();
     let mut strangers = woken.filter(|client| !allocator.active.has(*client));
     require(strangers.next().is_none(), || {
-        String::from("a sleeper is woken")
+        String::from("an inactive client is woken")
     })
 }
 
@@ -243,7 +251,7 @@ fn quota_books_are_recounts(allocator: &Allocator) -> Result<(), String> {
     let quota = &allocator.quota;
     if !quota.is_on() {
         return require(quota.free.is_zero() && quota.reserved.is_empty(), || {
-            String::from("books are kept although nobody has quota")
+            String::from("quota sums are maintained although no role has a quota")
         });
     }
     let (free, reserved) = recounted(&allocator.agents);
@@ -257,7 +265,7 @@ fn quota_books_are_recounts(allocator: &Allocator) -> Result<(), String> {
             let below = bound.role.covers(&entry.role);
             let same = (entry.bound == at as u32) == below && bound.clients.has(client) == below;
             require(same, || {
-                format!("a client of {} is bound wrongly", entry.role)
+                format!("a client of {} has the wrong quota", entry.role)
             })?;
         }
     }
@@ -277,7 +285,10 @@ fn filters_are_known(allocator: &Allocator) -> Result<(), String> {
             for client in group.clients.iter() {
                 let known = allocator.clients.find(client);
                 require(known.is_some_and(|known| known.filtered.has(slot)), || {
-                    format!("agent {}: client {client} forgot a filter", agent.ledger.id)
+                    format!(
+                        "agent {}: client {client} has an unrecorded filter",
+                        agent.ledger.id
+                    )
                 })?;
             }
         }

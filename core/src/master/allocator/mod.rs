@@ -82,9 +82,9 @@ pub use hierarchical::Allocator;
 pub use invariants::INVARIANTS;
 pub use order::{AgentOrder, CLASSES_MAX, UnknownOrder};
 
-/// The most agents in one cluster.
+/// The maximum number of agents in one cluster.
 pub const AGENTS_MAX: usize = 1 << 20;
-/// The most pairs of framework and role.
+/// The maximum number of clients (pairs of framework and role).
 pub const CLIENTS_MAX: usize = 1 << 20;
 
 /// The allocator's configuration.
@@ -143,7 +143,7 @@ pub enum AllocatorError {
     FrameworkTwice(FrameworkId),
     /// The resources to recover are not allocated to this framework, or those to claim are not
     /// free.
-    #[error("not all of these resources of agent {0} are in those hands")]
+    #[error("not all of these resources of agent {0} belong to the given holder")]
     NotHeld(AgentId),
     /// With this agent, the cluster's total of some resource would overflow 64 bits.
     #[error("the resources of agent {0} are too large to be counted with those of the others")]

@@ -19,7 +19,7 @@ use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// The most classes of typical tasks. Ranking an agent takes time for each of them.
+/// The maximum number of classes of typical tasks. Ranking an agent takes time for each class.
 pub const CLASSES_MAX: usize = 16;
 
 /// The order of agents: that of a placement policy, or random (the default).
@@ -126,8 +126,8 @@ pub(super) struct Place {
     tie: u64,
 }
 
-/// Breaks ties: the FNV-1a hash of the agent's id, mixed. Agents that registered one after the
-/// other are thus not adjacent in the order, and no rack fills up first.
+/// Breaks ties with the mixed FNV-1a hash of the agent's id. Agents that registered consecutively
+/// are thus not adjacent in the order, and no rack fills up first.
 fn tie(id: &AgentId) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     for byte in id.as_str().bytes() {
@@ -138,7 +138,8 @@ fn tie(id: &AgentId) -> u64 {
 
 /// Cached places. An entry is valid until its agent's free resources or the typical tasks change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct AllocationIndices {
+#[serde(rename = "AllocationIndices")]
+pub(super) struct PlaceCache {
     pub(super) typical: Measure,
     /// Increases with each change of `typical`.
     pub(super) version: u32,
@@ -156,9 +157,9 @@ pub(super) struct CachedPlace {
     pub(super) place: Place,
 }
 
-impl AllocationIndices {
-    pub(super) fn new() -> AllocationIndices {
-        AllocationIndices {
+impl PlaceCache {
+    pub(super) fn new() -> PlaceCache {
+        PlaceCache {
             typical: measure(&[]),
             version: 0,
             seen: 0,

@@ -1,4 +1,4 @@
-//! Quotas: what roles are guaranteed and the most that they may have.
+//! Quotas: the resource guarantees and limits of roles.
 //!
 //! A quota is set on a top-level role and also applies to all roles below it. A role's consumption
 //! is what it and its descendants hold, offered or in use, plus what is reserved for them,
@@ -7,7 +7,7 @@
 //! (Mesos also counts those of deactivated agents, and applies quotas only to the frameworks of the
 //! top-level role itself.)
 //!
-//! While no role has a quota, none of these sums are maintained, and they cost nothing.
+//! While no role has a quota, none of these sums are maintained, so they cost nothing.
 
 use super::agent::Agent;
 use super::bits::Bits;

@@ -197,7 +197,7 @@ impl Allocator {
         let agent = self.agents.at_mut(slot);
         agent
             .take(&resources)
-            .expect("it was cut out of what is free");
+            .expect("the offer is a subset of the free resources");
         agent.hold(client, generation, &quantities);
         if !self.is_of_use(&self.agents.at(slot).free_quantities) {
             self.available.unset(slot);
@@ -279,7 +279,7 @@ pub(super) fn cut(
         add_item(bounded, &part);
         Some(part)
     });
-    Resources::new(parts).expect("parts of what fits together fit together")
+    Resources::new(parts).expect("subsets of valid resources can be added")
 }
 
 /// At most `left` of a scalar, or `None`. Mount and block disks are not divided.

@@ -127,7 +127,10 @@ impl Quotas {
         if let Some(old) = old {
             self.free.sub(&old.unreserved);
             for (role, less) in &old.reserved {
-                let sum = self.reserved.get_mut(role).expect("added before");
+                let sum = self
+                    .reserved
+                    .get_mut(role)
+                    .expect("the agent's part was added earlier");
                 sum.sub(less);
                 if sum.is_zero() {
                     self.reserved.remove(role);

@@ -24,7 +24,10 @@ impl Allocator {
 
     /// Sets the classes of typical tasks, for orders that depend on them.
     pub fn set_typical(&mut self, classes: &[Class]) {
-        assert!(classes.len() <= CLASSES_MAX, "a rank is asked of each");
+        assert!(
+            classes.len() <= CLASSES_MAX,
+            "ranking an agent takes time for each class"
+        );
         if self.places.typical.classes() != classes {
             self.places.typical = measure(classes);
             self.places.version = self.places.version.wrapping_add(1);

@@ -7,9 +7,9 @@ use crate::time::Time;
 use core::time::Duration;
 
 impl Allocator {
-    /// Takes back what `framework` received in `role`: an offer that was declined or rescinded, the
-    /// unused part of an accepted offer, or the resources of a task that ended. The framework may
-    /// have been removed in the meantime.
+    /// Frees resources that `framework` received in `role`: an offer that was declined or
+    /// rescinded, the unused part of an accepted offer, or the resources of a terminal task. The
+    /// framework may have been removed in the meantime.
     ///
     /// For a decline, `refuse` is how long these resources are not offered to the framework again.
     /// It is extended to at least one allocation interval; zero sets no filter. The caller provides
@@ -17,8 +17,8 @@ impl Allocator {
     /// are no more than `resources`.
     ///
     /// # Errors
-    /// When the agent was removed (then there is nothing to take back), or the framework does not
-    /// hold that much.
+    /// If the agent was removed (so there is nothing to free), or the framework does not hold that
+    /// much.
     pub fn recover_resources(
         &mut self,
         now: Time,
@@ -46,7 +46,7 @@ impl Allocator {
         Ok(())
     }
 
-    /// Takes resources back from a client, or from the removed clients if `client` is `None`.
+    /// Releases resources of a client, or of the removed clients if `client` is `None`.
     fn release(
         &mut self,
         slot: u32,

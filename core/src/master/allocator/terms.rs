@@ -1,8 +1,8 @@
-//! Whether an agent's free resources may be offered to a client.
+//! Decides whether an agent's free resources may be offered to a client.
 //!
-//! Allocation makes these checks on the present [`Terms`]. An explanation makes the same checks on
-//! other terms, for instance as if the framework had no filters, to find out what is in the way and
-//! what would help.
+//! Allocation runs these checks on the current [`Terms`]. An explanation runs the same checks on
+//! hypothetical terms, for instance as if the framework had no filters, to find the obstacles and
+//! their remedies.
 
 use super::Allocator;
 use super::accepts::Accepts;
@@ -12,25 +12,25 @@ use super::explain::Wanted;
 use crate::resources::{Quantities, Resource, Resources, Role};
 use crate::time::Time;
 
-/// Checks that are left out. Allocation leaves out none.
+/// The checks to skip in an explanation. Allocation skips none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent conditions")]
 pub(super) struct Waived {
-    /// The agents that the framework excludes.
+    /// Ignore the framework's excluded agents.
     pub(super) exclusion: bool,
-    /// The framework's own minimum; the general one applies instead.
+    /// Ignore the framework's own minimum, and apply the general one.
     pub(super) minimum: bool,
-    /// The ports in [`Terms::wanted`].
+    /// Ignore the ports in [`Terms::wanted`].
     pub(super) ports: bool,
-    /// The framework's filters.
+    /// Ignore the framework's filters.
     pub(super) filters: bool,
-    /// The limits of the role's quota.
+    /// Ignore the limits of the role's quota.
     pub(super) limits: bool,
-    /// What is missing from the guarantees of other roles.
+    /// Ignore the unmet guarantees of other roles.
     pub(super) guarantees: bool,
 }
 
-/// On what terms a client is offered an agent's resources.
+/// The conditions under which a client is offered an agent's resources.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Terms<'a> {
     pub(super) slot: u32,
@@ -57,7 +57,7 @@ pub(super) enum Failed {
     Region,
     /// The framework excludes the agent.
     Excluded,
-    /// What may be offered is too little.
+    /// The resources that may be offered are not enough.
     Amounts,
     /// A filter of the framework blocks the offer.
     Filter,

@@ -18,11 +18,11 @@ use serde::{Deserialize, Serialize};
 /// All instances notice a change of master at about the same time.
 const RESUME_WITHIN: Duration = Duration::from_millis(600);
 
-/// The same if the stored leader's address accepts no connection. It has most likely ended, but a
-/// firewall may also keep the masters from its port.
+/// Replaces [`RESUME_WITHIN`] if the stored leader's address accepts no connection. That instance
+/// has most likely exited, but a firewall may also block the masters from its port.
 const RESUME_UNREACHED_WITHIN: Duration = Duration::from_millis(120);
 
-/// A leader may be silent for this many times longer if no other instance could replace it.
+/// Multiplies a leader's timeout if no other instance could replace it.
 const ALONE_FACTOR: u32 = 10;
 
 /// The state of the leadership.
@@ -164,7 +164,11 @@ impl Election {
         cx: &mut Context<'_>,
     ) {
         if !subscriber.may_join(&self.name) {
-            self.dismiss(peer, "its principal has lost the right to this name", cx);
+            self.dismiss(
+                peer,
+                "its principal has lost the permission for this scheduler",
+                cx,
+            );
             self.review(cx);
         }
     }
@@ -264,7 +268,7 @@ impl Election {
         self.members.len() == 0 && !matches!(self.seat, Seat::Electing { .. })
     }
 
-    /// An interval has ended. Closes the connections of silent instances.
+    /// Called at the end of each interval. Closes the connections of unresponsive instances.
     pub(super) fn count_silence(&mut self, cx: &mut Context<'_>) {
         self.members.count_silence();
         let limit = |peer| match &self.seat {
@@ -284,7 +288,7 @@ impl Election {
         let members = self.members.iter();
         let silent = members.filter(|(peer, member)| member.silent() > limit(*peer));
         for peer in silent.map(|(peer, _)| peer).collect::<Vec<Peer>>() {
-            self.dismiss(peer, "it was silent for too long", cx);
+            self.dismiss(peer, "it was unresponsive for too long", cx);
         }
     }
 

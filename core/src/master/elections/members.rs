@@ -1,4 +1,4 @@
-//! The connected instances of one replicated scheduler, and for how long each has been silent.
+//! The connected instances of one replicated scheduler, and the time since each one's last message.
 
 use crate::ids::Peer;
 use alloc::collections::BTreeMap;
@@ -77,8 +77,9 @@ impl Members {
         found.map(|(peer, _)| peer)
     }
 
-    /// The instance to elect: the oldest connection among the least silent ones. An instance that
-    /// has abdicated has the newest connection, so it is elected only if there is no other.
+    /// The instance to elect: the oldest connection among the most responsive instances. An
+    /// instance that has stepped down has the newest connection, so it is elected only if there is
+    /// no other.
     pub(super) fn candidate(&self) -> Option<(Peer, &Member)> {
         // One interval may end between two pings of a healthy instance.
         self.iter()
@@ -99,7 +100,7 @@ impl Members {
         }
     }
 
-    /// An interval has ended.
+    /// Counts one more interval without a message for each instance.
     pub(super) fn count_silence(&mut self) {
         for member in self.0.values_mut() {
             member.silent += 1;

@@ -35,8 +35,8 @@ use election::Election;
 use members::{MEMBERS_MAX, Member};
 use serde::{Deserialize, Serialize};
 
-/// How long the leading instance of a scheduler may take to accept a new master's connection. Its
-/// kernel accepts it, also while the process is busy.
+/// How long the leading instance of a scheduler may take to accept a new master's connection. The
+/// kernel accepts the connection even while the process is busy.
 pub const LISTENS_WITHIN: Duration = Duration::from_millis(100);
 
 /// The instances of all replicated schedulers that are connected to this master.
@@ -109,7 +109,8 @@ impl Elections {
         }
     }
 
-    /// No connection could be opened to `address`, so a stored leader there is hardly waited for.
+    /// Handles a failed connection to `address`: the master shortens its wait for a stored leader
+    /// at that address.
     pub(super) fn on_not_listening(&mut self, address: &str, registry: &registry::Registry) {
         let records = registry.schedulers().iter();
         for (name, _) in records.filter(|(_, record)| record.term().address == address) {
@@ -330,7 +331,8 @@ impl Elections {
     }
 }
 
-/// Checks that a principal does not pass for an instance of a scheduler to which it has no right.
+/// Checks that a principal does not impersonate an instance of a scheduler for which it has no
+/// permission.
 fn authorize(
     subscriber: &Subscriber,
     call: &Call,

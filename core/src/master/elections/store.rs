@@ -1,4 +1,4 @@
-//! The access of a leading instance to its entries.
+//! Reads and writes of a scheduler's entries by its leading instance.
 
 use crate::message::replicated::{PART_BYTES_MAX, PARTS_IN_FLIGHT_MAX, Part, ToInstance, cost};
 use crate::registry::SchedulerRecord;
@@ -8,10 +8,11 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 use serde::{Deserialize, Serialize};
 
-/// An answer to a fetch ends with the entry that brings it to this size.
+/// The response to a fetch ends with the first entry that brings it to this size.
 const CHUNK_BYTES: u64 = 1 << 20;
 
-/// A leader is silent while it restores its state. It gets one more interval for each such amount.
+/// A leader sends nothing while it restores its state. Its timeout grows by one interval for each
+/// such amount of state.
 const RESTORED_BYTES_PER_INTERVAL: u64 = 2 << 20;
 
 /// What the master tracks for the connection of a leading instance.
@@ -36,7 +37,7 @@ impl Access {
         self.term
     }
 
-    /// For how many additional intervals the leader may be silent.
+    /// How many additional intervals the leader gets to restore its state.
     pub(super) const fn intervals_to_restore(&self) -> u32 {
         self.intervals_to_restore
     }

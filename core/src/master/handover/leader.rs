@@ -18,7 +18,8 @@ use serde::{Deserialize, Serialize};
 /// within this time.
 const POSTPONED_BY: Duration = ATTEMPT.saturating_mul(2);
 
-/// After this time warnings postpone nothing more: no follower is able to take over.
+/// After this time, warnings no longer postpone anything, because evidently no follower can take
+/// over.
 const POSTPONED_MAX: Duration = Duration::from_secs(60);
 
 /// A follower that takes over does so within this time after the leader's answer.
@@ -55,7 +56,7 @@ impl MasterNode {
         let warned = &mut self.handover.warned;
         warned.at = Some(now);
         warned.registrations.forget(now, kept);
-        // For so few agents no follower takes over, not even on trial.
+        // No follower takes over for so few agents, not even as a trial.
         if (redirected as usize).saturating_mul(TRIAL_SHARE) < serving.leading.agents_answering() {
             return;
         }
@@ -64,7 +65,8 @@ impl MasterNode {
             .filter(|(_, last)| now.since(*last) < POSTPONED_MAX);
         let first = series.map_or(now, |(first, _)| first);
         warned.postponed = Some((first, now));
-        // With short ping timeouts, the agents would be unreachable before the hand-over.
+        // Postpone marking agents unreachable. With short ping timeouts, they would otherwise be
+        // marked before the handover.
         let until = (now + POSTPONED_BY).min(first + POSTPONED_MAX);
         serving.leading.postpone_unreachable(until);
     }
@@ -78,7 +80,8 @@ impl MasterNode {
         if 2 * warned.registrations.repeated() >= stranded as usize {
             return;
         }
-        // Two followers that take over together would cause two elections.
+        // Answer only one follower at a time: two followers that take over together would cause two
+        // elections.
         let now = out.now.mono;
         let answered = warned.answered;
         if answered.is_some_and(|(_, _, at)| now.since(at) < TAKES_OVER_WITHIN) {

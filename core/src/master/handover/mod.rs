@@ -52,10 +52,11 @@ const COUNT_EVERY: Duration = Duration::from_secs(1);
 /// The longest time that an agent spends on one master before it tries the next, by default.
 const ATTEMPT: Duration = Duration::from_secs(5);
 
-/// The first and the longest wait after a takeover that did not bring the agents back.
+/// The initial and the maximum wait after a takeover that did not bring the agents back.
 const RETRY: (Duration, Duration) = (Duration::from_secs(20), Duration::from_secs(3600));
 
-/// A trial needs one stranded agent in this many. All others may lose their leader by it.
+/// A trial takeover requires that at least one in this many agents is stranded, because all other
+/// agents may lose their leader through it.
 const TRIAL_SHARE: usize = 4;
 
 /// The wait after a trial that did not bring all agents back. A new leader has marked the missing
@@ -82,7 +83,7 @@ pub(super) struct Handover {
     /// Whether an agent was redirected since the last count.
     has_news: bool,
     count_at: Option<Time>,
-    /// Since when any agent is stranded.
+    /// Since when at least one agent has been stranded.
     stranded_since: Option<Time>,
     request: Option<Request>,
     /// How many agents were stranded at this master's last takeover, until as many have registered.
@@ -100,7 +101,7 @@ impl Handover {
         self.count_at
     }
 
-    /// Redirects to one leader prove nothing about the next.
+    /// Resets the counts, because redirects to one leader prove nothing about the next.
     pub(super) fn on_leader_changed(&mut self, now: Time) {
         self.leader_since = now;
         self.redirected = Registrations::default();
@@ -160,8 +161,8 @@ impl MasterNode {
             handover.stranded_since = None;
             return None;
         }
-        // The fewer agents reach this master, the longer it waits, so that a master that all of
-        // them reach is first.
+        // The fewer agents reach this master, the longer it waits, so that a master which all
+        // agents reach takes over first.
         let wait = round * census.others / census.others.saturating_add(census.stranded);
         let since = *handover.stranded_since.get_or_insert(now);
         if now < since + wait || now < handover.retry_at {
@@ -254,7 +255,8 @@ impl MasterNode {
             return;
         }
         let handover = &mut self.handover;
-        // A leader of an earlier release may have refused these agents, as this master will.
+        // Back off before the next attempt. A leader of an earlier release may have refused these
+        // agents, in which case this master will refuse them too.
         handover.retry_at = out.now.mono + doubled(RETRY.0, handover.attempts, RETRY.1);
         handover.attempts = handover.attempts.saturating_add(1);
         handover.expected = Some(stranded);

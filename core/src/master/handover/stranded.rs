@@ -19,7 +19,7 @@ const REDIRECTS_MIN: u32 = 3;
 /// are refused tries all masters several times a second.
 const STRANDED_AFTER: Duration = Duration::from_secs(10);
 
-/// The most agents that are recorded. Further ones are not counted.
+/// The maximum number of recorded agents. Additional agents are not counted.
 const AGENTS_MAX: usize = 1 << 17;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -27,8 +27,8 @@ enum Identity {
     Id(AgentId),
     /// An agent that has no id yet.
     Nonce(u64),
-    /// A host's certificate, and whether its agent is admitted. A stolen host can invent any number
-    /// of ids and nonces.
+    /// An agent identified by its host's certificate, and whether it is admitted. A compromised
+    /// host can invent any number of ids and nonces.
     Host(u64, bool),
 }
 
@@ -67,7 +67,7 @@ impl Registrations {
         self.0.len()
     }
 
-    /// How many agents have sent more than one.
+    /// How many agents have sent more than one registration.
     pub(super) fn repeated(&self) -> usize {
         self.0.values().filter(|agent| agent.count > 1).count()
     }
@@ -105,7 +105,8 @@ impl Registrations {
             last: now,
         };
         let attempts = self.0.entry(identity).or_insert(fresh);
-        // An agent that restarts searches for the leader anew, although it reaches it.
+        // Reset the count for a restarted agent: it searches for the leader again even if it can
+        // reach the leader.
         if attempts.run != run {
             *attempts = fresh;
         }

@@ -109,7 +109,7 @@ impl Allocation {
         }
         let accepts = Accepts::of(&info.capabilities);
         let set = allocator.set_accepts(framework, accepts);
-        set.expect("it was just put there");
+        set.expect("the framework was just added");
         let _ = if active {
             allocator.activate_framework(framework)
         } else {
@@ -226,7 +226,7 @@ impl Allocation {
         let now = self.now;
         self.allocator
             .recover_resources(now, framework, role, agent, resources, refuse)
-            .expect("only what was taken comes back");
+            .expect("only allocated resources are recovered");
         self.freed |= filters.is_none();
     }
 
@@ -264,7 +264,7 @@ impl Allocation {
 
     pub fn set_weight(&mut self, role: &Role, weight: Scalar) {
         let set = self.allocator.set_weight(role, weight);
-        set.expect("the registry holds no weight of nothing");
+        set.expect("the registry stores no zero weight");
     }
 
     pub fn set_quotas(&mut self, quotas: &[(Role, Quota)]) {

@@ -53,21 +53,21 @@ pub enum Input {
         /// The reason.
         why: Refused,
     },
-    /// A message from a scheduler that has proved a principal. [`Input::FromScheduler`] has all
-    /// rights.
+    /// A message from an authenticated scheduler. In contrast, [`Input::FromScheduler`] has all
+    /// permissions.
     FromPrincipal {
         /// The connection.
         peer: Peer,
-        /// The principal and its rights.
+        /// The principal and its permissions.
         subscriber: Arc<Subscriber>,
         /// The message.
         message: scheduler::ToMaster,
     },
-    /// The rights of a scheduler's principal have changed.
+    /// The permissions of a scheduler's principal have changed.
     RightsChanged {
         /// The connection.
         peer: Peer,
-        /// The principal and its new rights.
+        /// The principal and its new permissions.
         subscriber: Arc<Subscriber>,
     },
     /// From now on, only agents on these hosts are offered.

@@ -43,8 +43,9 @@ pub const INVARIANTS: &[Invariant<Leading>] = &[
     },
     Invariant {
         id: "master.absent-frameworks-are-timed",
-        why: "A framework whose scheduler is away has a running failover timeout or a pending \
-                 change in the registry; a subscribed one has neither, and gets heartbeats.",
+        why: "A framework with a disconnected scheduler has a running failover timeout or a \
+                 pending registry change. A subscribed framework has neither, and receives \
+                 heartbeats.",
         cost: Cost::Linear,
         holds: absent_frameworks_are_timed,
     },
@@ -82,8 +83,8 @@ pub const INVARIANTS: &[Invariant<Leading>] = &[
     },
     Invariant {
         id: "master.mix-is-a-recount",
-        why: "The mix of tasks that decides the order of agents equals a recount of the running \
-              tasks.",
+        why: "The task mix that determines the order of agents equals a recount of the \
+                 running tasks.",
         cost: Cost::Linear,
         holds: mix_is_a_recount,
     },
@@ -142,8 +143,8 @@ pub const INVARIANTS: &[Invariant<Leading>] = &[
     },
     Invariant {
         id: "master.agents-follow-the-schedule",
-        why: "Offers and inverse offers carry the maintenance window that the schedule has for \
-              the agent's machine.",
+        why: "Offers and inverse offers carry the scheduled maintenance window of the agent's \
+                 machine.",
         cost: Cost::Linear,
         holds: agents_follow_the_schedule,
     },
@@ -171,7 +172,9 @@ impl Leading {
         if self.operator.state() == registry.operator() {
             return Ok(());
         }
-        Err(String::from("operators' words are others in the registry"))
+        Err(String::from(
+            "the operator settings differ from the registry",
+        ))
     }
 }
 
@@ -185,7 +188,10 @@ fn missing_agents_are_timed(leading: &Leading) -> Result<(), String> {
         || agents.removals() > 0
         || !agents.pending.is_empty();
     require(agents.recovered().is_empty() || timed, || {
-        format!("nobody waits for {} agents", agents.recovered().len())
+        format!(
+            "no timer is running for {} missing agents",
+            agents.recovered().len()
+        )
     })
 }
 
@@ -218,7 +224,7 @@ fn connections_have_one_owner(leading: &Leading) -> Result<(), String> {
 fn agents_are_pinged(leading: &Leading) -> Result<(), String> {
     for (index, agent) in leading.agents.iter() {
         let timed = leading.timers.at(&Timer::Ping(index)).is_some();
-        require(timed, || format!("nobody pings {}", agent.id))?;
+        require(timed, || format!("{} has no ping timer", agent.id))?;
     }
     Ok(())
 }
@@ -305,7 +311,7 @@ fn set_aside_agents_are_not_offered(leading: &Leading) -> Result<(), String> {
         let aside =
             agent.full || leading.operator.is_deactivated(&agent.id) || leading.is_unlisted(index);
         require(offers == 0 || !aside, || {
-            format!("{offers} offers of {} stand", agent.id)
+            format!("{offers} offers of {} are outstanding", agent.id)
         })?;
     }
     Ok(())
@@ -341,7 +347,9 @@ fn inverse_offers_name_the_living(leading: &Leading) -> Result<(), String> {
         let framework = leading.frameworks.get(framework);
         let living = agent.is_some_and(|agent| agent.peer.is_some())
             && framework.is_some_and(|framework| framework.peer.is_some());
-        require(living, || String::from("an inverse offer names the absent"))?;
+        require(living, || {
+            String::from("an inverse offer refers to a disconnected agent or framework")
+        })?;
     }
     Ok(())
 }
@@ -353,14 +361,18 @@ fn offers_name_the_living(leading: &Leading) -> Result<(), String> {
         let agent = leading.agents.get(offered.agent);
         let connected =
             agent.is_some_and(|agent| agent.peer.is_some() && agent.id == offered.offer.agent_id);
-        require(connected, || format!("{id} is one of no connected agent"))?;
+        require(connected, || {
+            format!("{id} does not belong to a connected agent")
+        })?;
         let framework = leading.frameworks.get(offered.framework);
         let subscribed = framework.is_some_and(|framework| {
             framework.peer.is_some()
                 && framework.id == offered.offer.framework_id
                 && framework.info.roles.contains(&offered.offer.role)
         });
-        require(subscribed, || format!("{id} is for nobody who wants it"))?;
+        require(subscribed, || {
+            format!("{id} is not for a subscribed framework and role")
+        })?;
     }
     Ok(())
 }

@@ -136,13 +136,13 @@ pub struct Leading {
     timers: Timers<Timer>,
     /// The earliest time at which the next agent may be marked unreachable.
     removal_permit_at: Time,
-    /// The time of the last tick that marked silent agents unreachable, and how many it marked.
+    /// The time of the last tick that marked agents unreachable, and how many it marked.
     given_up: (Time, usize),
-    /// As in the registry.
+    /// A copy of the registry's access state.
     access: Access,
     #[serde(skip)]
     pub(super) launch_reader: Option<LaunchReader>,
-    /// Without one, all agents are offered.
+    /// The hosts whose agents may be offered. `None` allows all agents.
     pub(super) whitelist: Option<Whitelist>,
 }
 

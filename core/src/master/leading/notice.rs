@@ -37,7 +37,7 @@ pub enum Notice {
         /// How many live tasks the agent had.
         tasks: usize,
     },
-    /// An operator marked an agent gone for good, durably.
+    /// An operator marked an agent as permanently gone, and the mark is stored.
     AgentGone {
         /// The agent.
         agent_id: AgentId,
@@ -55,11 +55,11 @@ pub enum Notice {
         /// The agent's new mark; `None` if the agent is in use again.
         mark: Option<AgentMark>,
     },
-    /// An agent has no room for new tasks, or has some again.
+    /// An agent's disk has become too full for new tasks, or has enough space again.
     AgentRoom {
         /// The agent.
         agent_id: AgentId,
-        /// Whether the agent has room.
+        /// Whether the agent has enough disk space for new tasks.
         left: bool,
     },
     /// An agent was rejected.
@@ -135,7 +135,7 @@ pub enum Notice {
         /// The agent of each offer.
         agents: Arc<[AgentId]>,
     },
-    /// Offers were taken back.
+    /// Offers were rescinded.
     Rescinded {
         /// The framework.
         framework_id: FrameworkId,
@@ -147,7 +147,7 @@ pub enum Notice {
     AskedToLeave {
         /// The framework.
         framework_id: FrameworkId,
-        /// For how many agents.
+        /// The number of agents that the framework is asked to leave.
         count: usize,
     },
     /// An operation on an agent's resources changed its state.
@@ -175,7 +175,7 @@ pub enum Notice {
         /// What happened, for operators.
         what: String,
     },
-    /// A scheduler or an agent has requested something to which it has no right.
+    /// A scheduler or an agent made a request for which it has no permission.
     Denied {
         /// The principal, or the agent's host.
         who: String,
@@ -195,7 +195,7 @@ pub enum Notice {
     VolumeDeleted {
         /// The agent.
         agent_id: AgentId,
-        /// The framework that has ordered it; `None` for an operator.
+        /// The framework that requested the deletion; `None` for an operator.
         framework_id: Option<FrameworkId>,
         /// The volume's persistence id.
         volume: String,
@@ -206,7 +206,7 @@ pub enum Notice {
     AgentSilent {
         /// The agent.
         agent_id: AgentId,
-        /// Whether it is silent now.
+        /// Whether the agent is now unresponsive.
         is_silent: bool,
     },
     /// A copy of an agent's work directory was refused, or one that may be a copy was accepted.
@@ -257,7 +257,7 @@ pub enum Probe {
     OperationRefused,
     /// An operation did not reach its agent.
     OperationLost,
-    /// Offers of a shared volume were taken back because it is destroyed.
+    /// Offers of a shared volume were rescinded because the volume is being destroyed.
     SharedRescinded,
 }
 
@@ -357,7 +357,7 @@ impl fmt::Display for Notice {
                 write!(f, "framework {framework_id} is connected again")
             }
             Notice::FrameworkChanged { framework_id } => {
-                write!(f, "framework {framework_id} described itself anew")
+                write!(f, "framework {framework_id} updated its description")
             }
             Notice::FrameworkDisconnected { framework_id } => {
                 write!(f, "framework {framework_id} disconnected")
@@ -488,7 +488,7 @@ impl Notice {
                 agent_id: None,
                 why,
             } => write!(f, "an agent is refused: {why}"),
-            _ => unreachable!("written by the caller"),
+            _ => unreachable!("the caller formats this notice"),
         }
     }
 }

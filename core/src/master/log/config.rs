@@ -22,11 +22,11 @@ pub enum ConfigError {
     Order {
         /// The name of the setting that must be less.
         low: &'static str,
-        /// Its value.
+        /// The value of that setting.
         low_is: Duration,
         /// The name of the setting that must be greater.
         high: &'static str,
-        /// Its value.
+        /// The value of that setting.
         high_is: Duration,
     },
     /// The leader could propose further ahead than replicas accept.

@@ -23,7 +23,7 @@ pub enum Input {
     Received {
         /// The sender.
         from: MasterId,
-        /// What.
+        /// The message.
         message: Message,
     },
     /// A connection broke. This is only a hint: if the leader was at the other end, it is suspected
@@ -34,9 +34,9 @@ pub enum Input {
     },
     /// All writes of this lane, up to number `up_to`, are durable.
     Persisted {
-        /// Which lane.
+        /// The lane of the writes.
         lane: Lane,
-        /// Up to and including.
+        /// The last durable write.
         up_to: WriteSequence,
     },
     /// The owner requests to append a value. Unless the node restarts first, it answers exactly
@@ -64,7 +64,7 @@ pub enum Input {
     },
     /// The answer to [`Effect::TakeSnapshot`].
     SnapshotTaken {
-        /// Echoed.
+        /// The position from the [`Effect::TakeSnapshot`].
         through: Position,
         /// The state machine's bytes at that position.
         #[serde(with = "crate::wire::bytes")]
@@ -79,7 +79,7 @@ pub enum Effect {
     Send {
         /// The receiver, which is never this node itself.
         to: MasterId,
-        /// What.
+        /// The message.
         message: Message,
     },
     /// Write to disk, and report [`Input::Persisted`] when the write is durable.
@@ -88,16 +88,16 @@ pub enum Effect {
         lane: Lane,
         /// The number of the write in its lane, counted from 1 after each start.
         sequence: WriteSequence,
-        /// What.
+        /// The message.
         write: Write,
     },
     /// Apply a learned entry to the state machine, on the leader and on followers alike. Entries
     /// come in order and without gaps, each once after a start. Only [`Effect::InstallSnapshot`]
     /// skips positions.
     Apply {
-        /// Where.
+        /// The entry's position in the log.
         position: Position,
-        /// What.
+        /// The message.
         action: Action,
     },
     /// Replace the state machine's state by a snapshot.
@@ -125,7 +125,7 @@ pub enum Effect {
     Demoted {
         /// The ballot it led with.
         ballot: Ballot,
-        /// Why.
+        /// Why the master was demoted.
         why: Demotion,
     },
     /// The known leader changed. Use it only to redirect clients: it may be out of date.
@@ -144,7 +144,7 @@ pub enum Effect {
     Rejected {
         /// The token of the [`Input::Append`].
         token: u64,
-        /// Why.
+        /// Why the master was demoted.
         why: Reject,
     },
     /// The state of a requested change of the masters.
@@ -156,7 +156,7 @@ pub enum Effect {
     },
     /// An event for the timeline and the log file. The driver may drop it.
     Notice(Notice),
-    /// This node must stop for good.
+    /// This node must stop permanently.
     Halt(Fatal),
 }
 
@@ -208,7 +208,7 @@ pub enum Demotion {
     MastersChanged,
 }
 
-/// Why a node must stop for good.
+/// Why a node must stop permanently.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fatal {
     /// The journal is damaged and there is no peer to repair it from.
@@ -244,7 +244,7 @@ pub enum Fatal {
 pub enum Notice {
     /// The replica's status changed, durably.
     StatusChanged {
-        /// To what.
+        /// The new status.
         status: Status,
     },
     /// The leader is suspected to be dead. This master asks its peers for their pre-votes.
@@ -254,14 +254,14 @@ pub enum Notice {
     },
     /// A campaign begins.
     Campaigning {
-        /// With this ballot.
+        /// The campaign's ballot.
         ballot: Ballot,
     },
     /// A campaign failed.
     CampaignFailed {
-        /// With this ballot.
+        /// The campaign's ballot.
         ballot: Ballot,
-        /// Why.
+        /// Why the master was demoted.
         why: Demotion,
     },
     /// A quorum has promised. The new leader proposes the values again that this quorum had
@@ -269,22 +269,22 @@ pub enum Notice {
     Filling {
         /// The first position.
         first: Position,
-        /// The last.
+        /// The last position.
         last: Position,
     },
     /// No acceptor in the quorum has a value at this position, so the leader proposes a NOP.
     HoleFilled {
-        /// Where.
+        /// The entry's position in the log.
         position: Position,
     },
-    /// This master follows another.
+    /// This master follows a leader.
     FollowingLeader {
-        /// Its ballot.
+        /// The leader's ballot.
         ballot: Ballot,
     },
     /// The leader sent a value for a position that is learned already. It was ignored (MESOS-1271).
     LateWriteIgnored {
-        /// Where.
+        /// The entry's position in the log.
         position: Position,
     },
     /// This replica has fetched everything that it lacked.
@@ -331,9 +331,9 @@ pub enum Notice {
     },
     /// The masters changed.
     MastersChanged {
-        /// Counts the changes.
+        /// The number of membership changes so far.
         epoch: u64,
-        /// How many there are now.
+        /// The current number of masters.
         count: u32,
     },
     /// This master was removed. It answers the others until a majority of them has learned the
@@ -351,7 +351,7 @@ pub enum Notice {
     /// A message was ignored because its ballot is so far above all others that no campaign can
     /// have led to it.
     BallotRefused {
-        /// Who sent it.
+        /// The sender.
         from: MasterId,
         /// The highest ballot seen before.
         met: Ballot,

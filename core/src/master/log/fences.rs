@@ -94,7 +94,7 @@ impl Fences {
         round.lives.merge(&fenced.lives);
         assert!(
             !membership.voted(round.votes, fenced.joiner),
-            "no joiner vouches for itself"
+            "a joiner does not vote for itself"
         );
         round.granted = membership.is_quorum(round.votes);
         round.granted

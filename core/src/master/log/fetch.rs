@@ -107,7 +107,7 @@ impl Fetch {
     }
 
     fn ask(&mut self, peer: MasterId, message: Message, config: &Config, out: &mut Out<'_>) {
-        assert_ne!(peer, out.me, "nobody learns from himself");
+        assert_ne!(peer, out.me, "a replica never fetches from itself");
         let until = out.now + config.fetch_timeout;
         self.asked = Some(PendingFetch { peer, until });
         out.send(peer, message);

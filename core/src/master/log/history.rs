@@ -15,9 +15,10 @@ const KEPT_MAX: usize = 1 << 13;
 /// How many of the kept digests are sent to a peer that compares them.
 const SHOWN_MAX: usize = 1 << 12;
 
-/// The digest at all positions that were taken over from wire version 1, which had no digests. Its
-/// masters took their snapshots at different positions, so they could not compute equal ones. These
-/// positions begin with a membership of epoch zero, and end when a leader founds the cluster.
+/// The digest at all positions that were migrated from wire version 1, which had no digests. Its
+/// masters took their snapshots at different positions, so they could not compute equal digests.
+/// These positions start with a membership of epoch zero, and end when a leader writes the first
+/// membership.
 pub const DIGEST_OF_VERSION_1: u64 = 1;
 
 /// The digests at the last learned positions.

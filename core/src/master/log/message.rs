@@ -1,5 +1,5 @@
 //! Messages about the log between masters. [`Message`] is small, because masters handle millions of
-//! them: large parts are boxed or shared. A field marked "Echoed" repeats the value of the request.
+//! them: large parts are boxed or shared.
 
 use super::action::Action;
 use super::ballot::{Ballot, Position};
@@ -35,9 +35,9 @@ pub enum Message {
     },
     /// The answer to a [`Message::Heartbeat`]. Only replicas that vote send it.
     HeartbeatAck {
-        /// Echoed.
+        /// The value from the request.
         ballot: Ballot,
-        /// Echoed.
+        /// The value from the request.
         sent: Time,
         /// The last position that the follower has learned.
         learned_through: Position,
@@ -57,7 +57,7 @@ pub enum Message {
     },
     /// The answer to a [`Message::PreVote`].
     PreVoteReply {
-        /// Echoed.
+        /// The value from the request.
         attempt: u64,
         /// Whether the sender would vote for the candidate. For example, it would not while it
         /// receives heartbeats from a leader, leads or campaigns itself, or has no vote.
@@ -91,14 +91,14 @@ pub enum Message {
         learned_through: Position,
         /// The digest of the leader's history up to `learned_through`.
         digest: u64,
-        /// One for each position.
+        /// The actions, one for each position.
         actions: Arc<[Action]>,
     },
     /// All actions of an [`Message::Accept`] are on the sender's disk.
     Accepted {
-        /// Echoed.
+        /// The value from the request.
         ballot: Ballot,
-        /// Echoed.
+        /// The value from the request.
         first: Position,
         /// How many positions were accepted.
         count: u32,
@@ -137,13 +137,13 @@ pub enum Message {
         digest: u64,
         /// The last position that the sender has learned.
         learned_through: Position,
-        /// One for each position. All of them are learned.
+        /// The learned actions, one for each position.
         actions: Arc<[Action]>,
     },
     /// The other answer to a [`Message::Fetch`]: the sender has truncated `first`, so the receiver
     /// needs a snapshot.
     Truncated {
-        /// Echoed.
+        /// The value from the request.
         first: Position,
         /// The last position in the sender's latest snapshot.
         through: Position,
@@ -155,7 +155,7 @@ pub enum Message {
         /// The last position in the requested snapshot. A peer that no longer has this snapshot
         /// sends its latest one instead, from the beginning.
         through: Position,
-        /// In bytes.
+        /// The offset in the snapshot, in bytes.
         offset: u64,
     },
     /// The answer to a [`Message::FetchSnapshot`]: a piece of a snapshot.
@@ -169,7 +169,7 @@ pub enum Message {
     },
     /// The answer to a [`Message::StatusRequest`].
     StatusReply {
-        /// Echoed.
+        /// The value from the request.
         incarnation: Incarnation,
         /// The sender's durable status.
         status: Status,
@@ -192,7 +192,7 @@ pub enum Message {
     },
     /// The answer to a [`Message::Compare`].
     Compared {
-        /// Echoed.
+        /// The value from the request.
         number: u64,
         /// The last position that the sender has learned.
         through: Position,
@@ -211,7 +211,7 @@ pub enum Message {
         ballot: Ballot,
         /// The master that joins.
         joiner: MasterId,
-        /// Its new incarnation.
+        /// The joiner's new incarnation.
         life: Life,
     },
     /// The sender has durably recorded the new incarnation, and promised the leader's ballot.
@@ -230,9 +230,9 @@ pub enum Message {
 /// The answer to a [`Message::Prepare`]: one chunk of what the acceptor has accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Promise {
-    /// Echoed.
+    /// The value from the request.
     pub ballot: Ballot,
-    /// Echoed.
+    /// The value from the request.
     pub first: Position,
     /// Where the next chunk starts; `None` in the last chunk.
     pub next: Option<Position>,
@@ -258,22 +258,22 @@ pub struct Promise {
 /// A position with the value that the acceptor has accepted there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PromisedEntry {
-    /// Where.
+    /// The position in the log.
     pub position: Position,
-    /// At which ballot it was accepted.
+    /// The ballot at which the value was accepted.
     pub ballot: Ballot,
-    /// What.
+    /// The accepted value.
     pub action: Action,
 }
 
 /// The answer to a [`Message::Fence`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fenced {
-    /// Echoed.
+    /// The value from the request.
     pub ballot: Ballot,
-    /// Echoed.
+    /// The value from the request.
     pub joiner: MasterId,
-    /// Echoed.
+    /// The value from the request.
     pub life: Life,
     /// The sender's own incarnation.
     pub incarnation: Incarnation,
@@ -312,7 +312,7 @@ pub struct SnapshotChunk {
     pub offset: u64,
     /// The size of the whole snapshot, in bytes.
     pub total_bytes: u64,
-    /// The piece.
+    /// The bytes of this piece.
     #[serde(with = "crate::wire::bytes")]
     pub bytes: Vec<u8>,
 }

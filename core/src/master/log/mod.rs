@@ -1,7 +1,7 @@
 //! The replicated log: Multi-Paxos over positions (Lamport, "Paxos Made Simple", 2001, section 3),
 //! on which the registry stands.
 //!
-//! # Story
+//! # Overview
 //!
 //! A master that suspects its leader asks for pre-votes (module `election`) and campaigns: one
 //! implicit prepare at a new [`Ballot`] covers every position from its first unlearned one. From
@@ -49,7 +49,7 @@
 //! - *What D promised at a ballot `b` above `f`, to a candidate X that has no majority yet.*
 //!   Fencing alone does not cover this case: X has D's promise at `b`; D loses its disk; D' is
 //!   fenced in at `f < b`; then B, of F, promises `b` as well. X would count D and B. Meanwhile a
-//!   candidate at `y`, with `f < y < b`, counts D', which has no record of `b`, and C; both go on,
+//!   candidate at `y`, with `f < y < b`, counts D', which has no record of `b`, and C; both proceed,
 //!   and two values are chosen. So promises carry the incarnations that the acceptor has recorded.
 //!   Any majority for `b` shares a master with F. This master promised `b` after it recorded D', or
 //!   it was itself fenced in later and received the record with its grant. So X finds out that the
@@ -62,7 +62,7 @@
 //! If there is no majority without the joiner, the joiner waits. All of this holds as long as a
 //! majority keeps its disks.
 //!
-//! # A disk that lost something without being empty
+//! # A disk that lost some records
 //!
 //! - *Records in the middle of the journal cannot be read.* The next readable records contain a
 //!   summary of all records before them. If it proves that no vote was lost, only values of learned
@@ -112,9 +112,9 @@
 //!    that chose M3.
 //!
 //!    A leader that proposed M2 and M3 itself, at its ballot `b`, continues. At lower ballots,
-//! nothing was chosen after M2: to propose there, a coordinator must have learned M2, which was
-//! first chosen at `b`, and only then asked a majority of M2. That majority shares a master with
-//! the one that chose M2 at `b`, and this master rejects all ballots below `b`.
+//!    nothing was chosen after M2: to propose there, a coordinator must have learned M2, which was
+//!    first chosen at `b`, and only then asked a majority of M2. That majority shares a master with
+//!    the one that chose M2 at `b`, and this master rejects all ballots below `b`.
 //! 4. *A new master is fenced in and catches up before it is added.* Its number may have had an
 //!    earlier incarnation, whose votes are void from then on. And a new master that never answers
 //!    cannot block the cluster, because it is not counted yet.
@@ -133,7 +133,7 @@
 //!
 //! Addresses have no part in this: they may change at every start.
 //!
-//! # Messages that no master sends
+//! # Forged ballots
 //!
 //! A ballot far above all that a master has seen is ignored (module `credible`). If it were
 //! promised, no master could choose a higher one any more.

@@ -90,7 +90,7 @@ impl Pipeline {
         self.queued.push_back(proposal);
     }
 
-    /// The next batch to send, if the window has room and anything is queued.
+    /// The next batch to send, if the window is not full and anything is queued.
     pub fn issue(&mut self, now: Time, config: &Config) -> Option<&Batch> {
         if self.held || self.queued.is_empty() || self.in_flight.len() >= config.window_messages {
             return None;

@@ -77,7 +77,7 @@ impl Replay {
     pub(crate) fn check(&self) -> Result<(), String> {
         if self.is_uncertain {
             return Err(String::from(
-                "nothing behind the damage shows what was lost",
+                "no record after the damage shows what was lost",
             ));
         }
         if self.lost_through > self.replica.learned_through {
@@ -192,7 +192,9 @@ impl Replay {
     fn settle(&mut self, before: &Before) -> Result<(), String> {
         let replica = &mut self.replica;
         if before.lives != replica.lives.fingerprint() {
-            return Err(String::from("a record of another replica's life is lost"));
+            return Err(String::from(
+                "a record of another replica's incarnation is lost",
+            ));
         }
         replica.incarnation = before.incarnation;
         replica.status = before.status;
@@ -233,7 +235,7 @@ impl Replay {
             while position <= through {
                 if replica.entries.at(position).is_none() {
                     return Err(format!(
-                        "position {position} is said to be learned, but nothing was accepted there"
+                        "position {position} is marked as learned, but nothing was accepted there"
                     ));
                 }
                 position = position.next();

@@ -189,7 +189,7 @@ impl Replica {
         assert!(self.next_status.is_none(), "one change of status at a time");
         assert!(
             self.status != Status::Voting || status == Status::Recovering,
-            "a voter loses its vote only by joining anew"
+            "a voter loses its vote only by joining as a new incarnation"
         );
         let write = write.unwrap_or(Write::Standing {
             incarnation: self.incarnation,
@@ -419,7 +419,11 @@ impl Replica {
     /// Lets this replica vote again. A majority has recorded its new incarnation for the leader of
     /// `ballot`, and the replica has caught up.
     pub fn join(&mut self, ballot: Ballot, lives: &Lives, out: &mut Out<'_>) {
-        assert_eq!(self.status, Status::Recovering, "only a joiner joins");
+        assert_eq!(
+            self.status,
+            Status::Recovering,
+            "only a replica without a vote can join"
+        );
         self.promised = self.promised.max(ballot);
         self.lives.merge(lives);
         let write = Write::Joined {
@@ -433,7 +437,10 @@ impl Replica {
     /// Starts a new incarnation. Drops all votes, but keeps the learned values: they are chosen,
     /// whatever happened to this disk.
     pub fn start_from_scratch(&mut self, incarnation: Incarnation, out: &mut Out<'_>) {
-        assert_ne!(incarnation, self.incarnation, "a new life has a new name");
+        assert_ne!(
+            incarnation, self.incarnation,
+            "a new incarnation differs from the old one"
+        );
         assert!(self.next_status.is_none(), "one change of status at a time");
         // The messages that wait for a write confirm votes, and these votes are dropped now.
         self.parked.clear();

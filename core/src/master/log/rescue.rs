@@ -1,4 +1,4 @@
-//! Builds a new cluster from the disk of one replica, when a majority is lost for good.
+//! Builds a new cluster from the disk of one replica, when a majority is lost permanently.
 //!
 //! Paxos cannot help then, because chosen values may exist only on the lost disks. The new cluster
 //! keeps what the replica learned, and also what it accepted after that, because those values may

@@ -1,10 +1,10 @@
-//! The texts of the log's notices and errors, for timelines and log files.
+//! The messages of the log's notices and errors, for timelines and log files.
 
 use super::effect::{Demotion, Fatal, Notice};
 use super::status::Status;
 use core::fmt;
 
-/// What it costs to discard one of two histories.
+/// The warning about the data that is lost when one of two histories is discarded.
 const DISCARDED: &str = "Agents, quotas, apps and jobs that only the discarded history has are \
                          lost: first save it with 'tepui masters save --work_dir'";
 
@@ -44,7 +44,7 @@ impl fmt::Display for Fatal {
             ),
             Fatal::Unreadable { position, why } => write!(
                 f,
-                "what stands at position {position} cannot be read ({why}): run the version that \
+                "the entry at position {position} cannot be read ({why}): run the version that \
                  wrote it"
             ),
             Fatal::Removed => f.write_str(
@@ -70,7 +70,7 @@ impl fmt::Display for Notice {
             Notice::Suspecting {
                 leader: Some(leader),
             } => write!(f, "suspects that {leader} is dead, asks for votes"),
-            Notice::Suspecting { leader: None } => f.write_str("hears no leader, asks for votes"),
+            Notice::Suspecting { leader: None } => f.write_str("has no leader, asks for votes"),
             Notice::Campaigning { ballot } => write!(f, "campaigns with ballot {ballot}"),
             Notice::CampaignFailed { ballot, why } => {
                 write!(f, "gives up ballot {ballot}: {why}")
@@ -100,7 +100,8 @@ impl fmt::Display for Notice {
                 f,
                 "only {votes} of the masters can still vote, and {needed} must: the others lost \
                  records or their disks, and no leader can be elected. Restore one of their \
-                 disks, or begin anew with what is left: 'tepui masters rescue --help'"
+                 disks, or create a new cluster from the remaining data: 'tepui masters rescue \
+                 --help'"
             ),
             Notice::Joining { why, .. } => write!(f, "joins as a new incarnation: {why}"),
             Notice::Fenced { joiner, .. } => {
@@ -113,8 +114,8 @@ impl fmt::Display for Notice {
                 write!(f, "the masters changed: now {count} (change {epoch})")
             }
             Notice::Removed => f.write_str(
-                "was removed from the cluster, and ends when a majority of the others has learned \
-                 it",
+                "was removed from the cluster, and exits when a majority of the others has \
+                 learned it",
             ),
             Notice::Diverged { position, from } => write!(
                 f,

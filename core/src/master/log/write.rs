@@ -27,9 +27,9 @@ pub enum Lane {
 pub enum Write {
     /// The identity and status of this replica.
     Standing {
-        /// Its incarnation.
+        /// The replica's incarnation.
         incarnation: Incarnation,
-        /// Its status.
+        /// The replica's status.
         status: Status,
     },
     /// The replica promises a ballot: it rejects all lower ones from now on.
@@ -47,14 +47,14 @@ pub enum Write {
         learned_through: Position,
         /// A summary of the records before this one.
         before: Box<Before>,
-        /// One for each position.
+        /// The actions, one for each position.
         actions: Arc<[Action]>,
     },
     /// Learned values fetched from a peer, at consecutive positions.
     Learn {
         /// The position of the first action.
         first: Position,
-        /// One for each position.
+        /// The actions, one for each position.
         actions: Arc<[Action]>,
     },
     /// Everything accepted up to here is learned.
@@ -72,7 +72,7 @@ pub enum Write {
         ballot: Ballot,
         /// The master that joins.
         joiner: MasterId,
-        /// Its new incarnation.
+        /// The joiner's new incarnation.
         life: Life,
     },
     /// This replica has joined as a new incarnation and has caught up. It votes from now on.
@@ -106,7 +106,7 @@ impl Write {
 pub struct Before {
     /// The replica's incarnation.
     pub incarnation: Incarnation,
-    /// Its status.
+    /// The replica's status.
     pub status: Status,
     /// The promised ballot.
     pub promised: Ballot,
@@ -174,7 +174,7 @@ impl Seen {
 pub struct Checkpoint {
     /// The replica's incarnation.
     pub incarnation: Incarnation,
-    /// Its status.
+    /// The replica's status.
     pub status: Status,
     /// The promised ballot.
     pub promised: Ballot,
@@ -230,6 +230,6 @@ pub struct Recovered {
 pub struct Damage {
     /// The position in the journal file, in bytes.
     pub at_bytes: u64,
-    /// What is wrong with it.
+    /// A description of the damage.
     pub why: String,
 }

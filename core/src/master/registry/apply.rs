@@ -28,7 +28,7 @@ impl Registry {
             self.leader
                 .as_ref()
                 .is_some_and(|l| l.ballot == batch.ballot),
-            "only the leader of record changes the registry"
+            "only the recorded leader changes the registry"
         );
         Outcome::Effective(results)
     }

@@ -59,7 +59,8 @@ impl FrameworkRecords {
         &self.removed
     }
 
-    /// The principals of frameworks whose schedulers have proved one, until these frameworks end.
+    /// The owners of frameworks whose schedulers have authenticated. An owner is kept until its
+    /// framework is removed.
     #[must_use]
     pub const fn owners(&self) -> &BTreeMap<FrameworkId, String> {
         &self.owners

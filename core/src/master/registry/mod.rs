@@ -26,7 +26,7 @@ mod operator;
 mod registrar;
 #[expect(
     clippy::module_inception,
-    reason = "the state is named after what it is"
+    reason = "the module is named after its main type"
 )]
 mod registry;
 mod schedulers;

@@ -30,7 +30,7 @@ pub enum Operation {
         /// The agent's description, including its id.
         info: Arc<AgentInfo>,
         /// A random number that the agent sends with its first registration. If that message is
-        /// duplicated, the agent still receives one id only, also from the next leader.
+        /// duplicated, the agent still receives only one id, even from the next leader.
         nonce: u64,
     },
     /// Marks an admitted agent as unreachable, because it has not answered for too long.
@@ -66,9 +66,9 @@ pub enum Operation {
     /// Removes the entries of unreachable and gone agents. Agents that are no longer in that state
     /// are skipped.
     Prune {
-        /// Unreachable ones.
+        /// The unreachable agents to remove.
         unreachable: Vec<AgentId>,
-        /// Gone ones.
+        /// The gone agents to remove.
         gone: Vec<AgentId>,
     },
     /// Sets quotas of top-level roles. An empty quota removes the role's quota.
@@ -177,7 +177,7 @@ pub enum Reject {
     #[error("agent {0} is marked unreachable")]
     Unreachable(AgentId),
     /// The agent is permanently gone.
-    #[error("agent {0} was marked gone and stays so")]
+    #[error("agent {0} was marked gone, which cannot be undone")]
     Gone(AgentId),
     /// The registry already records a leader with this ballot or a higher one.
     #[error("a leader was recorded under ballot {current}, which is not below {ballot}")]
@@ -202,7 +202,7 @@ pub enum Reject {
     #[error("agent {0} is neither drained nor deactivated")]
     NotDeactivated(AgentId),
     /// The machine is not in the maintenance schedule, or not in the required mode.
-    #[error("machine {0} is not in the mode for that")]
+    #[error("machine {0} is not in the required maintenance mode")]
     MachineMode(MachineId),
     /// A machine is named twice, or has neither a host name nor an IP address.
     #[error("machine {0} is named twice, or has no name")]
@@ -211,10 +211,10 @@ pub enum Reject {
     #[error("role {0} cannot have that quota or weight")]
     RoleSetting(Role),
     /// The agent was removed and may not return under this id.
-    #[error("agent {0} was removed and stays so")]
+    #[error("agent {0} was removed permanently")]
     Removed(AgentId),
     /// The framework ended.
-    #[error("framework {0} was removed and stays so")]
+    #[error("framework {0} was removed permanently")]
     FrameworkRemoved(FrameworkId),
     /// The registry already records the maximum number of absent frameworks.
     #[error("too many frameworks are absent: the timeout of this one is not stored")]

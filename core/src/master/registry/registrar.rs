@@ -109,7 +109,7 @@ impl Registrar {
     /// of earlier leaders were applied.
     #[must_use]
     pub fn new(config: Config, ballot: Ballot, version: u64) -> Registrar {
-        assert!(config.batch_operations_max > 0, "a batch holds something");
+        assert!(config.batch_operations_max > 0, "a batch is never empty");
         Registrar {
             config,
             ballot,
@@ -280,7 +280,8 @@ impl Registrar {
 pub const REGISTRAR_INVARIANTS: &[Invariant<Registrar>] = &[
     Invariant {
         id: "registrar.one-store-in-flight",
-        why: "Operations wait only while a batch is in flight, and at most as many as allowed.",
+        why: "Operations are queued only while a batch is in flight, and the queue stays \
+                 within its limit.",
         cost: Cost::Constant,
         holds: |registrar| {
             let waiting = registrar.queue.len();

@@ -150,8 +150,8 @@ impl Registry {
         &self.operator
     }
 
-    /// Lets the replicated schedulers see that their entries come from a backup. Call this only on
-    /// a registry that no master runs with.
+    /// Adds a marker that tells the replicated schedulers that their entries come from a backup.
+    /// Call this only on a registry that no running master uses.
     pub fn mark_rescued(&mut self, now: Wall) {
         super::schedulers::mark_rescued(&mut self.schedulers, now);
     }

@@ -38,7 +38,7 @@ const _: () = assert!(TOTAL_BYTES_MAX + SCHEDULERS_MAX as u64 * STAGED_FREE_BYTE
 /// The leadership of one instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Term {
-    /// 1 for the first leader, then without gaps.
+    /// The term's sequence number, starting at 1.
     pub number: u64,
     /// The random number that identifies the leader's process.
     pub instance: u64,
@@ -79,11 +79,11 @@ pub enum SchedulerReject {
         stored: u64,
     },
     /// The scheduler would exceed [`STATE_BYTES_MAX`], or all together [`TOTAL_BYTES_MAX`].
-    #[error("the scheduler needs {bytes} bytes, and has room for {room}: delete something")]
+    #[error("the scheduler needs {bytes} bytes, but only {room} are available: delete something")]
     Full {
         /// What the scheduler's record would cost.
         bytes: u64,
-        /// The most that it may cost now.
+        /// The maximum cost that is currently allowed.
         room: u64,
     },
     /// The transaction is invalid.
@@ -172,7 +172,8 @@ impl SchedulerRecord {
         self.staged_bytes = 0;
     }
 
-    /// `room` is what the other records leave of [`TOTAL_BYTES_MAX`].
+    /// Stages or commits one part. `room` is the share of [`TOTAL_BYTES_MAX`] that the other
+    /// records leave.
     fn write(&mut self, part: &Part, room: u64, reader: Reader) -> Result<(), SchedulerReject> {
         let number = part.number;
         let stored = self.stored;
@@ -297,7 +298,8 @@ pub(super) fn apply(
     }
 }
 
-/// Adds the entry [`RESCUED`] to each record. A record without room for it stays as it is.
+/// Adds the entry [`RESCUED`] to each record. A record that is too full for the entry is not
+/// changed.
 pub(super) fn mark_rescued(records: &mut SchedulerRecords, now: Wall) {
     let mut total: u64 = records.values().map(SchedulerRecord::charged).sum();
     for record in records.values_mut() {

@@ -61,7 +61,8 @@ pub(crate) struct Record<'a> {
     cluster: u64,
     #[serde(default)]
     schedulers: Cow<'a, SchedulerRecords>,
-    /// `None` until it is first changed, so that the former release can read the snapshot.
+    /// `None` until the access state first changes, so that the previous release can read the
+    /// snapshot.
     #[serde(default)]
     access: Option<Access>,
 }

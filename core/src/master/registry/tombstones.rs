@@ -2,13 +2,13 @@ use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The ids of agents or frameworks that were removed for good, in the order of their removal.
+/// The ids of agents or frameworks that were removed permanently, in the order of their removal.
 ///
 /// The number of ids is limited: for a new id, the oldest one is dropped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tombstones<Id> {
     ids: BTreeSet<Id>,
-    /// The oldest first.
+    /// The ids, oldest first.
     order: VecDeque<Id>,
 }
 

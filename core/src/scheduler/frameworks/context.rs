@@ -8,7 +8,7 @@ use crate::wire;
 use alloc::string::String;
 use serde::Serialize;
 
-/// What the logic gets to handle an event: the time, and the buffer for its actions.
+/// The context in which the logic handles an event: the time, and the buffer for its actions.
 pub(super) type Context<'a> = crate::context::Context<'a, Action>;
 
 impl Context<'_> {

@@ -1,15 +1,15 @@
 //! Commands that both a real shell and the simulator understand.
 //!
-//! A workload's task has to run for a while and then end in some way, both as a process on an agent
-//! and as data in the simulator. [`Script`] is the part of the shell's language that can express
-//! this:
+//! A workload's task has to run for a while and then exit in some way, both as a process on an
+//! agent and as data in the simulator. [`Script`] is the subset of the shell's language that can
+//! express this:
 //!
 //! ```text
 //! script = step *( (";" / "&&") step )
 //! step   = "sleep" SECONDS | "exit" CODE | "true" | "false"
 //! ```
 //!
-//! SECONDS may have a decimal point; `sleep infinity` never ends by itself.
+//! SECONDS may have a decimal point; `sleep infinity` runs until it is killed.
 
 use crate::model::CommandInfo;
 use alloc::format;
@@ -19,7 +19,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// What a task's process does: it runs for some time, and then ends with an exit status.
+/// What a task's process does: it runs for some time, and then exits with a status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Script {
     /// The run time; `None` if the process runs until it is killed.
@@ -43,7 +43,7 @@ impl Script {
         exit_code: 0,
     };
 
-    /// Ends with exit status 0 after `runs_for`.
+    /// Exits with status 0 after `runs_for`.
     #[must_use]
     pub const fn sleep(runs_for: Duration) -> Script {
         Script {
@@ -52,7 +52,7 @@ impl Script {
         }
     }
 
-    /// Ends with `exit_code` after `runs_for`.
+    /// Exits with `exit_code` after `runs_for`.
     #[must_use]
     pub const fn exit(runs_for: Duration, exit_code: u8) -> Script {
         Script {
@@ -70,7 +70,7 @@ impl Script {
     /// Reads a task's command.
     ///
     /// # Errors
-    /// Names the unsupported step.
+    /// If a step is not supported. The error contains the step.
     pub fn of(command: &CommandInfo) -> Result<Script, ScriptError> {
         if command.shell {
             return Script::parse(&command.value);
@@ -83,7 +83,7 @@ impl Script {
     /// Reads the text form.
     ///
     /// # Errors
-    /// Names the unsupported step.
+    /// If a step is not supported. The error contains the step.
     pub fn parse(text: &str) -> Result<Script, ScriptError> {
         let mut script = Script::sleep(Duration::ZERO);
         for step in text.split(';').flat_map(|part| part.split("&&")) {

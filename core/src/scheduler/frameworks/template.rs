@@ -30,7 +30,7 @@ pub struct TaskTemplate {
     pub labels: Vec<Label>,
     /// How long the agent waits between SIGTERM and SIGKILL; the agent's default if absent.
     pub kill_grace: Option<Duration>,
-    /// What the task asks for besides, such as a container image, in Mesos' format.
+    /// Additional settings of the task, such as a container image, in Mesos' format.
     pub verbatim: Arc<[u8]>,
 }
 
@@ -53,7 +53,7 @@ impl TaskTemplate {
     /// Checks every field.
     ///
     /// # Errors
-    /// Names the first invalid field.
+    /// If a field is invalid. The error identifies the first such field.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let fail = |field, why: String| Err(ConfigError { field, why });
         if self.name.len() > NAME_BYTES_MAX {

@@ -105,7 +105,7 @@ impl Unwanted {
                 break;
             };
             let task = self.tasks.get(&task_id);
-            let task = task.expect("the timer of a task goes with the task");
+            let task = task.expect("a task's timer is removed with the task");
             self.timers
                 .set(task_id.clone(), cx.now.mono + self.retry_interval);
             if !subscribed {
@@ -137,11 +137,11 @@ impl Unwanted {
         self.tasks.keys()
     }
 
-    /// Checks that for every task it is planned when the next kill is sent.
+    /// Checks that the next kill is scheduled for every task.
     pub(super) fn check(&self) -> Result<(), String> {
         let silent = |task_id: &&TaskId| self.timers.at(task_id).is_none();
         match self.tasks.keys().find(silent) {
-            Some(task_id) => Err(format!("{task_id} is not told")),
+            Some(task_id) => Err(format!("no kill is scheduled for {task_id}")),
             None => Ok(()),
         }
     }

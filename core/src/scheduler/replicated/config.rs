@@ -22,10 +22,10 @@ pub struct Config {
     pub waiting_max: usize,
     /// While this many bytes of writes wait for the masters, requests are rejected as busy.
     pub unconfirmed_bytes_max: usize,
-    /// From this size of the stored state on, requests that add to it are rejected. It is below the
-    /// masters' limit, so that there is room for the states of tasks and for deletions.
+    /// Requests that add to the stored state are rejected once it reaches this size. The size is
+    /// below the masters' limit, which leaves space for task states and deletions.
     pub state_bytes_max: u64,
-    /// The same for the stored states of all schedulers together.
+    /// Like `state_bytes_max`, for the stored states of all schedulers together.
     pub total_bytes_max: u64,
 }
 
@@ -54,7 +54,7 @@ impl Config {
     /// Checks every setting.
     ///
     /// # Errors
-    /// Names the first invalid field.
+    /// If a field is invalid. The error identifies the first such field.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let texts = [
             ("name", &self.name, NAME_BYTES_MAX),

@@ -56,7 +56,7 @@ pub enum Effect<A, O> {
     },
     /// An event for the timeline and the log file. It may be dropped.
     Notice(Notice),
-    /// End the process. No further effects follow.
+    /// Exit the process. No further effects follow.
     Exit(Exit),
 }
 

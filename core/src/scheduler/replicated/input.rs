@@ -2,7 +2,7 @@ use crate::ids::Peer;
 use crate::message::scheduler::ToScheduler;
 use serde::{Deserialize, Serialize};
 
-/// What happens to an instance. `R` is the logic's type of requests.
+/// The inputs of an instance. `R` is the logic's type of requests.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input<R> {
     /// The node's deadline was reached.
@@ -40,6 +40,6 @@ pub enum Input<R> {
     /// Gives up the leadership, once the pending writes are stored. Another instance is elected if
     /// one is connected, otherwise this one again. Does nothing on a standby.
     Abdicate,
-    /// Abdicates, and then ends the process. The tasks continue.
+    /// Steps down, and then exits the process. The tasks keep running.
     Stop,
 }

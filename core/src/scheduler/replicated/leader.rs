@@ -7,11 +7,11 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// How far a step reaches beyond the logic's memory.
+/// Which effects a step has beyond the logic's memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Reach {
     Nothing,
-    /// It has calls or outputs, and no writes.
+    /// The step has calls or outputs, and no writes.
     Actions,
     Writes,
 }

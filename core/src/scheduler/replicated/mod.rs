@@ -53,5 +53,5 @@ pub const RESCUED: &str = "rescued";
 /// The effects of an instance with the logic `L`.
 pub type EffectOf<L> = Effect<<L as Replicated>::Answer, <L as Replicated>::Output>;
 
-/// What an instance gets to handle an input: the time, and the buffer for its effects.
+/// The context in which an instance handles an input: the time, and the buffer for its effects.
 type Context<'a, L> = crate::context::Context<'a, EffectOf<L>>;

@@ -269,7 +269,7 @@ impl<L: Replicated> ReplicatedNode<L> {
         }
     }
 
-    /// Sends the parts that the window has room for.
+    /// Sends as many parts as the window allows.
     fn send_parts(&mut self, now: Now) {
         if let Role::Leading(leader) = &mut self.role {
             while self.session.holds_term()

@@ -12,12 +12,12 @@ pub enum Notice {
     Driver(scheduler::Notice),
     /// This instance was elected, and loads the stored entries.
     Elected {
-        /// Its term.
+        /// The instance's term.
         term: u64,
     },
     /// This instance has restored its logic, and handles requests.
     Leading {
-        /// Its term.
+        /// The instance's term.
         term: u64,
         /// The number of stored entries.
         entries: u64,
@@ -26,7 +26,7 @@ pub enum Notice {
     },
     /// This instance continues its term on a new connection.
     Resumed {
-        /// Its term.
+        /// The instance's term.
         term: u64,
     },
     /// This instance no longer leads.

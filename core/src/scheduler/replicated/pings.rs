@@ -1,4 +1,5 @@
-//! Decides when an instance pings the master, and counts for how long the master has been silent.
+//! Decides when an instance pings the master, and counts the intervals since the master's last
+//! message.
 
 use crate::message::replicated::{PING_INTERVAL, SILENT_INTERVALS};
 use crate::time::Time;
@@ -10,7 +11,7 @@ pub(super) struct Pings {
     interval_ends: Time,
     /// The number of intervals that have ended since a leading master last sent a message.
     silent: u32,
-    /// The same, but since the current connection was opened at the earliest.
+    /// Like `silent`, but counted only since the current connection was opened.
     silent_here: u32,
     sent: u64,
     /// The last ping that was answered, or was sent on an earlier connection.

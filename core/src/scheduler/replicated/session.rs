@@ -16,7 +16,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// The most effects of the driver in one input: a notice or a message for each call.
+/// The maximum number of the driver's effects for one input: a notice or a message for each call.
 const DRIVER_EFFECTS_MAX: usize = 1 << 22;
 
 /// The connection of one instance.
@@ -220,13 +220,13 @@ impl Session {
         }
     }
 
-    /// Ends the process.
+    /// Exits the process.
     pub(super) fn stop(&mut self, now: Now) {
         let (driver, mut cx) = self.drive(now);
         driver.stop(false, Exit::SUCCESS, &mut cx);
     }
 
-    /// Ends the process with an error.
+    /// Exits the process with an error.
     pub(super) fn fail(&mut self, message: String, now: Now) {
         let (driver, mut cx) = self.drive(now);
         driver.fail(message, &mut cx);

@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 /// at a time, so a second transaction keeps them busy, and more would only be smaller.
 const SEAL_BELOW_PARTS: usize = 2;
 
-/// No step joins a transaction of this cost, so only a very large step exceeds the masters' limits
-/// for one transaction.
+/// A transaction that reaches this cost accepts no more steps, so only a very large single step can
+/// exceed the masters' limits.
 const SEAL_FROM_BYTES: usize = (TRANSACTION_BYTES_MAX / 8) as usize;
 
 /// What the last part of a transaction completes.
@@ -101,7 +101,7 @@ impl Writer {
         self.open_through = sequence;
     }
 
-    /// The next part to send, if the window has room for it.
+    /// The next part to send, if the window is not full.
     pub(super) fn next_part(&mut self) -> Option<Part> {
         if self.parts.len() < SEAL_BELOW_PARTS && !self.open.is_empty() {
             self.seal();

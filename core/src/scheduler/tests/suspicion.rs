@@ -11,8 +11,8 @@ fn alive() -> ToScheduler {
     }
 }
 
-/// A driver that asks another master who leads. Returns its connection to the silent leader, its
-/// connection to the other master, and the id of the question.
+/// Returns a driver that is asking another master for the leader, its connection to the
+/// unresponsive leader, its connection to the other master, and the id of the call.
 fn asking() -> (Pair, Peer, Peer, CallId) {
     let (mut pair, leader) = Pair::up();
     let message = alive();

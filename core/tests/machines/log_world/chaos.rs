@@ -25,7 +25,7 @@ pub fn unhurried(config: &mut Config) {
 }
 
 impl World {
-    /// So many moves of anything.
+    /// Runs this many random events.
     pub fn chaos(&mut self, moves: u32) {
         self.clocks = vec![self.now; self.count];
         for _ in 0..moves {

@@ -16,7 +16,7 @@ use tepui_core::outbox::Outbox;
 use tepui_core::rng::Rng;
 use tepui_core::time::{Now, Time, Wall};
 
-/// One way, between masters.
+/// The one-way delay between masters.
 const NETWORK_DELAY: Duration = Duration::from_micros(500);
 /// The time until a write is durable.
 const DISK_DELAY: Duration = Duration::from_millis(1);
@@ -430,7 +430,7 @@ impl Cluster {
     }
 }
 
-/// Shared, for messages.
+/// Wraps a value in an `Arc`, as messages require.
 pub fn shared<T>(value: T) -> Arc<T> {
     Arc::new(value)
 }

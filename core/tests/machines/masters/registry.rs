@@ -59,7 +59,7 @@ fn the_next_leader_knows_the_agent_of_the_one_that_died() {
     }
 }
 
-/// Two masters elected one after the other never give the same id.
+/// Two consecutive leaders never assign the same id.
 #[test]
 fn ids_of_different_leaders_differ() {
     let mut cluster = Cluster::start(3, 4);

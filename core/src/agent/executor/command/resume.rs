@@ -1,4 +1,4 @@
-//! Continues with tasks whose executor ended together with its agent.
+//! Resumes tasks whose executor exited together with its agent.
 
 use super::{CommandExecutor, Phase, Task, Timer};
 use crate::agent::KillRecord;

@@ -157,7 +157,7 @@ impl CommandExecutor {
         }
     }
 
-    /// The health and the check result for a task's status update.
+    /// Returns the health and the check result to include in a task's status update.
     pub(super) fn attached(&self, task_id: &TaskId, state: TaskState) -> (Option<bool>, Arc<[u8]>) {
         let unhealthy = (state.is_terminal() && self.unhealthy).then_some(false);
         let task = self.tasks.get(task_id);

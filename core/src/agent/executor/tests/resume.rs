@@ -1,4 +1,4 @@
-//! Executors that ended with their agent continue.
+//! Tests that executors which exited with their agent resume their tasks.
 
 use super::*;
 use crate::agent::KillRecord;

@@ -156,7 +156,7 @@ fn what_makes_no_sense_is_refused() {
         volume: one,
         addition: reserved("disk:1", &["db"]),
     };
-    assert!(refuse(grow).contains("not of the kind"));
+    assert!(refuse(grow).contains("not the same kind"));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Why a framework is not offered what it waits for, and what would help.
+//! The causes for which a framework receives no suitable offers, and their remedies.
 
 use super::Wanted;
 use crate::ids::{AgentId, FrameworkId};
@@ -9,7 +9,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// The most agents that a [`Finding`] names.
+/// The maximum number of agents that a [`Finding`] lists.
 pub const NEAREST_MAX: usize = 5;
 
 /// The answer to a [`Question`](super::Question).
@@ -17,16 +17,16 @@ pub const NEAREST_MAX: usize = 5;
 pub struct Explanation {
     /// The number of agents in the cluster.
     pub agents: usize,
-    /// How many agents have something for the framework in the next cycle, unless other frameworks
-    /// receive it first.
+    /// How many agents can be offered to the framework in the next cycle, unless other frameworks
+    /// receive them first.
     pub agents_ready: usize,
     /// All causes that were found, in the order of [`Cause::code`]. Never empty.
     pub findings: Vec<Finding>,
 }
 
 impl Explanation {
-    /// The main cause: the first that stops everything or, if there is none, the one that concerns
-    /// most agents.
+    /// The main cause: the first that blocks all offers or, if there is none, the one that affects
+    /// the most agents.
     #[must_use]
     pub fn main(&self) -> &Finding {
         let mut findings = self.findings.iter();
@@ -59,29 +59,29 @@ impl Explanation {
 pub struct Finding {
     /// The cause.
     pub cause: Cause,
-    /// Whether the framework waits as long as this cause exists: it applies on every agent that has
-    /// enough free or, if none has, on every agent.
+    /// Whether this cause blocks all offers: it applies to every agent with enough free resources
+    /// or, if there is no such agent, to every agent.
     pub stops_all: bool,
-    /// How many agents the cause concerns. All, if it has nothing to do with agents.
+    /// How many agents the cause affects. A cause that is unrelated to agents counts all of them.
     pub agents: usize,
-    /// At most [`NEAREST_MAX`] of these agents. First come those with the fewest other causes, then
-    /// those that lack least.
+    /// At most [`NEAREST_MAX`] of the affected agents, sorted by the number of other causes and
+    /// then by how much they lack.
     pub nearest: Vec<Near>,
     /// What would help, best first. Each remedy removes this cause, on the agents that it names or
     /// on all agents. Other causes may remain.
     pub remedies: Vec<Remedy>,
 }
 
-/// An agent that a cause concerns.
+/// An agent that is affected by a cause.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Near {
     /// The agent.
     pub agent_id: AgentId,
-    /// Whether nothing else is in the way on this agent.
+    /// Whether this is the only cause on the agent.
     pub only_cause: bool,
-    /// What the agent has free, including what is reserved for others.
+    /// The agent's free resources, including those reserved for other roles.
     pub free: Quantities,
-    /// What the agent lacks. Zero if it has enough.
+    /// The amounts that the agent lacks. Zero if it has enough.
     pub missing: Quantities,
 }
 
@@ -92,11 +92,11 @@ pub struct Unmet {
     pub role: Role,
     /// The role's guarantees.
     pub guarantees: Quantities,
-    /// What the role has.
+    /// The amounts that the role currently consumes.
     pub consumed: Quantities,
 }
 
-/// Another framework.
+/// A competing framework that is served first.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rival {
     /// The framework.
@@ -107,19 +107,19 @@ pub struct Rival {
     pub share: f64,
 }
 
-/// What another framework was offered and has not answered yet.
+/// A framework that holds unanswered offers.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Holder {
     /// The framework.
     pub framework_id: FrameworkId,
-    /// The offers' content on the agents that this concerns.
+    /// The offered amounts on the affected agents.
     pub amounts: Quantities,
     /// When the oldest of its offers was made, if known.
     pub since: Option<Wall>,
 }
 
-/// Why a framework is not offered what it waits for. [`Cause::code`] lists the short names that
-/// pages and commands show.
+/// Why a framework receives no suitable offers. [`Cause::code`] lists the short codes that the web
+/// UI and commands show.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Cause {
     /// A new leader makes no offers until enough agents have returned, because quotas are set.
@@ -146,9 +146,9 @@ pub enum Cause {
     },
     /// The framework's scheduler is not subscribed.
     Disconnected {
-        /// Since when, if known.
+        /// When the scheduler disconnected, if known.
         since: Option<Wall>,
-        /// When the framework ends, with its tasks, if known.
+        /// When the framework and its tasks will be removed, if known.
         ends_at: Option<Wall>,
     },
     /// Only agents have reported the framework: no scheduler has subscribed since this leader was
@@ -171,9 +171,9 @@ pub enum Cause {
     },
     /// The framework itself has offers that it has not answered.
     OwnOffers {
-        /// Their content on the agents that this concerns.
+        /// The offered amounts on the affected agents.
         amounts: Quantities,
-        /// When the oldest was made, if known.
+        /// When the oldest unanswered offer was made, if known.
         since: Option<Wall>,
         /// How many offers the framework has on all agents.
         offers: usize,
@@ -187,14 +187,15 @@ pub enum Cause {
     LaunchesFail {
         /// How many launches failed since the last one that succeeded.
         times: u64,
-        /// The reason for the last one.
+        /// The error message of the last failed launch.
         message: String,
     },
-    /// Agents with GPUs, without the capability `GPU_RESOURCES`.
+    /// Agents have GPUs, but the framework lacks the capability `GPU_RESOURCES`.
     NeedsGpuCapability,
-    /// Agents in other regions, without the capability `REGION_AWARE`.
+    /// Agents are in other regions, but the framework lacks the capability `REGION_AWARE`.
     NeedsRegionCapability,
-    /// Revocable or shared resources, or refined reservations, without the capability for them.
+    /// The free resources are revocable, shared or have refined reservations, but the framework
+    /// lacks the required capability.
     NeedsCapabilities {
         /// The missing capabilities, as Mesos names them.
         names: Vec<&'static str>,
@@ -203,16 +204,16 @@ pub enum Cause {
     Excluded,
     /// The framework's own minimum for offers is not reached, but the general one is.
     OwnMinimum {
-        /// An offer must contain one of these.
+        /// The minimum amounts. An offer must contain at least one of them.
         least: Vec<Quantities>,
     },
     /// The role is at the limit of its quota.
     AtLimit {
         /// The top-level role that has the quota.
         role: Role,
-        /// Its limits.
+        /// The role's quota limits.
         limits: Limits,
-        /// What the role has.
+        /// The amounts that the role currently consumes.
         consumed: Quantities,
     },
     /// Free resources are kept for the guarantees of other roles.
@@ -228,24 +229,24 @@ pub enum Cause {
         share: f64,
         /// How many frameworks are served first.
         ahead: usize,
-        /// The first of them, at most [`NEAREST_MAX`].
+        /// The first frameworks in line, at most [`NEAREST_MAX`].
         first: Vec<Rival>,
     },
     /// Everything is in use.
     InUse,
-    /// What is free is reserved for other roles.
+    /// The free resources are reserved for other roles.
     Reserved {
         /// The roles, and what is free and reserved for them.
         roles: Vec<(Role, Quantities)>,
     },
-    /// What is left is too small for an offer.
+    /// The remaining resources are too small for an offer.
     TooSmall {
-        /// An offer must contain one of these.
+        /// The minimum amounts. An offer must contain at least one of them.
         least: Vec<Quantities>,
     },
     /// Other frameworks have not answered their offers.
     OthersOffers {
-        /// The frameworks, those that were offered most agents first.
+        /// The frameworks, sorted by the number of offered agents, highest first.
         holders: Vec<Holder>,
     },
     /// The task is larger than the whole agent.
@@ -253,12 +254,12 @@ pub enum Cause {
         /// The largest amount of each resource that one agent has in total.
         largest: Quantities,
     },
-    /// Too little is free on each agent.
+    /// No agent has enough free resources.
     TooLittle {
         /// The largest amount of each resource that is free on one agent.
         most: Quantities,
     },
-    /// Enough is free in sum, but not on one agent.
+    /// The cluster has enough free resources in total, but no single agent does.
     InPieces {
         /// What is free on all agents together.
         free: Quantities,
@@ -269,8 +270,8 @@ pub enum Cause {
     Ports,
     /// The agent's GPUs are of another model.
     GpuModel,
-    /// Nothing is in the way: the next offer is the framework's. Only frameworks in the same
-    /// top-level role may delay it, if they are offered something first.
+    /// Nothing blocks the framework: it receives the next offer. Only frameworks in the same
+    /// top-level role may delay it, if they are served first.
     Nothing,
 }
 
@@ -323,7 +324,7 @@ impl Cause {
     }
 }
 
-/// What removes a cause.
+/// An action that removes a cause.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Remedy {
     /// Start agents, each with at least these amounts free.
@@ -333,7 +334,7 @@ pub enum Remedy {
     },
     /// Bring agents back: restart disconnected ones, reactivate drained and deactivated ones.
     Reactivate {
-        /// The nearest of them.
+        /// The agents that are closest to fitting.
         agents: Vec<AgentId>,
     },
     /// Start the framework's scheduler again, with the same framework id.
@@ -342,7 +343,7 @@ pub enum Remedy {
     SubscribeTo(Role),
     /// The scheduler must revive its offers in this role. Restarting it often does.
     Revive(Role),
-    /// Take back the offers of these frameworks. An offer timeout does so by itself.
+    /// Rescind the offers of these frameworks. An offer timeout does this automatically.
     Rescind {
         /// The frameworks.
         frameworks: Vec<FrameworkId>,
@@ -386,14 +387,14 @@ pub enum Remedy {
         /// What is free there and reserved for other roles.
         amounts: Quantities,
     },
-    /// Ask for less: a task of this size fits on an agent now.
+    /// Request fewer resources: a task of this size fits on an agent now.
     Shrink {
         /// The agent.
         agent_id: AgentId,
         /// The size.
         to: Wanted,
     },
-    /// End tasks on an agent that use these amounts.
+    /// Kill tasks that use these amounts on an agent.
     EndTasks {
         /// The agent.
         agent_id: AgentId,

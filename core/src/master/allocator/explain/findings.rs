@@ -1,4 +1,4 @@
-//! What the surveys of all agents mean for the framework: causes, amounts and remedies.
+//! Turns the surveys of all agents into findings for the framework: causes, amounts and remedies.
 
 use super::survey::{Obstacle, Query, is_removable};
 use super::tally::{Close, Tally};
@@ -10,7 +10,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Allocator {
-    /// Causes that have nothing to do with agents.
+    /// Finds the causes that are unrelated to agents.
     pub(super) fn findings_of_framework(&self, query: &Query<'_>) -> Vec<Finding> {
         let mut causes = Vec::new();
         let role = query.question.role;
@@ -54,7 +54,7 @@ impl Allocator {
         causes.into_iter().map(whole).collect()
     }
 
-    /// Causes on agents.
+    /// Finds the causes that apply to particular agents.
     pub(super) fn findings_of_agents(&self, query: &Query<'_>, tally: &Tally) -> Vec<Finding> {
         let obstacles = Obstacle::ALL.into_iter();
         let found = obstacles.filter(|obstacle| tally.of(*obstacle).agents > 0);
@@ -143,7 +143,7 @@ impl Allocator {
         }
     }
 
-    /// Causes in the framework's own description.
+    /// Builds a cause that lies in the framework's own description.
     fn description_cause(
         &self,
         obstacle: Obstacle,
@@ -182,7 +182,7 @@ impl Allocator {
         }
     }
 
-    /// Offers that were not answered yet.
+    /// Builds the cause for offers that have not been answered yet.
     fn offers_cause(
         &self,
         obstacle: Obstacle,
@@ -221,11 +221,12 @@ impl Allocator {
         (Cause::OthersOffers { holders }, Vec::from([remedy]))
     }
 
-    /// The limits of the role's quota. The new ones allow one more offer.
+    /// Builds the cause for a role that is at its quota limit. The suggested limits allow one more
+    /// offer.
     fn limits_cause(&self, query: &Query<'_>) -> (Cause, Vec<Remedy>) {
         let bound = &query.quota.bounds[query.bound as usize];
         let terms = self.plain_terms(query);
-        // Any of the minimum amounts may be what agents have, so the limits must allow all of them.
+        // Agents may provide any of the minimum amounts, so the limits must allow all of them.
         let mut need = query.need.clone();
         if terms.wanted.is_none() {
             for least in self.least(&terms) {
@@ -274,7 +275,8 @@ impl Allocator {
             roles: lower.collect(),
         };
         if let Remedy::AddAgents { each } = &mut add {
-            // The guarantees take what they lack from a new agent first.
+            // Unmet guarantees are served from a new agent first, so the agent must also cover
+            // them.
             each.add(&quota.required.saturating_sub(&quota.free));
         }
         let free = quota.free.clone();
@@ -306,7 +308,8 @@ impl Allocator {
         Cause::TooLittle { most }
     }
 
-    /// The size with which the task fits on an agent, if that is an offer at all.
+    /// Suggests a smaller task size that fits on the agent, if that size is still enough for an
+    /// offer.
     fn shrink(&self, query: &Query<'_>, near: &Close) -> Option<Remedy> {
         let wanted = query.question.wanted?;
         let amounts = wanted.amounts.saturating_sub(&near.missing);
@@ -324,7 +327,8 @@ impl Allocator {
         })
     }
 
-    /// `None` if the agent would have too little for the framework even if it were empty.
+    /// Suggests killing tasks on the agent. Returns `None` if even the empty agent would be too
+    /// small for the framework.
     fn end_tasks(&self, query: &Query<'_>, near: &Close) -> Option<Remedy> {
         let agent = self.agents.at(near.slot);
         let terms = self.plain_terms(query);
@@ -338,7 +342,7 @@ impl Allocator {
             })
     }
 
-    /// The framework's terms, without an agent.
+    /// The framework's allocation terms, independent of any agent.
     pub(super) fn plain_terms<'a>(&self, query: &'a Query<'_>) -> Terms<'a> {
         const NOTHING: &Resources = &Resources::EMPTY;
         Terms {

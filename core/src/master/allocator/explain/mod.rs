@@ -1,8 +1,8 @@
-//! Why a framework is offered nothing, and what would help. Reading this changes nothing.
+//! Explains why a framework receives no offers, and what would help. This module is read-only.
 //!
 //! An explanation makes the same checks as an allocation cycle ([`terms`](super::terms)), so it
-//! cannot drift from what the allocator does. The property tests prove each remedy: without it, the
-//! next cycle offers the framework nothing; with it, the framework is offered something.
+//! cannot drift from what the allocator does. The property tests verify each remedy: without it,
+//! the next cycle offers the framework nothing; with it, the framework receives an offer.
 
 mod cause;
 mod findings;

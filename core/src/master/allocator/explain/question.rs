@@ -1,4 +1,4 @@
-//! What an explanation is asked about.
+//! The input of an explanation.
 
 use crate::allocator::{AgentIndex, FrameworkIndex};
 use crate::resources::{Quantities, Ranges, Resource, Resources, Role, Value};
@@ -19,7 +19,7 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// These resources, with exactly these ports.
+    /// Requires these resources, with exactly these ports.
     #[must_use]
     pub fn exactly(resources: &Resources) -> Wanted {
         let mut ports = Ranges::default();
@@ -33,8 +33,8 @@ impl Wanted {
         }
     }
 
-    /// As much as a task with these resources has. Its ports may have other numbers, since a
-    /// scheduler chooses them from the offer.
+    /// Requires the same amounts as these resources. The port numbers may differ, since a scheduler
+    /// chooses them from the offer.
     #[must_use]
     pub fn like(resources: &Resources) -> Wanted {
         let wanted = Wanted::exactly(resources);

@@ -1,8 +1,8 @@
-//! Everything that keeps a framework from the resources of one agent.
+//! Finds every obstacle between a framework and the resources of one agent.
 //!
-//! The agent is checked as allocation does it. When a check fails, the terms are changed as a
-//! remedy would change them, and the checks go on, until all of them pass. The changes that were
-//! necessary are what is in the way.
+//! The survey runs the same checks as allocation. When a check fails, it changes the terms as a
+//! remedy would, and continues until all checks pass. The changes that were necessary are the
+//! obstacles.
 
 use super::{Question, Unanswered};
 use crate::allocator::accepts::Accepts;
@@ -15,7 +15,7 @@ use crate::resources::{Quantities, Resource, ResourceKind, Resources, Scalar, Va
 use crate::time::{Now, Time};
 use alloc::vec::Vec;
 
-/// What may be in the way on an agent.
+/// A reason why an agent is not offered to a framework.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Obstacle {
     SetAside,
@@ -60,7 +60,7 @@ impl Obstacle {
         Obstacle::GpuModel,
     ];
 
-    /// Whether the agent has too little free for any framework.
+    /// Whether the obstacle is a lack of free resources, which affects every framework.
     pub(super) const fn is_lack(self) -> bool {
         matches!(
             self,
@@ -76,16 +76,16 @@ impl Obstacle {
     }
 }
 
-/// What is in the way on one agent.
+/// The obstacles on one agent.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Survey {
     /// One bit for each [`Obstacle`].
     found: u32,
-    /// What the agent may offer to the client now.
+    /// The amounts that the agent can offer to the client now.
     pub(super) offered: Quantities,
     /// What the agent lacks.
     pub(super) missing: Quantities,
-    /// The largest part of a resource that is missing, in thousandths of what is needed.
+    /// The largest shortfall of any resource, in thousandths of the required amount.
     pub(super) distance: i64,
     /// When the filters end.
     pub(super) filtered_until: Time,
@@ -105,7 +105,7 @@ impl Survey {
     }
 }
 
-/// The question with what the allocator knows about the framework.
+/// The question, together with the allocator's data about the framework.
 pub(super) struct Query<'a> {
     pub(super) question: &'a Question<'a>,
     pub(super) now: Now,
@@ -136,19 +136,19 @@ impl Query<'_> {
     }
 }
 
-/// The terms after the changes so far.
+/// The hypothetical terms after removing the obstacles found so far.
 #[derive(Clone, Debug)]
 struct Trial {
     free: Resources,
     /// The part of `free` that the sums of quotas do not contain, because it is not free yet.
     uncounted: Quantities,
-    /// What is allocated beyond the agent's total. It is not free when it is given back.
+    /// Resources allocated beyond the agent's total. Releasing them frees nothing.
     deficit: Resources,
     accepts: Accepts,
     waived: Waived,
 }
 
-/// The changes that may make up for amounts that are too small.
+/// The obstacles whose removal can increase the offered amounts.
 const CHANGES: [Obstacle; 5] = [
     Obstacle::Capabilities,
     Obstacle::OwnMinimum,
@@ -217,7 +217,7 @@ pub(super) fn is_removable(item: &Resource, query: &Query<'_>) -> bool {
 }
 
 impl Allocator {
-    /// Finds everything that is in the way on one agent.
+    /// Finds all obstacles on one agent.
     pub(super) fn survey(&self, query: &Query<'_>, slot: u32) -> Survey {
         let agent = self.agents.at(slot);
         let mut survey = Survey::default();
@@ -239,7 +239,7 @@ impl Allocator {
         {
             survey.add(Obstacle::GpuModel);
         }
-        // Each turn removes at least one obstacle, and none returns.
+        // Each iteration permanently removes at least one obstacle, so the loop is bounded.
         for _ in Obstacle::ALL {
             let Err(failed) = self.check(&trial.terms(query, slot)) else {
                 break;
@@ -274,7 +274,7 @@ impl Allocator {
         survey
     }
 
-    /// What may be offered is too little. Finds the smallest set of changes that makes it enough.
+    /// Finds the smallest set of changes that makes the offered amounts large enough.
     fn survey_amounts(&self, query: &Query<'_>, slot: u32, trial: &mut Trial, survey: &mut Survey) {
         let possible = self.possible_changes(query, slot, trial);
         for size in 1..=possible.count_ones() {
@@ -324,8 +324,8 @@ impl Allocator {
         possible
     }
 
-    /// The agent lacks something that no change of the terms provides. Adds it, as if a task had
-    /// ended.
+    /// Adds the resources that the agent lacks and no change of the terms provides, as if a task
+    /// had finished.
     fn top_up(&self, query: &Query<'_>, slot: u32, trial: &mut Trial, survey: &mut Survey) {
         let terms = trial.terms(query, slot);
         let offered = trial.free.iter().filter(|item| terms.includes(item));
@@ -380,7 +380,7 @@ impl Allocator {
         need
     }
 
-    /// The minimum contents of an offer, of which one must be reached.
+    /// The minimum amounts for an offer. An offer must reach at least one of them.
     pub(super) fn least(&self, terms: &Terms<'_>) -> Vec<Quantities> {
         let client = if terms.waived.minimum {
             None
@@ -401,8 +401,8 @@ impl Allocator {
         let next = Some((query.now.mono, self.cycle));
         let filters = &self.agents.at(slot).filters;
         if let Some(client) = query.client {
-            // What exactly is blocked does not matter here: all filters of the client have to end
-            // before it can be sure of an offer.
+            // It does not matter which resources are blocked: the client is guaranteed an offer
+            // only after all its filters have expired.
             let blocking = filters.blocking(client, &Resources::EMPTY, |_| true, next);
             let ends = blocking.map(|group| group.expires).max();
             survey.filtered_until = ends.unwrap_or(query.now.mono);
@@ -411,7 +411,7 @@ impl Allocator {
 
     /// Checks what is left of the offer within the quotas.
     fn survey_quotas(&self, query: &Query<'_>, slot: u32, trial: &mut Trial, survey: &mut Survey) {
-        // At most once for each of the two checks, and once more to see that all is well.
+        // Each of the two checks fails at most once. The third iteration confirms that both pass.
         for _ in 0..3 {
             match self.check_quotas(query, slot, trial) {
                 Err(Failed::Amounts) => {}
@@ -442,7 +442,7 @@ impl Allocator {
         }
     }
 
-    /// As the two stages of a cycle do it: the offer is cut to the quotas, and checked again.
+    /// Cuts the offer down to the quotas and checks it again, like the two stages of a cycle.
     fn check_quotas(&self, query: &Query<'_>, slot: u32, trial: &Trial) -> Result<(), Failed> {
         let terms = trial.terms(query, slot);
         let quota = &query.quota;

@@ -10,7 +10,7 @@ use crate::time::Time;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-/// One agent that an obstacle concerns. The order is that of [`Near`](super::Near).
+/// An agent that an obstacle affects. Sorts in the same order as [`Near`](super::Near).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Close {
     /// How many obstacles the agent has.
@@ -21,7 +21,7 @@ pub(super) struct Close {
     pub(super) offered: Quantities,
 }
 
-/// Where one obstacle is in the way.
+/// The agents that one obstacle affects.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Count {
     pub(super) agents: usize,
@@ -60,20 +60,22 @@ pub(super) struct Tally {
     roomy: usize,
     /// Agents without obstacles.
     pub(super) ready: usize,
-    /// The first of them.
+    /// The slots of the first agents without obstacles.
     pub(super) ready_slots: Vec<u32>,
     /// When the first agent has no filters any more.
     pub(super) first_filter_ends: Option<Time>,
-    /// What is free and reserved for others, where that matters.
+    /// Free resources that are reserved for other roles, on agents where that is an obstacle.
     pub(super) reserved: BTreeMap<Role, Quantities>,
-    /// What others have not answered, where that matters: on how many agents, and how much.
+    /// The unanswered offers of other frameworks, on agents where they are an obstacle: the number
+    /// of agents and the amounts.
     pub(super) holders: BTreeMap<FrameworkIndex, (usize, Quantities)>,
-    /// What the framework itself has not answered, where that matters.
+    /// The framework's own unanswered offers, on agents where they are an obstacle.
     pub(super) own_offers: Quantities,
-    /// What lacking agents have free for the client in sum, and the most that one of them has.
+    /// The resources that are free for the client on agents with too little: their sum, and the
+    /// largest amounts on one agent.
     pub(super) pieces: Quantities,
     pub(super) most: Quantities,
-    /// The most that one agent has in total.
+    /// The largest total amounts of any one agent.
     pub(super) largest: Quantities,
     /// Kinds of resources on agents where a capability is missing: revocable, shared, refined.
     pub(super) kinds: [bool; 3],
@@ -89,7 +91,8 @@ impl Tally {
         &self.counts[obstacle as usize]
     }
 
-    /// Whether an obstacle is in the way on every agent that has room or, if none has, on all.
+    /// Whether an obstacle affects every agent with enough capacity or, if there is none, every
+    /// agent.
     pub(super) fn stops_all(&self, obstacle: Obstacle) -> bool {
         let count = self.of(obstacle);
         let (found, all) = match obstacle {

@@ -1,4 +1,4 @@
-//! The sentences for causes and remedies. Pages and commands use the same ones.
+//! The messages for causes and remedies, shared by the web UI and commands.
 
 use super::{Cause, Explanation, Finding, Holder, Remedy, Rival, Unmet};
 use crate::resources::{Quantities, Scalar};
@@ -86,7 +86,7 @@ impl Explanation {
         }
     }
 
-    /// Such as "all 12 agents" or "3 of 12 agents".
+    /// Formats the number of affected agents, such as "all 12 agents" or "3 of 12 agents".
     fn counted(&self, finding: &Finding) -> String {
         match (finding.agents, self.agents) {
             (1, 1) => "the only agent".into(),
@@ -227,7 +227,7 @@ fn of_description(finding: &Finding, agents: &str) -> String {
     }
 }
 
-/// What to do, as an instruction.
+/// Formats the remedy as an instruction.
 impl fmt::Display for Remedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -248,7 +248,7 @@ impl fmt::Display for Remedy {
                 let frameworks = joined(frameworks.iter().map(ToString::to_string));
                 write!(
                     f,
-                    "Take back the offers of {frameworks}, or set --offer_timeout."
+                    "Rescind the offers of {frameworks}, or set --offer_timeout."
                 )
             }
             Remedy::ForgetFilters => f.write_str(
@@ -302,7 +302,7 @@ impl Remedy {
                 agent_id,
                 amounts: free,
             } => {
-                write!(f, "End tasks with {} on agent {agent_id}.", amounts(free))
+                write!(f, "Stop tasks with {} on agent {agent_id}.", amounts(free))
             }
             Remedy::OtherPorts => f.write_str("Use other ports, or take them from the offer."),
             Remedy::OtherModels => f.write_str("Accept other models of GPUs."),

@@ -1,4 +1,4 @@
-//! Whether it is the framework's turn: which others are served first.
+//! Determines which frameworks are served before this one.
 
 use super::survey::Query;
 use super::tally::Tally;
@@ -10,8 +10,8 @@ use crate::allocator::tree::Tree;
 use alloc::vec::Vec;
 
 impl Allocator {
-    /// For a framework that agents have something for: the frameworks that are served first. Only
-    /// those count that accept one of the first agents in `tally`.
+    /// Finds the frameworks that are served before a framework that has ready agents. Only
+    /// frameworks that accept one of the first agents in `tally` count.
     pub(super) fn turn(&self, query: &Query<'_>, tally: &Tally) -> Finding {
         let nothing = Finding {
             cause: Cause::Nothing,
@@ -67,7 +67,8 @@ impl Allocator {
         remedies.extend(weight.map(|(role, to)| Remedy::SetWeight { role, to }));
         Finding {
             cause,
-            // Each of the others may take an agent, and then it is the framework's turn.
+            // Each framework ahead can take one agent. This framework waits only if they can take
+            // all.
             stops_all: ahead.len() >= tally.ready,
             remedies,
             ..nothing

@@ -1,5 +1,5 @@
-//! Proves explanations. Without a remedy, the next cycle offers the framework nothing; after the
-//! remedies of the main causes, one after the other, it is offered something.
+//! Verifies explanations. Without a remedy, the next cycle offers the framework nothing. After the
+//! remedies of the main causes are applied in turn, the framework receives an offer.
 
 use super::{Pair, action, role_at};
 use crate::allocator::{
@@ -18,10 +18,10 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use proptest::prelude::*;
 
-/// More remedies than one client ever needs.
+/// An upper bound on the number of remedies that one client needs.
 const STEPS_MAX: usize = 24;
 
-/// More cycles than there are agents that are too small.
+/// An upper bound on the number of cycles: more than the number of agents that are too small.
 const CYCLES_MAX: usize = 50;
 
 struct Case {

@@ -208,7 +208,11 @@ impl Tree {
 
     /// Removes an inactive leaf with what it holds, and the roles that are empty afterwards.
     pub(in crate::master::allocator) fn remove_client(&mut self, node: u32, role: &Role) {
-        assert_eq!(self.nodes.at(node).active, 0, "deactivated first");
+        assert_eq!(
+            self.nodes.at(node).active,
+            0,
+            "the client is deactivated before it is removed"
+        );
         let held = self.nodes.at(node).allocated.clone();
         self.discharge(node, &held);
         let own = self.nodes.at(node).parent;
@@ -230,8 +234,14 @@ impl Tree {
 
     fn remove(&mut self, node: u32) {
         let removed = self.nodes.remove(node);
-        assert!(removed.children.is_empty(), "leaves go first");
-        assert!(removed.allocated.is_zero(), "discharged first");
+        assert!(
+            removed.children.is_empty(),
+            "children are removed before their parent"
+        );
+        assert!(
+            removed.allocated.is_zero(),
+            "the node's resources are released first"
+        );
         let at = self.place_of(removed.parent, node);
         self.nodes.at_mut(removed.parent).children.remove(at);
         self.rank_from(removed.parent, at);
@@ -247,7 +257,7 @@ impl Tree {
 
     /// Sets a role's weight. The role need not exist yet.
     pub(in crate::master::allocator) fn set_weight(&mut self, role: &Role, weight: Scalar) {
-        assert!(!weight.is_zero(), "refused by the caller");
+        assert!(!weight.is_zero(), "the caller rejects a zero weight");
         self.weights.insert(role.clone(), weight);
         if let Some(node) = self.roles.get(role).copied() {
             self.nodes.at_mut(node).weight = weight;
@@ -258,8 +268,12 @@ impl Tree {
     /// Includes a leaf in allocation, or excludes it.
     pub(in crate::master::allocator) fn set_active(&mut self, leaf: u32, active: bool) {
         let is_leaf = matches!(self.nodes.at(leaf).kind, NodeKind::Client(_));
-        assert!(is_leaf, "only frameworks take part");
-        assert_ne!(self.nodes.at(leaf).active == 1, active, "a change");
+        assert!(is_leaf, "only leaves can be activated");
+        assert_ne!(
+            self.nodes.at(leaf).active == 1,
+            active,
+            "the active state must change"
+        );
         let step = |count: u32| if active { count + 1 } else { count - 1 };
         let mut node = leaf;
         while node != ROOT {

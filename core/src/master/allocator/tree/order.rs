@@ -71,7 +71,7 @@ impl Tree {
             entry.allocated.add(more);
             let parent = entry.parent;
             let siblings = self.nodes.at(parent).order.len();
-            assert!(siblings > 0, "only who takes part is served");
+            assert!(siblings > 0, "only active clients are served");
             if siblings == 1 {
                 // Without siblings to compare with, the share need not be updated before the next
                 // cycle.
@@ -184,7 +184,8 @@ impl Tree {
         self.sort_keys[a as usize].compare(&self.sort_keys[b as usize])
     }
 
-    /// The two nodes below the lowest common ancestor of two different clients that lead to them.
+    /// Returns the two children of the lowest common ancestor of `a` and `b` that lead to these
+    /// clients.
     pub(super) fn diverge(&self, a: u32, b: u32) -> (u32, u32) {
         let mut a = self.leaves[a as usize];
         let mut b = self.leaves[b as usize];

@@ -1,4 +1,4 @@
-//! The weight with which a client would be served before another.
+//! Computes the weight that a client needs to be served before another.
 
 use super::{NodeKind, Tree};
 use crate::resources::{Role, Scalar};
@@ -23,7 +23,7 @@ impl Tree {
             return None;
         }
         let milli = node.weight.milli() as f64 * ratio;
-        // One more than that, so that rounding never makes it too small.
+        // The weight is rounded up by one, so that rounding never makes it too small.
         let weight = Scalar::from_f64(milli / 1000.0).ok()?;
         let weight = weight.checked_add(Scalar::from_milli(1).ok()?)?;
         let role = self.roles.iter().find(|(_, at)| **at == ours);

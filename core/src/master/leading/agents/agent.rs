@@ -35,8 +35,8 @@ pub struct Agent {
     pub reregistered_at: Option<Wall>,
     /// When this leader started to drain the agent.
     pub drain_started_at: Option<Wall>,
-    /// Whether the agent has reported, since its last registration, that it has no room for new
-    /// tasks.
+    /// Whether the agent has reported, since its last registration, that its disk is too full for
+    /// new tasks.
     pub full: bool,
     /// Whether the agent has reported, since the last request to drain it, that nothing runs on it.
     pub empty: bool,
@@ -62,7 +62,8 @@ pub struct Executor {
     pub info: Arc<ExecutorInfo>,
     /// Whether the allocator counts the executor's resources as used.
     pub charged: bool,
-    /// Whether its agent did not report it, and it is kept only since its launch may be on its way.
+    /// Whether the executor is kept although its agent did not report it, because its launch may
+    /// still be in flight.
     pub is_presumed: bool,
 }
 

@@ -10,16 +10,18 @@ use serde::{Deserialize, Serialize};
 /// What the leader has found out about the other host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConflictKind {
-    /// It runs at the same time as the agent, and is refused.
+    /// The other host runs at the same time as the agent, and is refused.
     BothLive,
-    /// The agent is away. The other host has an older copy, and is refused.
+    /// The agent is disconnected. The other host has an older copy, and is refused.
     OlderCopy,
-    /// It was accepted as the agent, although its volumes may be older than the agent's were.
+    /// The other host was accepted as the agent, although its volumes may be older than the
+    /// agent's.
     Unverified {
         /// When these volumes were last in use.
         used_at: Wall,
     },
-    /// It was refused as a copy before, and the agent has left the cluster since. It is refused.
+    /// The other host was refused as a copy before, and the agent has since left the cluster. The
+    /// host is still refused.
     OriginalLeft,
 }
 
@@ -28,14 +30,14 @@ pub enum ConflictKind {
 pub struct Conflict {
     /// The agent.
     pub agent_id: AgentId,
-    /// What was found.
+    /// The kind of conflict.
     pub kind: ConflictKind,
     /// The agent's description in the registry when the other host asked to register. If the agent
     /// has left, it is that of the other host.
     pub registered: Arc<AgentInfo>,
     /// The other host's description.
     pub other: Arc<AgentInfo>,
-    /// When it was found.
+    /// When the conflict was detected.
     pub since: Wall,
 }
 
@@ -53,7 +55,7 @@ impl fmt::Display for Address<'_> {
     }
 }
 
-/// Both addresses, and what to do.
+/// Formats a message with both addresses and what the operator should do.
 impl fmt::Display for Conflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let registered = Address(&self.registered);
@@ -74,10 +76,10 @@ impl fmt::Display for Conflict {
             ),
             ConflictKind::OriginalLeft => write!(
                 f,
-                "The host at {other} is refused: it has copies of the volumes of the former agent \
-                 {}, which may be older. If it is the original, or to use the copies, start its \
-                 agent with --join_with_cloned_volumes until it has joined. Otherwise move its \
-                 work directory away, and add it as a new host",
+                "The host at {other} is refused: it has copies of the volumes of the previous \
+                 agent {}, which may be older. If it is the original, or to use the copies, \
+                 start its agent with --join_with_cloned_volumes until it has joined. Otherwise \
+                 move its work directory away, and add it as a new host",
                 self.agent_id
             ),
             ConflictKind::Unverified { .. } => write!(

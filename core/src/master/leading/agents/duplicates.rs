@@ -1,15 +1,18 @@
-//! Tells an agent from a copy of its work directory, such as that of a cloned virtual machine.
+//! Distinguishes an agent from a copy of its work directory, for example on a cloned virtual
+//! machine.
 //!
-//! A host that claims an agent's id from another address, or after another boot, is the agent
-//! itself or a copy. The leader uses this evidence, in this order:
+//! A host that claims an agent's id from another address, or after another boot, is either the
+//! agent itself or a copy. The leader uses this evidence, in this order:
 //!
-//! 1. The connected agent still answers pings. Then there are two hosts.
+//! 1. If the connected agent still answers pings, there are two hosts.
 //! 2. An agent with volumes stores the time at each ping, and reports it. A copy has an older time.
-//! 3. A refused copy stores that, and reports it to later leaders. With volumes, it stays refused
-//!    even after the agent has left the cluster: that agent may return under a new id.
+//! 3. A refused copy stores the refusal, and reports it to later leaders. If it has volumes, it
+//!    stays refused even after the agent has left the cluster, because that agent may return under
+//!    a new id.
 //!
 //! The registry stores none of this. So a new leader first waits for the agent at its registered
-//! address. Then it accepts another address, and reports that it could not verify the volumes.
+//! address. After that it accepts another address, and reports that it could not verify the
+//! volumes.
 
 use super::super::notice::Notice;
 use super::super::out::Out;
@@ -29,17 +32,18 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// For how many agents claims are kept, and also unverified returns. Further copies are refused
-/// without a report.
+/// The maximum number of agents with recorded claims, and of unverified returns. Additional copies
+/// are refused without a report.
 const AGENTS_MAX: usize = 1_000;
 
 /// How many claims are kept for each agent.
 const CLAIMS_MAX: usize = 16;
 
-/// The most answers that a connected agent must send to prove that it runs.
+/// The maximum number of pings that a connected agent must answer to prove that it is running.
 const PONGS_MAX: u32 = 32;
 
-/// How long a claim is kept after its host has last asked. A refused agent asks every few seconds.
+/// How long a claim is kept after its host last tried to register. A refused agent retries every
+/// few seconds.
 const CLAIM_KEPT: Duration = Duration::from_secs(30);
 
 /// How long an unverified return is reported.
@@ -74,7 +78,7 @@ impl<'a> Claimant<'a> {
     }
 }
 
-/// What the host that this leader has accepted as an agent has reported.
+/// The report of the host that this leader accepted as an agent.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Accepted {
     boot: u64,
@@ -105,10 +109,11 @@ fn is_same_address(one: &AgentInfo, other: &AgentInfo) -> bool {
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Duplicates {
-    /// Also for agents that have become unreachable. Agents before wire version 7 have no entry.
+    /// The accepted host of each agent, including unreachable agents. Agents before wire version 7
+    /// have no entry.
     accepted: BTreeMap<AgentId, Accepted>,
     claims: BTreeMap<AgentId, Vec<Claim>>,
-    /// With the time at which each is removed.
+    /// Unverified returns, each with the time at which it expires.
     unverified: BTreeMap<AgentId, (Conflict, Time)>,
 }
 
@@ -193,13 +198,13 @@ impl Duplicates {
 /// What to do with a host that claims an agent's id.
 enum Verdict {
     Accept,
-    /// Accept it, and report that its volumes, last in use at this time, may be outdated.
+    /// Accept the host, and report that its volumes, last used at this time, may be outdated.
     AcceptUnverified(Wall),
-    /// Accept it: it is the host whose place an unverified one has taken.
+    /// Accept the host: it is the original, which an unverified host had replaced.
     AcceptOriginal,
     /// Find out whether the connected agent still runs.
     Challenge(AgentIndex),
-    /// Close its connection, so that it asks again.
+    /// Close the host's connection, so that it retries.
     Postpone,
     Refuse(ConflictKind),
 }
@@ -309,7 +314,8 @@ impl Leading {
                 Verdict::Accept
             };
         }
-        // A copy without data can do no harm once the agent's tasks have been given up.
+        // A copy without data is harmless once the agent is unreachable and its tasks have been
+        // replaced.
         if was_refused && self.agents.unreachable_since(id).is_none() {
             return Verdict::Refuse(ConflictKind::OlderCopy);
         }

@@ -82,8 +82,8 @@ impl Leading {
         true
     }
 
-    /// Removes a presumed executor whose last task its agent does not know. The launch was lost, so
-    /// the agent will never report the executor's end.
+    /// Removes a presumed executor after its agent has reported the executor's last task as
+    /// unknown. The launch was lost, so the agent will never report that the executor exited.
     pub(in super::super) fn remove_presumed_executor(&mut self, task: TaskIndex) {
         let record = &self.tasks[task];
         let (Some(agent), Some(id)) = (record.agent, record.executor_id()) else {
@@ -157,7 +157,7 @@ impl Leading {
             return;
         };
         if !self.remove_executor(agent, framework, executor_id) {
-            let what = alloc::format!("the end of executor {executor_id}, which is not known");
+            let what = alloc::format!("the exit of unknown executor {executor_id}");
             return out.ignored(what);
         }
         let event = Event::Failure {
@@ -175,7 +175,7 @@ impl Leading {
         let peer = framework.and_then(|f| self.frameworks[f].peer);
         match peer {
             Some(peer) => out.event(peer, event),
-            None => out.ignored(String::from("an event for a scheduler that is away")),
+            None => out.ignored(String::from("an event for a disconnected scheduler")),
         }
     }
 }

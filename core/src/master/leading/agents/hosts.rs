@@ -1,4 +1,4 @@
-//! Binds each agent to its host, so that a stolen host can speak only for its own agents.
+//! Binds each agent to its host, so that a compromised host can act only for its own agents.
 
 use super::super::Leading;
 use super::super::notice::Notice;
@@ -14,8 +14,9 @@ use alloc::string::String;
 use alloc::sync::Arc;
 
 impl Leading {
-    /// A live task that this leader has sent to an agent of `host`, or to any agent without one.
-    /// Tasks that agents have reported do not count, because a stolen agent can invent them.
+    /// Finds a live task that this leader launched on an agent of `host`, or on any agent if `host`
+    /// is `None`. Tasks that agents reported do not count, because a compromised agent can invent
+    /// them.
     #[must_use]
     pub fn launched_on_host(
         &self,
@@ -96,7 +97,8 @@ impl Leading {
             Arc::make_mut(&mut report.info).host = known.host;
             return Ok(());
         }
-        // An agent without a host is adopted. Only its own work directory has its nonce.
+        // An agent that is not bound to a host yet is adopted. Its nonce identifies it, because
+        // only its own work directory contains the nonce.
         let is_free = known
             .host
             .is_none_or(|host| self.access.is_revoked(HostId(host)));
@@ -107,7 +109,7 @@ impl Leading {
         }
         Err(format!(
             "agent {id} belongs to another host. If that host has joined again with a new \
-             identity, revoke its former one"
+             identity, revoke its previous identity"
         ))
     }
 
@@ -130,7 +132,7 @@ impl Leading {
         }
     }
 
-    /// Records that a registered agent has reported something that is not its own.
+    /// Records that a registered agent reported something that belongs to another agent.
     pub(in super::super) fn deny_report(&self, agent: AgentIndex, what: &str, out: &mut Out<'_>) {
         let info = &self.agents[agent].info;
         out.notice(Notice::denied(&name(info), "report", what));

@@ -70,8 +70,9 @@ impl Leading {
             agent_id: id.clone(),
             tasks,
         });
-        // This leader has no record of the tasks of an agent that was missing since the election.
-        // Their schedulers would only ask again after up to 30 seconds.
+        // Answer pending reconciliation requests now. This leader has no record of the tasks of an
+        // agent that has been missing since the election, and their schedulers would take up to 30
+        // seconds to ask again.
         self.answer_pending_queries(id, out);
         self.on_missing_agent_lost();
     }
@@ -220,7 +221,10 @@ impl Leading {
     /// acknowledged it, and the agent can no longer send it again.
     fn send_final_status(&mut self, task: TaskIndex, reason: Reason, out: &mut Out<'_>) {
         let record = &self.tasks[task];
-        assert!(record.state.is_terminal(), "only an end is told so");
+        assert!(
+            record.state.is_terminal(),
+            "only terminal states are sent on the agent's behalf"
+        );
         let framework = record.framework;
         let state = record.state;
         let message = "the agent left before this was acknowledged";

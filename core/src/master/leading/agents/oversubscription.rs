@@ -12,8 +12,8 @@ fn is_revocable(item: &Resource) -> bool {
 }
 
 impl Leading {
-    /// Replaces an agent's revocable resources by its new estimate. Tasks that use more than that
-    /// run on: the agent ends them if it needs to.
+    /// Replaces an agent's revocable resources with its new estimate. Tasks that use more keep
+    /// running: the agent kills them if necessary.
     pub(super) fn on_revocable(
         &mut self,
         index: AgentIndex,
@@ -30,7 +30,7 @@ impl Leading {
         let Ok(total) = own.checked_add(&estimate) else {
             let agent_id = &self.agents[index].id;
             out.ignored(alloc::format!(
-                "{agent_id} estimates {estimate}: that is too much"
+                "{agent_id} estimates {estimate}, which is too much"
             ));
             return;
         };

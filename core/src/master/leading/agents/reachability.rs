@@ -13,7 +13,8 @@ use crate::registry::Operation;
 use crate::time::Time;
 use core::time::Duration;
 
-/// How many silent agents are marked unreachable in one tick. The others follow in the next ticks.
+/// The maximum number of unresponsive agents that are marked unreachable in one tick. The rest
+/// follow in the next ticks.
 const UNREACHABLE_PER_TICK_MAX: usize = 1_024;
 
 impl Leading {
@@ -100,8 +101,8 @@ impl Leading {
                 continue;
             };
             if self.agents.pending.contains(&agent_id) {
-                // Another operation about the agent is being stored. If it stays silent, it is
-                // queued again.
+                // Another operation for this agent is being stored. If the agent stays
+                // unresponsive, it is queued again.
                 continue;
             }
             if let Some(limit) = self.config.agent_removal_rate_limit {
@@ -130,12 +131,13 @@ impl Leading {
         if missing * 100 > limit * known {
             let full_time = self.reregister_deadline();
             if out.now.mono < full_time {
-                // Only `agent_failover_timeout` has passed, and the limit is for the full time.
+                // Only `agent_failover_timeout` has passed. The removal limit applies after the
+                // full `agent_reregister_timeout`.
                 return self.timers.set(Timer::Reregister, full_time);
             }
             let why = alloc::format!(
                 "{missing} of {known} agents did not return after the election, which is more \
-                 than {limit} %: an operator has to look"
+                 than {limit} %: an operator must investigate"
             );
             // If this master nevertheless remains the leader, it checks again later.
             let at = out.now.mono + self.config.agent_reregister_timeout;
@@ -156,8 +158,8 @@ impl Leading {
         out.notice(Notice::AgentDisconnected { agent_id });
     }
 
-    /// Handles an agent that unregisters for good. The agent sends this message once, so the
-    /// request is remembered while another operation about the agent is being stored.
+    /// Handles an agent that unregisters permanently. The agent sends this message only once, so
+    /// the request is remembered while another operation for the agent is being stored.
     pub(super) fn on_unregister(&mut self, agent_id: &AgentId, out: &mut Out<'_>) {
         self.agents.set_leaving(agent_id, true);
         self.remove_leaving(agent_id, out);

@@ -44,7 +44,7 @@ pub struct Agents {
     /// Agents to be marked unreachable, in the order in which they stopped answering.
     removals: BTreeMap<u64, AgentId>,
     removals_next: u64,
-    /// The beginning of all ids that this leader creates.
+    /// The prefix of all ids that this leader creates.
     prefix: Arc<str>,
     /// The number of the next new agent.
     next: u64,
@@ -128,7 +128,7 @@ impl Agents {
             || self.unreachable.contains_key(id)
     }
 
-    /// Whether the agent was removed for good: no agent may return under this id.
+    /// Whether the agent was removed permanently: no agent may return under this id.
     pub fn is_removed(&self, id: &AgentId) -> bool {
         self.gone.contains_key(id) || self.removed.contains(id)
     }
@@ -157,7 +157,7 @@ impl Agents {
     }
 }
 
-/// How agents join the cluster and leave it.
+/// Methods for agents that join or leave the cluster.
 impl Agents {
     /// Draws an id for a new agent.
     pub fn next_id(&mut self) -> AgentId {
@@ -214,7 +214,7 @@ impl Agents {
             empty: false,
         });
         let before = self.by_id.insert(id, index);
-        assert!(before.is_none(), "an agent is known once");
+        assert!(before.is_none(), "an agent is inserted only once");
         index
     }
 
@@ -239,8 +239,8 @@ impl Agents {
         self.unconfirmed.remove(&self.arena[index].id)
     }
 
-    /// The registry has the agent as unreachable. The agent may have registered with this leader or
-    /// not.
+    /// Records that the registry has marked the agent unreachable, whether or not the agent had
+    /// registered with this leader.
     pub fn on_marked_unreachable(&mut self, id: &AgentId, since: Wall) {
         let admission = match self.find(id) {
             Some(index) => Arc::new(self.admission_of(&self.arena[index])),
@@ -253,7 +253,7 @@ impl Agents {
         self.unreachable.insert(id.clone(), marked);
     }
 
-    /// The registry has the agent as admitted again.
+    /// Records that the registry lists the agent as admitted again.
     pub fn on_marked_reachable(&mut self, id: &AgentId) {
         self.unreachable.remove(id);
         self.unconfirmed.insert(id.clone());
@@ -275,13 +275,13 @@ impl Agents {
         self.forget_nonce(id);
     }
 
-    /// The registry no longer has the agent as unreachable, because that was too long ago.
+    /// Forgets an unreachable agent that the registry has pruned because of its age.
     pub fn forget_unreachable(&mut self, id: &AgentId) {
         self.unreachable.remove(id);
         self.forget_nonce(id);
     }
 
-    /// The registry no longer has the time at which the agent was marked gone.
+    /// Forgets a gone agent whose timestamp the registry has pruned.
     pub fn forget_gone(&mut self, id: &AgentId) {
         if self.gone.remove(id).is_some() {
             self.on_removed(id);
@@ -310,7 +310,7 @@ impl Agents {
     }
 }
 
-/// What agents report, and how they are connected.
+/// Methods for agents' reports and connections.
 impl Agents {
     /// Binds an agent to a connection. Returns the agent's previous connection.
     pub fn connect(&mut self, index: AgentIndex, peer: Peer) -> Option<Peer> {
@@ -389,7 +389,7 @@ impl Agents {
     }
 }
 
-/// Agents that do not answer.
+/// Methods for unresponsive agents.
 impl Agents {
     /// Notes that a ping was sent.
     pub fn on_pinged(&mut self, index: AgentIndex) {
@@ -405,7 +405,7 @@ impl Agents {
         *ping
     }
 
-    /// Notes that the agent is silent at this time, unless it was so before.
+    /// Records the time at which the agent became unresponsive, unless it is already recorded.
     pub fn on_silent(&mut self, index: AgentIndex, at: Wall) {
         self.arena[index].ping.silent_since.get_or_insert(at);
     }

@@ -121,8 +121,8 @@ impl Leading {
         }
         if report.cluster != 0 && self.cluster != 0 && report.cluster != self.cluster {
             let why = "this agent is of another cluster: correct its --master, or start it with an \
-                       empty --work_dir to move it here. Keep the former one: it contains the \
-                       persistent volumes and the sandboxes";
+                     empty --work_dir to move it here. Keep the previous directory: it contains \
+                     the persistent volumes and the sandboxes";
             let message = ToAgent::Refused {
                 why: why.into(),
                 is_duplicate: false,
@@ -236,7 +236,7 @@ impl Leading {
         }
     }
 
-    /// Tells an agent to shut down, because it is removed for good.
+    /// Tells an agent to shut down, because it was removed permanently.
     pub(in super::super) fn shut_down_agent(
         &mut self,
         id: &AgentId,
@@ -340,7 +340,7 @@ impl Leading {
         self.agents.set_full(index, false);
         let peer = self.agents[index]
             .peer
-            .expect("only who is connected is greeted");
+            .expect("only a connected agent is greeted");
         out.send_to_agent(peer, message);
         self.send_ping(index, out);
         let remote = self.is_remote(&self.agents[index].info);
@@ -361,7 +361,7 @@ impl Leading {
 /// All resources of an agent, with its reservations and volumes applied.
 pub(super) fn total_of(info: &AgentInfo, kept: &Resources) -> Resources {
     let total = info.resources.unallocated().with_stored_changes(kept);
-    total.expect("checked when the agent said so")
+    total.expect("validated when the agent registered")
 }
 
 /// The report of an agent that repeats its first registration. It never received its id, so it has

@@ -224,7 +224,7 @@ impl Leading {
             && !report.latest_state.is_set_by_masters();
         let (Some(framework), true) = (framework, is_valid) else {
             let what = alloc::format!(
-                "{agent_id} reports task {task_id} of {framework_id} on {} as {}: it cannot",
+                "{agent_id} reports task {task_id} of {framework_id} on {} as {}, which is invalid",
                 report.info.agent_id,
                 report.latest_state
             );
@@ -275,7 +275,8 @@ impl Leading {
     ) {
         let framework_id = report.framework_id.clone();
         let task_id = report.info.task_id.clone();
-        // Only an agent has reported the other task, and may have invented it to end this one.
+        // The other task is known only from an agent's report. A compromised agent may have
+        // invented it to get this task killed.
         if self.is_guarded() && !self.tasks[known].is_launched && !outcome.was_marked {
             let other = &self.tasks[known].info.agent_id;
             let what = alloc::format!("agent {other} has reported task {task_id} too");

@@ -39,7 +39,7 @@ impl Leading {
             return self.on_operator_stored(operation, out);
         };
         let Some(pending) = self.take_pending(id) else {
-            panic!("{} of {id} was stored unasked", operation.name());
+            panic!("{} of {id} was stored without a request", operation.name());
         };
         match (operation, pending) {
             (Operation::AdmitAgent { info, .. }, Pending::Admit { run, kept, peer }) => {

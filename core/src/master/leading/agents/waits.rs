@@ -1,15 +1,15 @@
-//! When the leader waits longer than usual before it marks agents unreachable.
+//! Decides when the leader waits longer than usual before it marks agents unreachable.
 //!
-//! One silent agent has probably failed. If most are silent, or the masters have all just started,
-//! the cause is rather the network or the power supply. The remaining agents have no room for all
-//! replacements, and the silent ones are likely to return.
+//! A single unresponsive agent has probably failed. If most agents are unresponsive, or the masters
+//! have all just started, the likely cause is the network or the power supply. The remaining agents
+//! lack the capacity for all replacement tasks, and the unresponsive agents are likely to return.
 
 use super::super::{Leading, Timer};
 use crate::time::{Now, Time, Wall};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// The time between two counts of the silent agents. A count reads all agents.
+/// The time between two counts of the unresponsive agents. Each count visits all agents.
 const COUNT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why the leader does not mark agents unreachable yet.
@@ -23,12 +23,12 @@ pub enum WaitReason {
     MassFailure,
 }
 
-/// The leader waits for agents.
+/// Describes the leader's wait for missing agents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AgentWait {
-    /// Why it waits.
+    /// Why the leader waits.
     pub reason: WaitReason,
-    /// When it marks the agents unreachable that have not returned.
+    /// When the leader will mark the remaining missing agents unreachable.
     pub until: Wall,
 }
 
@@ -55,8 +55,8 @@ impl Leading {
         self.elected_at.mono + self.config.agent_reregister_timeout
     }
 
-    /// What keeps the leader from marking agents unreachable, apart from their pings. Its time may
-    /// have just passed.
+    /// Why the leader currently postpones marking agents unreachable, if it does. The returned
+    /// deadline may have just passed.
     #[must_use]
     pub fn agent_wait(&self) -> Option<AgentWait> {
         if let Some(end) = self.waits.mass_failure {
@@ -82,7 +82,7 @@ impl Leading {
         self.agents.recovered().len() > self.agents.len()
     }
 
-    /// When the wait would end that begins at `now`. `None` if there is no mass failure.
+    /// When a wait that starts at `now` would end. `None` if there is no mass failure.
     fn mass_failure_end(&self, now: Time) -> Option<Time> {
         let config = &self.config;
         let waits =
@@ -101,7 +101,8 @@ impl Leading {
         if let Some(end) = self.waits.mass_failure.take()
             && end.mono <= now
         {
-            // Until their marks are stored, the agents that were given up would count as silent.
+            // Delay the next count: until their marks are stored, the agents just marked would
+            // still count as unresponsive.
             self.waits.next_count_at = now + self.config.agent_timeout();
         }
     }

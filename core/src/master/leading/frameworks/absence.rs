@@ -79,7 +79,8 @@ impl Leading {
         }
     }
 
-    /// Removes a framework for good, once that is stored: no later leader accepts it again.
+    /// Removes a framework permanently, once the removal is stored. No later leader accepts it
+    /// again.
     pub(in super::super) fn remove_framework(
         &mut self,
         id: &FrameworkId,
@@ -255,7 +256,8 @@ impl Leading {
         for (peer, held) in change.held {
             self.on_call(peer, held.subscriber, held.message, out);
         }
-        // No scheduler has received the new id, so its owner's record would stay forever.
+        // Clean up an unused id. No scheduler has received it, so its owner's record would
+        // otherwise stay forever.
         let is_unused = change.is_new && self.frameworks.find(id).is_none();
         if is_unused && self.frameworks.owner(id).is_some() && !self.frameworks.changes.contains(id)
         {

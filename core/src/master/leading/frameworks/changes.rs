@@ -23,7 +23,7 @@ const ASKERS_MAX: usize = 1_024;
 pub struct Change {
     /// Whether the framework is removed because its failover timeout expired.
     pub timed_out: bool,
-    /// Who requested the framework's removal. They are answered once it is durable.
+    /// The callers that requested the framework's removal. They are answered once it is durable.
     pub askers: Vec<Asker>,
     /// Subscriptions that arrived while the operation is being stored, in order.
     pub held: Vec<(Peer, Held)>,
@@ -38,7 +38,7 @@ pub struct Held {
     pub message: ToMaster,
 }
 
-/// Who requested a framework's removal.
+/// A caller that requested a framework's removal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Asker {
     Scheduler(Peer, CallId),
@@ -71,7 +71,7 @@ impl Changes {
     /// Removes and returns the operation about a framework, after it was stored or refused.
     pub fn finish(&mut self, id: &FrameworkId) -> Change {
         let change = self.by_framework.remove(id);
-        change.expect("only what was asked for is stored or refused")
+        change.expect("only requested operations are stored or refused")
     }
 
     /// Adds a request to remove a framework about which something is being stored. Returns false if
@@ -100,7 +100,7 @@ impl Changes {
         found.map(|(id, _)| id)
     }
 
-    /// Replaces the rights of a connection's subscriptions that wait.
+    /// Replaces the permissions of a connection's pending subscriptions.
     pub fn set_rights(&mut self, peer: Peer, rights: &Arc<Rights>) {
         let all = self.by_framework.values_mut().flat_map(|it| &mut it.held);
         for (_, held) in all.filter(|held| held.0 == peer) {

@@ -1,4 +1,4 @@
-//! A framework: its record, and what is kept after its end.
+//! The record of a framework, and the data that is kept after its removal.
 
 use super::super::tasks::Ended;
 use crate::ids::{FrameworkId, Peer};
@@ -21,7 +21,8 @@ pub struct Framework {
     /// Whether a scheduler has subscribed to this leader; false if only agents reported the
     /// framework.
     pub has_subscribed: bool,
-    /// The name and rights of the last scheduler that has subscribed; `None` if it needed no name.
+    /// The principal and permissions of the last scheduler that subscribed; `None` if it did not
+    /// have to authenticate.
     pub subscriber: Option<Arc<Subscriber>>,
     /// When the framework's scheduler disconnected; valid only while `ends_at` is set.
     pub away_since: Time,
@@ -39,7 +40,7 @@ pub struct Framework {
 }
 
 impl Framework {
-    /// The framework's scheduler, unless it has all rights.
+    /// The framework's scheduler, unless it has all permissions.
     pub fn restricted(&self) -> Option<&Subscriber> {
         let subscriber = self.subscriber.as_deref();
         subscriber.filter(|subscriber| !subscriber.rights.is_admin())

@@ -1,4 +1,4 @@
-//! The frameworks: how schedulers subscribe, what they call, and how frameworks end.
+//! Frameworks: subscription, scheduler calls and removal.
 
 mod absence;
 mod calls;

@@ -18,7 +18,7 @@ use crate::registry::Operation;
 use alloc::format;
 use alloc::sync::Arc;
 
-/// How many frameworks a principal without all rights may have.
+/// The maximum number of frameworks of a principal that is not an administrator.
 const OWNED_MAX: usize = 1_024;
 
 /// How many frameworks all principals may have together.
@@ -90,7 +90,8 @@ impl Leading {
         {
             return true;
         }
-        // The framework is older than the cluster's security, or the id is invented.
+        // The framework has no owner: it was created before the cluster was secured, or the id is
+        // invented.
         let is_securing = self.access.mode < Mode::Secure;
         let known = self
             .frameworks
@@ -165,8 +166,8 @@ impl Leading {
         Some(info)
     }
 
-    /// Another agent has reported a framework. The longest failover timeout counts, so that a
-    /// stolen agent cannot end the framework early by reporting it first.
+    /// Handles another agent's report of a known framework. The longest failover timeout wins, so
+    /// that a compromised agent cannot get the framework removed early by reporting it first.
     pub(in super::super) fn on_reported_again(
         &mut self,
         index: FrameworkIndex,

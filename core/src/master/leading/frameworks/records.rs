@@ -42,7 +42,7 @@ pub struct Frameworks {
     led_before: Duration,
     /// Operations about frameworks that are being stored.
     pub changes: Changes,
-    /// The beginning of all ids that this leader creates.
+    /// The prefix of all ids that this leader creates.
     prefix: Arc<str>,
     /// The number of the next new framework.
     next: u64,
@@ -121,7 +121,7 @@ impl Frameworks {
     }
 }
 
-/// How frameworks begin and end.
+/// Methods that add and remove frameworks.
 impl Frameworks {
     /// Draws an id for a new framework.
     pub fn next_id(&mut self) -> FrameworkId {
@@ -160,7 +160,7 @@ impl Frameworks {
             disconnected_at: None,
         });
         let before = self.by_id.insert(id, index);
-        assert!(before.is_none(), "a framework is known once");
+        assert!(before.is_none(), "a framework is inserted only once");
         index
     }
 
@@ -185,30 +185,30 @@ impl Frameworks {
         }
     }
 
-    /// The registry has the framework as ended: no later leader accepts it again.
+    /// Records that the registry lists the framework as removed. No later leader accepts it again.
     pub fn on_removed(&mut self, id: &FrameworkId) {
         self.absent.remove(id);
         self.owners.remove(id);
         self.removed.insert(id.clone(), REMOVED_FRAMEWORKS_MAX);
     }
 
-    /// The registry has the framework's owner.
+    /// Records that the registry has stored the framework's owner.
     pub fn on_owned(&mut self, id: &FrameworkId, principal: &str) {
         self.owners.insert(id.clone(), principal.into());
     }
 
-    /// The registry has the framework as absent.
+    /// Records that the registry lists the framework as absent.
     pub fn on_marked_absent(&mut self, id: &FrameworkId, ends_at: Duration) {
         self.absent.insert(id.clone(), ends_at);
     }
 
-    /// The registry has the framework as present again.
+    /// Records that the registry no longer lists the framework as absent.
     pub fn on_marked_present(&mut self, id: &FrameworkId) {
         self.absent.remove(id);
     }
 }
 
-/// How schedulers are connected, and what they request.
+/// Methods for schedulers' connections and requests.
 impl Frameworks {
     /// Binds a framework to the connection of a scheduler that subscribes.
     pub fn connect(&mut self, index: FrameworkIndex, peer: Peer, suppressed: &[Role], at: Wall) {
@@ -289,7 +289,9 @@ impl Frameworks {
     /// Counts a task or executor of the framework that is no longer on an agent.
     pub fn leave(&mut self, index: FrameworkIndex, agent: AgentIndex) {
         let presence = &mut self.arena[index].presence;
-        let count = presence.get_mut(&agent).expect("only what arrived leaves");
+        let count = presence
+            .get_mut(&agent)
+            .expect("only a counted task or executor can leave");
         *count -= 1;
         if *count == 0 {
             presence.remove(&agent);

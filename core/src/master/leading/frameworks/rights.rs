@@ -1,4 +1,4 @@
-//! Checks the calls of schedulers against the rights of their principals.
+//! Checks schedulers' calls against the permissions of their principals.
 
 use super::super::Leading;
 use super::super::notice::Notice;
@@ -67,7 +67,7 @@ fn check_roles(subscriber: &Subscriber, roles: &[Role], out: &mut Out<'_>) -> Re
 }
 
 impl Leading {
-    /// Ends the subscription of a scheduler that has lost the right to one of its roles.
+    /// Ends the subscription of a scheduler that has lost the permission for one of its roles.
     pub(in super::super) fn on_rights_changed(
         &mut self,
         peer: Peer,
@@ -91,7 +91,7 @@ impl Leading {
             out.close(peer);
             self.on_disconnected(peer, out);
         } else if was_admin {
-            // These offers may have no timeout.
+            // Offers made to an administrator may have no timeout, so rescind them.
             let numbers = Vec::from_iter(self.offers.of_framework(index).iter().copied());
             self.rescind(&numbers, out);
         }

@@ -73,7 +73,8 @@ impl Leading {
             }
             _ => {}
         }
-        // A stolen agent may have invented the description that it has reported.
+        // Only agents have reported this framework, and a compromised agent may have invented its
+        // description.
         let is_unverified = self.is_guarded() && !known.has_subscribed;
         // The principal of a framework with an owner is checked already.
         if !is_unverified && self.frameworks.owner(id).is_none() {

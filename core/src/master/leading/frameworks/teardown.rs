@@ -12,7 +12,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Leading {
-    /// Ends a framework whose removal is stored. Its offers become invalid, and the agents shut
+    /// Removes a framework whose removal is stored. Its offers become invalid, and the agents shut
     /// down its tasks and executors, now or when they return.
     pub(super) fn end_framework(
         &mut self,

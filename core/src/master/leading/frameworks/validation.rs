@@ -1,4 +1,4 @@
-//! Validates the descriptions of frameworks, with the checks and error texts of Mesos' master.
+//! Validates the descriptions of frameworks, with the checks and error messages of Mesos' master.
 
 use crate::model::FrameworkInfo;
 use crate::resources::Role;

@@ -54,7 +54,7 @@ impl Leading {
     }
 
     /// Ends the inverse offers of an agent and forgets its maintenance, because the agent is
-    /// removed or the schedule has changed. With `rescind`, also sends rescind events.
+    /// removed or the schedule has changed. If `rescind` is set, also sends rescind events.
     pub(in super::super) fn forget_due(
         &mut self,
         index: AgentIndex,
@@ -65,8 +65,8 @@ impl Leading {
         self.inverse.forget(index);
     }
 
-    /// Ends the inverse offers of an agent, which stays on the schedule. With `rescind`, also sends
-    /// rescind events.
+    /// Ends the inverse offers of an agent, which stays on the schedule. If `rescind` is set, also
+    /// sends rescind events.
     pub(in super::super) fn withdraw_inverse(
         &mut self,
         index: AgentIndex,
@@ -100,7 +100,9 @@ impl Leading {
         }
         for (framework, offers) in by_framework {
             let framework = &self.frameworks[framework];
-            let peer = framework.peer.expect("only who is subscribed is asked");
+            let peer = framework
+                .peer
+                .expect("only subscribed frameworks receive inverse offers");
             out.notice(Notice::AskedToLeave {
                 framework_id: framework.id.clone(),
                 count: offers.len(),
@@ -172,7 +174,7 @@ impl Leading {
             Call::DeclineInverseOffers { offer_ids, filters } => {
                 (offer_ids, InverseOfferAnswer::Declined, *filters)
             }
-            _ => unreachable!("the caller looked"),
+            _ => unreachable!("the caller checked the call's type"),
         };
         self.answer_inverse(framework, offer_ids, answer, filters, out);
     }
@@ -190,7 +192,8 @@ impl Leading {
             let number = self.offers.number_in(id);
             let own = number.filter(|number| self.inverse.is_of(*number, id, framework));
             let Some(number) = own else {
-                let what = alloc::format!("an answer to inverse offer {id}, which does not stand");
+                let what =
+                    alloc::format!("an answer to inverse offer {id}, which is no longer valid");
                 out.ignored(what);
                 continue;
             };

@@ -186,7 +186,7 @@ impl Leading {
             }
         }
         let Some(agent_id) = id.cloned() else { return };
-        // The agent was told to shut down for good, so remove it, even if it was unreachable.
+        // The agent was told to shut down permanently, so remove it, even if it was unreachable.
         if self.agents.is_of_the_cluster(&agent_id) && !self.agents.pending.contains(&agent_id) {
             self.store(Pending::Remove, Operation::RemoveAgent { agent_id }, out);
         }

@@ -134,7 +134,7 @@ impl InverseOffers {
         let due = self
             .due
             .get_mut(&asked.agent)
-            .expect("only of agents on the schedule");
+            .expect("inverse offers exist only for agents on the schedule");
         due.standing.insert(asked.framework, number);
         due.filters.remove(&asked.framework);
         self.by_number.insert(number, asked);
@@ -161,7 +161,7 @@ impl InverseOffers {
         }
     }
 
-    /// Ends a framework's inverse offers. No rescind events are sent, because its scheduler is
+    /// Withdraws a framework's inverse offers. No rescind events are sent, because its scheduler is
     /// disconnected, replaced, or about to be disconnected.
     pub fn withdraw_framework(&mut self, index: FrameworkIndex) {
         let asked = self.by_number.iter();

@@ -307,7 +307,7 @@ impl Leading {
             if !copies.is_empty() {
                 let role = &pool.role;
                 let taken = self.allocation.charge(framework, pool.agent, role, &copies);
-                assert!(taken, "what is shared and was offered is there");
+                assert!(taken, "an offered shared volume exists on the agent");
             }
         }
         let info = Arc::make_mut(&mut task);

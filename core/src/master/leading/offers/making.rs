@@ -19,7 +19,7 @@ use core::time::Duration;
 /// The longest duration of a filter. Longer ones are reduced to it.
 const REFUSE_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// How long a framework without all rights may hold an offer, if no timeout is configured.
+/// How long a framework with restricted permissions may hold an offer, if no timeout is configured.
 const HOLD_MAX: Duration = Duration::from_secs(60);
 
 /// Limits the duration of a scheduler's filter to `REFUSE_MAX`.
@@ -210,7 +210,7 @@ impl Leading {
             }
         }
         if unknown > 0 {
-            let what = alloc::format!("decline of {unknown} offers that do not stand");
+            let what = alloc::format!("decline of {unknown} offers that are no longer valid");
             out.ignored(what);
         }
     }

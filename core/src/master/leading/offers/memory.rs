@@ -1,4 +1,4 @@
-//! What each framework was offered lately, and what became of it.
+//! The recent offers of each framework, and their outcomes.
 
 use crate::ids::AgentId;
 use crate::model::Offer;
@@ -20,15 +20,15 @@ pub struct OfferMemory {
     pub last_at: Option<Wall>,
     /// How many offers were accepted for at least one task or operation.
     pub used: u64,
-    /// How many offers were declined, or accepted for nothing.
+    /// How many offers were declined, or accepted without any operation.
     pub declined: u64,
-    /// How many offers were taken back.
+    /// How many offers were rescinded.
     pub rescinded: u64,
-    /// How many offers were taken back because they were not answered in time.
+    /// How many offers were rescinded because they were not answered in time.
     pub expired: u64,
     /// How many tasks the master rejected since the last one that it launched.
     pub failed_launches: u64,
-    /// Why the last one was rejected.
+    /// Why the last rejected task was rejected.
     pub last_failure: String,
     recent: VecDeque<PastOffer>,
 }
@@ -44,7 +44,7 @@ pub struct PastOffer {
     pub role: Role,
     /// When the offer was made.
     pub at: Wall,
-    /// What became of it.
+    /// The offer's outcome.
     pub outcome: OfferOutcome,
     amounts: [i64; DENSE],
 }
@@ -61,10 +61,10 @@ pub enum OfferOutcome {
     },
     /// The framework declined the offer, or used nothing of it.
     Declined {
-        /// For how many seconds it does not want to be offered the same again.
+        /// For how many seconds the framework does not want these resources offered again.
         refuse_s: u32,
     },
-    /// The master took the offer back.
+    /// The master rescinded the offer.
     Rescinded,
     /// The framework did not answer in time.
     Expired,

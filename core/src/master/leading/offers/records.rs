@@ -15,7 +15,7 @@ use core::fmt::Write as _;
 use core::ops;
 use serde::{Deserialize, Serialize};
 
-/// The most characters that follow the prefix in the id of an offer.
+/// The maximum number of characters that follow the prefix in the id of an offer.
 const DIGITS_MAX: usize = 22;
 
 /// A valid offer.
@@ -31,11 +31,11 @@ pub struct Offered {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Offers {
     by_number: BTreeMap<u64, Offered>,
-    /// Few agents have more than one offer.
+    /// The offers of each agent. A vector suffices, because few agents have more than one offer.
     of_agent: Table<AgentId, Vec<u64>>,
     of_framework: Table<FrameworkId, BTreeSet<u64>>,
     memory: Table<FrameworkId, OfferMemory>,
-    /// The beginning of all ids that this leader creates.
+    /// The prefix of all ids that this leader creates.
     prefix: Arc<str>,
     /// The number of the last offer or inverse offer.
     last: u64,
@@ -113,7 +113,7 @@ impl Offers {
     }
 }
 
-/// What the frameworks were offered lately.
+/// Methods for the history of recent offers.
 impl Offers {
     pub fn memory(&self, framework: FrameworkIndex) -> &OfferMemory {
         &self.memory[framework]

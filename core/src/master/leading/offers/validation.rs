@@ -1,4 +1,4 @@
-//! Validates tasks that are to be launched, with the checks and error texts of Mesos' master. A
+//! Validates tasks before their launch, with the checks and error messages of Mesos' master. A
 //! rejected launch changes nothing.
 
 use super::super::Leading;
@@ -18,7 +18,7 @@ const GROUP_EXECUTOR_MEM_MILLI: i64 = 32_000;
 
 /// The resources that a task takes from the offers that it is launched with.
 pub struct Need {
-    /// The task's own.
+    /// The task's own resources.
     pub task: Resources,
     /// The executor and its resources, if it is to be started for this task.
     pub executor: Option<(Arc<ExecutorInfo>, Resources)>,

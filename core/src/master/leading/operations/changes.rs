@@ -43,7 +43,7 @@ impl Leading {
         };
         let holder = author.framework.zip(role);
         if !self.allocation.convert(agent, holder, steps) {
-            return Err(String::from("it is about resources that are in use"));
+            return Err(String::from("the resources of the operation are in use"));
         }
         let agent_id = host.id.clone();
         self.agents.set_total(agent, total);
@@ -115,7 +115,7 @@ impl Leading {
         out: &mut Out<'_>,
     ) {
         let Some(peer) = self.frameworks[framework].peer else {
-            let what = String::from("word of an operation for a scheduler that is away");
+            let what = String::from("an operation status for a disconnected scheduler");
             return out.ignored(what);
         };
         let status = Arc::new(status);
@@ -207,7 +207,7 @@ impl Leading {
                 // An outcome that is known stays valid. It is sent again, as the framework may have
                 // missed it.
                 Some((state, _)) if state.is_terminal() && known.is_terminal() => {
-                    let why = "its agent is gone, and will not say it again";
+                    let why = "its agent is gone, and will not report it again";
                     self.send_generated_status(uuid, known, why, out);
                 }
                 Some((state, why)) => self.send_generated_status(uuid, state, why, out),

@@ -125,7 +125,7 @@ impl Leading {
             .find(said)
             .ok_or_else(|| {
                 alloc::format!(
-                    "{update_id} was not said of an operation {operation_id} on agent {agent_id}"
+                    "{update_id} is not an update of operation {operation_id} on agent {agent_id}"
                 )
             })?;
         if self.agents[agent].peer.is_none() {

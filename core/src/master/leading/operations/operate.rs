@@ -197,8 +197,8 @@ impl Leading {
         if !existing.contains_single(volumes) {
             return Err(String::from("Persistent volumes not found"));
         }
-        // A framework fails here only for shared volumes: others are not offered while they are
-        // used.
+        // A framework's request can fail here only for shared volumes, because other volumes are
+        // not offered while they are in use.
         if volumes.iter().any(|item| self.uses(agent, item)) {
             return Err(String::from("Persistent volumes in use"));
         }
@@ -284,10 +284,10 @@ fn check_reservation(
 fn check_principal(item: &str, caller: Option<&str>, named: Option<&str>) -> Result<(), String> {
     match (caller, named) {
         (Some(caller), Some(named)) if caller != named => Err(alloc::format!(
-            "{item} is signed by principal '{named}', but principal '{caller}' asks"
+            "{item} is signed by principal '{named}', but the request is from '{caller}'"
         )),
         (Some(caller), None) => Err(alloc::format!(
-            "{item} is not signed, but principal '{caller}' asks"
+            "{item} is not signed, but the request is from '{caller}'"
         )),
         _ => Ok(()),
     }

@@ -150,7 +150,8 @@ impl Leading {
         }
     }
 
-    /// Handles an agent's report that it has no room for new tasks, or has room again.
+    /// Handles an agent's report that its disk is too full for new tasks, or has enough space
+    /// again.
     pub(in super::super) fn on_room(&mut self, index: AgentIndex, left: bool, out: &mut Out<'_>) {
         if self.agents[index].full != left {
             return;

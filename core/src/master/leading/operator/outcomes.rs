@@ -1,6 +1,8 @@
-//! Answers operators that create reservations or volumes once the agent has reported the outcome.
+//! Answers an operator's request for a reservation or volume once the agent has reported the
+//! outcome.
 //!
-//! Mesos answers 202 as soon as it has sent the request, so the reservation may be missing later.
+//! Mesos returns 202 as soon as it has sent the request, so there the reservation may turn out to
+//! be missing.
 
 use super::super::Leading;
 use super::super::out::Out;
@@ -35,7 +37,8 @@ impl Leading {
     /// Answers the operator that the outcome of an operation is unknown, because the agent has not
     /// reported it in time.
     pub(in super::super) fn answer_unknown(&mut self, uuid: OperationUuid, out: &mut Out<'_>) {
-        let why = "the agent did not answer in time: see its resources for whether it was done";
+        let why = "the agent did not answer in time: check its resources to see whether the \
+                 operation was applied";
         self.answer_awaited(uuid, Err(Refusal::Unanswered(String::from(why))), out);
     }
 

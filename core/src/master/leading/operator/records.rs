@@ -78,7 +78,7 @@ impl Operator {
     }
 }
 
-/// Requests that are not answered yet.
+/// Methods for requests that are not answered yet.
 impl Operator {
     /// How many requests are open. Requests whose own operation about an agent or framework is
     /// being stored are counted elsewhere: see
@@ -97,13 +97,13 @@ impl Operator {
     /// Begins to store the operation of a request that concerns no single agent.
     pub fn begin(&mut self, id: RequestId) {
         let before = self.under_way.replace(id);
-        assert!(before.is_none(), "one after the other");
+        assert!(before.is_none(), "only one request is stored at a time");
     }
 
     /// Ends the request whose operation was being stored.
     pub fn finish(&mut self) -> RequestId {
         let id = self.under_way.take();
-        id.expect("only what was asked for is stored")
+        id.expect("only requested operations are stored")
     }
 
     /// Queues a request behind the one whose operation is being stored.

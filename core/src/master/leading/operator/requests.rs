@@ -1,8 +1,8 @@
 //! Operators' requests: they are validated, stored in the registry, and then carried out.
 //!
-//! Requests that concern no single agent are handled one after the other, so that each is validated
-//! against the result of those before it. Requests about one agent wait for any operation about it
-//! that is being stored.
+//! Requests that concern no single agent are handled one at a time, so that each is validated
+//! against the result of the previous ones. Requests about one agent wait until any pending
+//! operation for that agent is stored.
 
 use super::super::Leading;
 use super::super::frameworks::Asker;
@@ -43,7 +43,7 @@ impl Leading {
             Ok(Course::Wait) => {
                 let agent_id = agent_of(&request)
                     .cloned()
-                    .expect("only what is about an agent waits for one");
+                    .expect("only a request about an agent can wait for an agent");
                 self.operator.wait_for(&agent_id, id, request);
             }
             Err(refusal) => out.answer(id, Err(refusal)),
@@ -245,8 +245,8 @@ fn agent_of(request: &Request) -> Option<&AgentId> {
     }
 }
 
-/// False for requests that need not wait for others: a teardown waits for its own framework only,
-/// and the others are not stored in the registry.
+/// Whether the request must queue behind other requests. A teardown waits only for its own
+/// framework, and the other exceptions are not stored in the registry.
 const fn is_stored(request: &Request) -> bool {
     !matches!(
         request,

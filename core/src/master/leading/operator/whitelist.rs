@@ -35,7 +35,8 @@ impl Leading {
             let active = self.agents[index].peer.is_some() && !self.is_set_aside(index);
             self.allocation.set_agent_active(index, active);
             if !listed {
-                // Inverse offers stay: maintenance still concerns the tasks that run there.
+                // Inverse offers are kept, because maintenance still affects the tasks on this
+                // agent.
                 self.rescind_agent(index, out);
             }
             let agent_id = self.agents[index].id.clone();

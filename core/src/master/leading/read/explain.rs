@@ -1,4 +1,5 @@
-//! Why a framework waits: the allocator's explanation, with what only the leader has a record of.
+//! Explains why a framework waits: the allocator's explanation, plus the data that only the leader
+//! has.
 
 use super::super::Leading;
 use crate::allocator::{Cause, Explanation, Finding, Question, Remedy, Unanswered, Wanted};
@@ -11,7 +12,7 @@ use alloc::vec::Vec;
 /// The attribute in which agents name the model of their GPUs.
 const MODEL_ATTRIBUTE: &str = "gpu_model";
 
-/// Who waits, and for what.
+/// A framework that waits for an offer, and the resources that it needs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Waiting {
     /// The framework. `None` stands for a new one that accepts everything.
@@ -75,7 +76,7 @@ impl Leading {
         }
     }
 
-    /// Fills in since when a cause exists.
+    /// Adds to a cause the time since which it has applied.
     fn add_times(&self, framework: Option<FrameworkIndex>, cause: &mut Cause, now: Now) {
         match cause {
             Cause::SetAside {
@@ -127,7 +128,8 @@ impl Leading {
         Some(self.offers[*oldest].made_at)
     }
 
-    /// A framework whose tasks are all rejected is offered enough, and still waits.
+    /// Adds the cause for a framework that receives enough offers, but whose tasks are all
+    /// rejected.
     fn add_failures(&self, framework: FrameworkIndex, explanation: &mut Explanation) {
         let memory = self.offers.memory(framework);
         if memory.failed_launches == 0 {
@@ -149,7 +151,7 @@ impl Leading {
         explanation.insert(finding);
     }
 
-    /// A new leader may make no offers to any framework yet.
+    /// Adds the cause for a new leader that does not make any offers yet.
     fn add_pause(&self, explanation: &mut Explanation, now: Now) {
         let Some((agents, needed, until)) = self.allocation.paused() else {
             return;

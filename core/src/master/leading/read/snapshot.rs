@@ -1,8 +1,8 @@
-//! A copy of the leader's state at one moment, for web pages and tools to read elsewhere.
+//! A snapshot of the leader's state, for the web UI and tools to read on other threads.
 //!
 //! Taking it costs the node only a few reference counts for each task: descriptions, statuses and
-//! resources are shared with the leader until either side drops them. Sums, texts and everything
-//! else that takes time are computed by the reader, on another thread.
+//! resources are shared with the leader until either side drops them. The reader computes sums,
+//! strings and everything else that takes time.
 
 use super::super::Leading;
 use super::super::frameworks::{EndedFramework, Framework};
@@ -46,7 +46,7 @@ pub struct Snapshot {
 pub struct LostPart {
     /// The agent's id.
     pub id: AgentId,
-    /// When it was marked so.
+    /// When the agent was marked unreachable or gone.
     pub since: Wall,
     /// The agent's description of itself. `None` if the agent is gone: the masters keep only its id
     /// then.
@@ -76,7 +76,7 @@ pub struct AgentPart {
     pub free: Resources,
     /// When this leader started to drain the agent.
     pub drain_started_at: Option<Wall>,
-    /// Whether the agent has no room for new tasks.
+    /// Whether the agent's disk is too full for new tasks.
     pub full: bool,
     /// Whether there is a whitelist that lacks the agent's host.
     pub unlisted: bool,

@@ -92,7 +92,7 @@ impl Leading {
 
     fn release_task(&mut self, index: TaskIndex) {
         let task = &self.tasks[index];
-        let agent = task.agent.expect("only tasks on an agent have an account");
+        let agent = task.agent.expect("only tasks on an agent are charged");
         let role = role_of(&task.info.resources, &self.frameworks[task.framework].info);
         let resources = task.info.resources.unallocated();
         self.allocation.take_from_mix(&resources);
@@ -111,7 +111,7 @@ impl Leading {
         }
         let framework = task.framework;
         let info = &task.info;
-        let agent = task.agent.expect("only tasks on an agent have an account");
+        let agent = task.agent.expect("only tasks on an agent are charged");
         let role = role_of(&info.resources, &self.frameworks[framework].info);
         let resources = info.resources.unallocated();
         let allocation = &mut self.allocation;

@@ -127,8 +127,9 @@ impl Leading {
         self.answer_pending_queries(&agent_id, out);
     }
 
-    /// Answers for the tasks without a record that were reported as unreachable, or not at all,
-    /// because this agent was away. Call this when it is back, unreachable, or lost for good.
+    /// Answers pending reconciliation requests for unknown tasks on this agent. While the agent was
+    /// away, these tasks were reported as unreachable or not at all. Call this when the agent
+    /// returns, becomes unreachable, or is lost permanently.
     pub(in super::super) fn answer_pending_queries(
         &mut self,
         agent_id: &AgentId,
@@ -181,7 +182,8 @@ impl Leading {
         if !state.is_terminal() && (unconfirmed || is_back) {
             return out.probe(Probe::ReconcileSilent);
         }
-        // This answer may arrive before the update, and only that reason proves that nothing ran.
+        // Keep the reason of the last status. This answer may arrive before the update, and only
+        // that reason proves that the task never ran.
         let last = record.history.statuses().last();
         let own = last
             .filter(|last| last.state == state)
@@ -217,7 +219,7 @@ impl Leading {
         self.agents.is_in_transition(agent_id) || self.agents.unreachable().contains_key(agent_id)
     }
 
-    /// Makes [`Self::answer_pending_queries`] answer for this task, if the question has named its agent.
+    /// Registers the task for [`Self::answer_pending_queries`], if the request specified its agent.
     fn add_pending_query(&mut self, asker: FrameworkIndex, task: &TaskId, agent: Option<&AgentId>) {
         if let Some(agent) = agent {
             (self.tasks).add_pending_query(agent, &self.frameworks[asker].id, task);
@@ -252,7 +254,7 @@ impl Leading {
             let state = end.state;
             let reason = Reason::Reconciliation;
             let message = match (&end.agent, end.was_known) {
-                // An earlier answer, which is repeated.
+                // Repeat the earlier answer.
                 (Some(_), false) => NOT_ON_AGENT,
                 _ => "Reconciliation: Latest task state",
             };
@@ -262,7 +264,8 @@ impl Leading {
             return;
         }
         if self.is_silent_about(agent_id) {
-            // Schedulers ask ever more rarely, and a lost launch holds up its work meanwhile.
+            // Answer again as soon as the agent's state is known. Schedulers back off between
+            // requests, and a lost launch blocks their work in the meantime.
             self.add_pending_query(framework, task_id, agent_id);
             return out.probe(Probe::ReconcileSilent);
         }

@@ -16,7 +16,7 @@ use alloc::sync::Arc;
 use core::ops;
 use serde::{Deserialize, Serialize};
 
-/// The most [`Refused`] tasks that are kept for each framework.
+/// The maximum number of [`Refused`] tasks that are kept for each framework.
 const REFUSED_MAX: usize = 1_000;
 
 /// The maximum number of agents in `pending_queries`, and of tasks for each of them.

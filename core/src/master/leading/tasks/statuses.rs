@@ -129,8 +129,8 @@ impl Leading {
         }
     }
 
-    /// Remembers why a task was rejected, unless its offer was taken back meanwhile: the next try
-    /// may succeed.
+    /// Remembers why a task was rejected, unless its offer was rescinded in the meantime, in which
+    /// case a retry may succeed.
     fn remember_rejection(&mut self, framework: FrameworkIndex, rejection: &Rejection) {
         if rejection.reason != Reason::InvalidOffers {
             let failure = Err(rejection.message.as_str());

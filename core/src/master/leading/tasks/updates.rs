@@ -22,7 +22,10 @@ impl Leading {
         let status = &update.status;
         let agent_id = &self.agents[agent].id;
         if status.agent_id.as_ref().is_some_and(|id| id != agent_id) {
-            let what = alloc::format!("{agent_id} speaks of task {} elsewhere", status.task_id);
+            let what = alloc::format!(
+                "{agent_id} sent an update for task {} of another agent",
+                status.task_id
+            );
             return out.ignored(what);
         }
         if status.state.is_set_by_masters() || update.latest_state.is_set_by_masters() {
@@ -137,7 +140,7 @@ impl Leading {
             self.send_to_agent(agent, message, out);
             return;
         }
-        let what = alloc::format!("update of framework {framework_id}, which nobody described");
+        let what = alloc::format!("update of unknown framework {framework_id}");
         out.ignored(what);
     }
 
@@ -157,7 +160,7 @@ impl Leading {
                 let record = &self.tasks[task];
                 if record.info.agent_id != *agent_id || record.awaiting != Some(update_id) {
                     let what =
-                        alloc::format!("acknowledgement of {update_id}, which does not wait");
+                        alloc::format!("acknowledgement of {update_id}, which is not pending");
                     out.ignored(what);
                     return Ok(());
                 }
@@ -200,7 +203,7 @@ impl Leading {
         };
         let record = &self.tasks[task];
         if agent_id.is_some_and(|id| *id != record.info.agent_id) {
-            let what = alloc::format!("kill of task {task_id} on another agent than its own");
+            let what = alloc::format!("kill of task {task_id} with the wrong agent");
             return out.ignored(what);
         }
         if !record.state.is_terminal() {

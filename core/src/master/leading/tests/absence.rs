@@ -192,7 +192,7 @@ fn a_return_after_an_absence_that_was_stored_is_stored_first() {
     assert_eq!(frameworks(&harness), 1);
 }
 
-/// The one-minute timeout runs on: it neither restarts nor becomes the agents' ten minutes.
+/// The one-minute timeout continues: it neither restarts nor becomes the agents' ten minutes.
 #[test]
 fn a_failover_time_out_goes_on_under_the_next_leader() {
     let config = Config {

@@ -18,7 +18,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// May run tasks of `nobody` in the role `web`.
+/// Permissions to run tasks as the user `nobody` in the role `web`.
 fn web() -> Rights {
     Rights {
         may: vec![Verb::Run],
@@ -87,7 +87,7 @@ fn subscribe(
     })
 }
 
-/// Subscribes with the rights of [`web`].
+/// Subscribes with the permissions of [`web`].
 fn subscribe_as(
     harness: &mut Harness,
     from: u64,

@@ -271,7 +271,8 @@ fn a_reported_task_ends_no_other_and_has_no_right_to_secrets() {
     assert!(!harness.said.iter().any(kills));
 }
 
-/// A new leader has no record of where tasks were launched. The guide has this limit and cure.
+/// A new leader has no record of where tasks were launched. The manual describes this limit and how
+/// to recover.
 #[test]
 fn a_claimed_task_is_its_own_agents_again_once_the_claimant_is_gone() {
     let (harness, honest, stolen, framework) = cluster();

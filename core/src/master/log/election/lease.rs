@@ -1,4 +1,5 @@
-//! A leader's right to act. Answers from a quorum renew it; without them it expires.
+//! The leader's lease, which allows it to act. Answers from a quorum renew the lease; without them
+//! it expires.
 
 use crate::ids::MasterId;
 use crate::log::{Membership, Votes};

@@ -109,7 +109,10 @@ impl Election {
     /// Call this when a leader that is not outdated sends a message. Returns whether it is a new
     /// leader.
     pub fn hear(&mut self, now: Time, config: &Config, ballot: Ballot) -> bool {
-        assert!(ballot >= self.following, "a stale leader is not heard");
+        assert!(
+            ballot >= self.following,
+            "messages of a stale leader are rejected earlier"
+        );
         let news = ballot > self.following || self.heard.is_none();
         if news {
             self.meet(ballot);

@@ -174,9 +174,9 @@ impl Node {
         let learned_through = answer.learned_through;
         let fenced = life.is_some_and(|life| life.incarnation == answer.incarnation);
         if !fenced {
-            // This master once took part in the start of a new cluster, and has a vote since. No
-            // majority of this cluster has recorded its incarnation, so it must drop that vote and
-            // join as a new one.
+            // This master obtained its vote while bootstrapping another cluster. No majority of
+            // this cluster has recorded its incarnation, so it must drop that vote and join as a
+            // new incarnation.
             let incarnation = answer.incarnation;
             out.send(master, Message::Superseded { incarnation });
         }
@@ -217,9 +217,9 @@ impl Node {
     /// ignored.
     pub(super) fn should_handle(&self, from: MasterId, message: &Message) -> bool {
         let membership = &self.replica.membership;
-        // A master that is configured to be alone takes its vote without asking others. That vote
-        // is only good for a cluster of its own, so it first founds one. Otherwise it would vote
-        // among masters that knew it before it lost its disk.
+        // A master that is configured as the only one gets its vote without asking others. That
+        // vote is valid only in a cluster of its own, so the master must first bootstrap that
+        // cluster. Otherwise it would vote among masters that knew it before it lost its disk.
         let is_founder = membership.count() == 1 && membership.epoch() == 0;
         if is_founder && self.replica.status != Status::Recovering {
             return false;

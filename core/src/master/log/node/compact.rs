@@ -23,8 +23,9 @@ const SERVED_MAX: usize = 2;
 /// until then.
 const SNAPSHOT_AFTER_BYTES: u64 = 64 << 20;
 
-/// The most bytes of entries that are kept although a snapshot contains them. Replicated schedulers
-/// fill whole batches, and each checkpoint of the journal repeats the entries that are kept.
+/// The maximum total size of entries that are kept although a snapshot contains them. Replicated
+/// schedulers fill whole batches, and each checkpoint of the journal repeats the entries that are
+/// kept.
 const RETAINED_BYTES_MAX: usize = 8 << 20;
 
 /// The snapshots of a node.
@@ -65,7 +66,8 @@ impl Node {
     /// Requests a snapshot from the owner once enough entries were applied since the last one.
     pub(super) fn consider_snapshot(&mut self, out: &mut Out<'_>) {
         if core::mem::take(&mut self.replica.history.has_left_version_1) {
-            // Replace the files of wire version 1 at once: the former release cannot read them.
+            // Force a snapshot to replace the files of wire version 1 at once, because the previous
+            // release cannot read them.
             self.replica.applied_bytes = SNAPSHOT_AFTER_BYTES;
         }
         let compaction = &mut self.compaction;
@@ -160,8 +162,9 @@ impl Node {
         let too_many = newest_first.find(|position| {
             let entry = entries.at(*position);
             bytes += entry.map_or(0, |entry| entry.action.weight_bytes());
-            // A master of the former release would compute other digests for converted entries, and
-            // seem to have diverged. Without them it gets the snapshot, which has the digest.
+            // Do not keep converted entries. A master of the previous release would compute
+            // different digests for them, and appear to have diverged. Without the entries it
+            // receives the snapshot, which contains the digest.
             let is_converted = self.replica.history.at(*position) == Some(DIGEST_OF_VERSION_1);
             is_converted || bytes > RETAINED_BYTES_MAX
         });

@@ -36,9 +36,9 @@ impl Node {
         self.replica.history.reader = reader;
     }
 
-    /// Compares the history of `from` with that of this master: `digest` is the digest of the
-    /// former up to `position`. Returns false if they differ, and then requests the other digests
-    /// of `from`. Returns true if this master has no digest for `position`.
+    /// Compares the history of `from` with this master's. `digest` is the digest of `from` up to
+    /// `position`. If the digests differ, requests the other digests of `from` and returns false.
+    /// Returns true if this master has no digest for `position`.
     pub(super) fn agrees(
         &mut self,
         from: MasterId,

@@ -123,7 +123,8 @@ impl Node {
                 Some(Action::Membership(membership)) => Some(membership),
                 _ => None,
             };
-            // A membership of epoch zero is from wire version 1. Its masters are founded below.
+            // A membership of epoch zero comes from wire version 1. Its masters get their first
+            // real membership below.
             founded |= adopted.is_some_and(|next| next.epoch() > 0);
             let changed = adopted.is_some_and(|next| !coordinator.under.same_voters(next));
             let action = planned.unwrap_or(Action::Nop);

@@ -1,5 +1,5 @@
-//! What every master does: follow a leader, answer candidates, suspect a silent leader, catch up,
-//! and send entries to others.
+//! The duties of every master: follow a leader, answer candidates, suspect an unresponsive leader,
+//! catch up, and send entries to others.
 
 use super::Node;
 use crate::ids::MasterId;
@@ -62,7 +62,7 @@ impl Node {
             return;
         };
         if self.replica.diverged {
-            // The leader must find out about the difference too.
+            // Request a mutual comparison, so that the leader also detects the difference.
             self.compare(from, true, out);
             return;
         }

@@ -272,7 +272,7 @@ impl Node {
         }
         assert_eq!(
             grant.incarnation, self.replica.incarnation,
-            "grants name a life"
+            "a grant contains the joiner's incarnation"
         );
         self.replica.join(grant.ballot, &grant.lives, out);
     }
@@ -287,7 +287,10 @@ impl Node {
     ) {
         let mine = incarnation == self.replica.incarnation;
         if mine && self.replica.status == Status::Voting && self.replica.next_status.is_none() {
-            self.lose_votes(&format!("{from} says that its life is void"), out);
+            self.lose_votes(
+                &format!("{from} reports that its incarnation was superseded"),
+                out,
+            );
         }
     }
 

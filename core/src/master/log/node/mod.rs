@@ -127,7 +127,10 @@ impl Node {
         };
         node.after_apply(&mut out);
         node.consider_return(&mut out);
-        assert!(out.loopback.is_empty(), "a restart says nothing to itself");
+        assert!(
+            out.loopback.is_empty(),
+            "recovery sends no messages to the node itself"
+        );
         node
     }
 
@@ -258,7 +261,7 @@ impl Node {
         })
     }
 
-    /// Whether the node stopped for good.
+    /// Whether the node has stopped permanently.
     #[must_use]
     pub fn is_halted(&self) -> bool {
         self.halted
@@ -417,7 +420,7 @@ impl Node {
             let me = out.me;
             self.on_message(me, message, out);
         }
-        panic!("a node talked to itself without end");
+        panic!("a node sent messages to itself in an endless loop");
     }
 
     fn assert_invariants(&self) {

@@ -83,8 +83,9 @@ impl Replica {
         self.history.push(&action);
         self.applied_bytes += action.weight_bytes() as u64;
         if let Action::Membership(membership) = &action {
-            // After a log of wire version 1, two leaders can each found the cluster, at different
-            // positions. The first id stays, because a master may have seen only that one.
+            // After a log of wire version 1, two leaders can each write a first membership, at
+            // different positions. The first cluster id is kept, because a master may have seen
+            // only that one.
             let founds_again = membership.epoch() == 1
                 && self.membership.epoch() == 1
                 && membership.cluster_id() != self.membership.cluster_id();

@@ -65,7 +65,7 @@ fn another_life_of_the_same_master_begins_again_with_a_later_stamp() {
     };
     assert!(!fences.on_fenced(&masters, ME, &fenced(joiner, first)));
     let Joining::Fence(second) = join(&mut fences, joiner, 51) else {
-        panic!("a new life is fenced in anew");
+        panic!("a new life is fenced in again");
     };
     assert!(second.fenced > first.fenced);
     for id in [1, 2, 3] {

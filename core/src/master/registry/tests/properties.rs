@@ -107,7 +107,7 @@ fn agent_operations() -> impl Strategy<Value = Operation> {
     ]
 }
 
-/// A record that a master may append: the current leader, a former leader, or a leader whose
+/// A record that a master may append: the current leader, a previous leader, or a leader whose
 /// registry is out of date.
 #[derive(Clone, Debug)]
 struct Append {

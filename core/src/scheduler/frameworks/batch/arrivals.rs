@@ -42,7 +42,7 @@ pub struct Random {
     pub duration_min: Duration,
     /// The longest run time. Run times are uniformly distributed between the two.
     pub duration_max: Duration,
-    /// Of a thousand tasks, how many end with exit status 1.
+    /// How many tasks in a thousand exit with status 1.
     pub failures_per_mille: u32,
 }
 
@@ -76,7 +76,7 @@ impl Arrivals {
     /// Checks every field.
     ///
     /// # Errors
-    /// Names the first invalid field.
+    /// If a field is invalid. The error identifies the first such field.
     pub fn validate(&self) -> Result<(), ConfigError> {
         match self {
             Arrivals::Random(random) => {
@@ -86,7 +86,7 @@ impl Arrivals {
                     return Err(ConfigError { field, why });
                 }
                 if random.jobs.is_none() && random.interval.is_zero() {
-                    let why = "must be more than 0 where jobs have no number";
+                    let why = "must be more than 0 if the number of jobs is unlimited";
                     return Err(ConfigError::new("interval", why));
                 }
                 ordered("duration_max", random.duration_min, random.duration_max)

@@ -17,13 +17,13 @@ pub struct Config {
     pub retries_max: u32,
     /// Wait before the first retry. Doubles with each further one.
     pub retry_backoff_factor: Duration,
-    /// Upper bound for that doubling.
+    /// The upper limit for `retry_backoff_factor` as it doubles.
     pub retry_backoff_max: Duration,
     /// How long a task may be unreachable before it counts as lost.
     pub unreachable_replace_after: Duration,
     /// How often the kill of an unwanted task is repeated.
     pub kill_retry_interval: Duration,
-    /// The most jobs at a time. Further ones arrive only when others have ended.
+    /// The maximum number of outstanding jobs. Further jobs arrive only when others have ended.
     pub outstanding_max: usize,
     /// How long the master should not offer unneeded resources again. A `REVIVE` ends this time
     /// early.
@@ -60,7 +60,7 @@ impl Config {
     /// Checks every field.
     ///
     /// # Errors
-    /// Names the first invalid field.
+    /// If a field is invalid. The error identifies the first such field.
     pub fn validate(&self) -> Result<(), ConfigError> {
         self.task.validate()?;
         self.arrivals.validate()?;

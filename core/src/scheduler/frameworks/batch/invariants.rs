@@ -7,7 +7,7 @@ use alloc::string::String;
 pub(super) const INVARIANTS: &[Invariant<Batch>] = &[
     Invariant {
         id: "batch.job-ends-once",
-        why: "every job that arrived is exactly one of outstanding, done and failed",
+        why: "every job that arrived is in exactly one of the states outstanding, done and failed",
         cost: Cost::Constant,
         holds: |batch| {
             let totals = batch.totals;

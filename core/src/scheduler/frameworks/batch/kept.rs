@@ -11,10 +11,10 @@ use crate::scheduler::Action;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// The most offers that are kept.
+/// The maximum number of offers that are kept.
 const KEPT_MAX: usize = 16;
 
-/// Of so many offers one may be kept. The others go to frameworks that may need whole agents.
+/// One in this many offers may be kept. The others go to frameworks that may need whole agents.
 const KEPT_SHARE: usize = 8;
 
 impl Batch {
@@ -27,7 +27,7 @@ impl Batch {
         self.kept = self.place(&offers, cx);
     }
 
-    /// Declines unused offers, but for those that it keeps.
+    /// Keeps some of the unused offers for the next jobs, and declines the rest.
     pub(super) fn keep_or_decline(&mut self, mut unused: Vec<Arc<Offer>>, cx: &mut Context<'_>) {
         let until = cx.now.mono + self.config.keep_offer;
         let arrives = self.timers.at(&Timer::Arrive);
@@ -42,7 +42,7 @@ impl Batch {
         self.decline(&unused, cx);
     }
 
-    /// The kept offers were not needed in time.
+    /// Declines the kept offers, because no job needed them in time.
     pub(super) fn decline_kept(&mut self, cx: &mut Context<'_>) {
         let kept = core::mem::take(&mut self.kept);
         self.decline(&kept, cx);

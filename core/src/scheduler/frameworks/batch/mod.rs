@@ -1,14 +1,14 @@
-//! Runs jobs. Each job arrives, runs once to its end, and is started again a limited number of
-//! times if it fails or is lost.
+//! Runs jobs. Each job arrives, runs once to completion, and is retried a limited number of times
+//! if it fails or is lost.
 //!
 //! A *job* is a number in the order of arrival. A *start* is one of its tasks. It is numbered
 //! within the job, and stored before its launch is sent, so that no task id is ever used twice. A
-//! finished job is never started again: its end is durable before the corresponding update is
-//! acknowledged. A start that certainly never ran does not count as a retry: its launch was
+//! finished job is never started again: its completion is durable before the corresponding update
+//! is acknowledged. A start that certainly never ran does not count as a retry: its launch was
 //! dropped, or its agent is registered and never received it.
 //!
-//! A task that had been given up may be reported again. If it has finished, so has its job. If it
-//! still runs, the job takes it back if it has no other task; otherwise the task is killed.
+//! An abandoned task may be reported again. If it has finished, so has its job. If it is still
+//! running, the job adopts it unless the job has another task; otherwise the task is killed.
 
 mod arrivals;
 mod config;
@@ -41,7 +41,8 @@ use core::time::Duration;
 use record::{Record, Snapshot};
 use serde::{Deserialize, Serialize};
 
-/// The most timers handled in one tick. The next tick follows at once.
+/// The maximum number of timers handled in one tick. If more are due, the next tick follows at
+/// once.
 const TIMERS_PER_TICK: usize = 1_000;
 
 /// A job that has not ended.
@@ -118,7 +119,7 @@ impl Batch {
     /// after each restart.
     ///
     /// # Errors
-    /// Names the invalid setting.
+    /// If a setting is invalid. The error identifies it.
     pub fn new(config: Config, rng: &Rng) -> Result<Batch, ConfigError> {
         config.validate()?;
         Ok(Batch {
@@ -221,7 +222,7 @@ impl Logic for Batch {
             Event::Subscribed { .. } => self.on_subscribed(cx.now),
             Event::Disconnected => {
                 self.subscribed = false;
-                // The master takes back the offers of a scheduler that is gone.
+                // The master withdraws the offers of a disconnected scheduler.
                 self.kept.clear();
             }
             Event::Offers(offers) => self.on_offers(offers, cx),

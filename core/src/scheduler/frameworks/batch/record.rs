@@ -38,9 +38,9 @@ pub(crate) enum Outcome {
     Finished,
     /// The task did not finish. The job is started again.
     Retry,
-    /// The task did not finish, and the job has failed for good.
+    /// The task did not finish, and the job has failed permanently.
     Failed,
-    /// It never ran.
+    /// The task never ran.
     Dropped,
 }
 
@@ -68,7 +68,7 @@ pub struct Totals {
     pub arrived: u64,
     /// Jobs that finished.
     pub done: u64,
-    /// Jobs that failed for good.
+    /// Jobs that failed permanently.
     pub failed: u64,
     /// How often a task failed or was lost and its job was started again.
     pub retried: u64,

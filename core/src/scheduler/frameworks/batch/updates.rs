@@ -64,7 +64,7 @@ impl Batch {
         true
     }
 
-    /// Ends the job for good.
+    /// Ends the job permanently.
     fn finish(&mut self, job: u64, attempt: u64, how: Outcome, cx: &mut Context<'_>) {
         let Some(outstanding) = self.outstanding.get(&job) else {
             return;

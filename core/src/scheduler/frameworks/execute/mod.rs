@@ -51,7 +51,7 @@ pub enum InstanceState {
         /// Whether any update showed that the task started.
         started: bool,
     },
-    /// Ended for good.
+    /// Ended permanently.
     Over {
         /// The final state.
         state: TaskState,
@@ -90,7 +90,7 @@ impl Execute {
     /// A new execution.
     ///
     /// # Errors
-    /// Names the invalid setting.
+    /// If a setting is invalid. The error identifies it.
     pub fn new(config: Config) -> Result<Execute, ConfigError> {
         config.validate()?;
         Ok(Execute {

@@ -63,7 +63,7 @@ impl Config {
     /// Checks every field.
     ///
     /// # Errors
-    /// Names the first invalid field.
+    /// If a field is invalid. The error identifies the first such field.
     pub fn validate(&self) -> Result<(), ConfigError> {
         self.task.validate()?;
         check_instances(self.instances)?;

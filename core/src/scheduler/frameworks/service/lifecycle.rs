@@ -91,8 +91,8 @@ impl Service {
         }
     }
 
-    /// Some tasks were taken back without their agent's hostname and group. Adds both, as far as
-    /// this offer shows them.
+    /// Fills in the hostname and group of adopted tasks on this offer's agent, which were unknown
+    /// when the tasks were adopted.
     fn locate(&mut self, offer: &Offer) {
         let place = |number| (offer.agent_id.clone(), number);
         let here = self.unlocated.range(place(0)..=place(u32::MAX));

@@ -8,8 +8,8 @@
 //! **At most one run per instance.** A second task of an instance is launched only if the first was
 //! never sent to a master, if the master reported that it has ended or is unknown, or if its agent
 //! has been unreachable for [`Config::unreachable_replace_after`]. If the first task is reported
-//! again, the instance takes it back, unless the instance has another task by now. Then the
-//! reported task is killed.
+//! again, the instance adopts it. If the instance has another task by then, the reported task is
+//! killed instead.
 
 mod config;
 mod invariants;
@@ -51,8 +51,8 @@ pub struct Run {
     pub serial: u64,
     /// The agent.
     pub agent_id: AgentId,
-    /// The agent's host name. Empty if the task was taken back, and no offer of the agent has shown
-    /// the name since.
+    /// The agent's host name. Empty if the task was adopted, and no offer of the agent has arrived
+    /// since.
     pub hostname: String,
     /// The latest state that the master reported.
     pub state: TaskState,
@@ -67,7 +67,7 @@ pub struct Instance {
     pub run: Option<Run>,
     /// How many of its tasks in a row ended early. The wait before the next start depends on this.
     pub failures: u32,
-    /// The task that was given up last. If it is reported again, the instance may take it back.
+    /// The task that was abandoned last. If it is reported again, the instance may adopt it.
     given_up: Option<Box<Run>>,
 }
 
@@ -88,7 +88,7 @@ pub struct Counters {
     pub ended: u64,
     /// Tasks that were replaced because their agents were unreachable for too long.
     pub replaced: u64,
-    /// Tasks that were given up, reported again and taken back.
+    /// Abandoned tasks that were reported again and adopted.
     pub adopted: u64,
     /// `KILL` calls.
     pub kills: u64,
@@ -110,8 +110,8 @@ pub struct Service {
     unwanted: Unwanted,
     timers: Timers<Timer>,
     census: Census,
-    /// Instances whose tasks were taken back without the agent's hostname and group, sorted by
-    /// agent. The next offer of the agent shows both.
+    /// Instances with adopted tasks whose hostname and group are still unknown, sorted by agent.
+    /// The next offer of the agent contains both.
     unlocated: BTreeSet<(AgentId, u32)>,
     running: u32,
     subscribed: bool,
@@ -124,7 +124,7 @@ impl Service {
     /// A service that has never run.
     ///
     /// # Errors
-    /// Names the invalid setting.
+    /// If a setting is invalid. The error identifies it.
     pub fn new(config: Config) -> Result<Service, ConfigError> {
         config.validate()?;
         let mut service = Service {

@@ -49,8 +49,8 @@ impl Census {
     }
 }
 
-/// How many instances there are already where an offer is from. The offer with the lowest counts is
-/// used first.
+/// How many instances already run on an offer's agent and in its group. The offer with the lowest
+/// counts is used first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Occupancy {
     in_group: u32,
@@ -71,7 +71,7 @@ pub(super) struct Place {
     pub(super) resources: Resources,
 }
 
-/// Offers of one group that may have room for more instances.
+/// The offers of one group that may have capacity for more instances.
 struct Group {
     name: String,
     /// The number of instances on the offer's agent, and the index of the offer. So the agent with

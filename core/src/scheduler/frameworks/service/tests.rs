@@ -403,8 +403,9 @@ fn a_restarted_scheduler_keeps_a_task_that_was_adopted_after_all() {
     assert_eq!(killed(&again.pass(secs(60))), []);
 }
 
-/// Two instances in rack r1 and none in r0: the third must be launched in r0, whether the others
-/// were taken back because their agent returned or because the scheduler had lost its disk.
+/// With two instances in rack r1 and none in r0, the third must be launched in r0. This holds
+/// whether the others were adopted because their agent returned or because the scheduler had lost
+/// its disk.
 #[test]
 fn tasks_that_are_taken_back_count_for_their_racks() {
     let config = |instances| Config {

@@ -88,7 +88,7 @@ fn only_the_current_term_subscribes_and_writes() {
     let first = join(&mut cluster, 1, None);
     let (term, id) = lead(&cluster, first).unwrap();
     assert_eq!((term, subscribe_as(&mut cluster, first, &id)), (1, Ok(())));
-    // The first instance is silent from now on.
+    // The first instance sends nothing from now on.
     cluster.run_for(Duration::from_secs(3));
     let second = join(&mut cluster, 2, None);
     cluster.run_for(Duration::from_secs(1));

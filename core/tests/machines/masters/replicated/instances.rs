@@ -1,4 +1,4 @@
-//! What an instance promises to the program that runs it.
+//! The guarantees that an instance gives to the program that runs it.
 
 use super::bench::{Bench, UNREADABLE, entries};
 use std::time::Duration;

@@ -149,7 +149,7 @@ fn the_oldest_version_reads_a_snapshot_only_while_there_is_no_replicated_schedul
     assert_eq!(snapshot::decode(&bytes, &Format::former()), Ok(registry()));
 }
 
-/// The build of commit bfba5ef4 wrote this snapshot. It counted entries without their overhead,
+/// An early build of wire version 5 wrote this snapshot. It counted entries without their overhead,
 /// and did not count staged parts.
 #[test]
 fn a_snapshot_of_the_first_builds_with_replicated_schedulers_is_read() {

@@ -18,7 +18,7 @@ impl Agents {
         }
         for (id, index) in &self.by_id {
             if self.arena[*index].id != *id {
-                return Err(format!("{id} names another"));
+                return Err(format!("{id} refers to another agent"));
             }
         }
         let known = self.by_id.keys().chain(self.recovered.keys());
@@ -43,10 +43,10 @@ impl Agents {
             ));
         }
         if self.gone != *registry.gone() {
-            return Err(String::from("other agents are gone in the registry"));
+            return Err(String::from("the gone agents differ from the registry"));
         }
         if self.removed != *registry.removed() {
-            return Err(String::from("other agents were removed in the registry"));
+            return Err(String::from("the removed agents differ from the registry"));
         }
         let admitted = self.recovered.len() + self.arena.len();
         let stored = registry.admitted().len();
@@ -61,7 +61,7 @@ impl Agents {
                 None => self.recovered.get(id) == Some(stored),
             };
             if !same {
-                return Err(format!("agent {id} is another in the registry"));
+                return Err(format!("agent {id} differs from the registry"));
             }
         }
         Ok(())
@@ -76,12 +76,14 @@ impl Agents {
                 continue;
             }
             let beyond_counting = agent.total.is_empty();
-            // What the agent lends comes and goes.
+            // Revocable resources change with each estimate, so they are not compared.
             let own = agent.total.filter(|item| !item.kind.revocable);
             if !beyond_counting && own.quantities() != base.quantities() {
                 let id = &agent.id;
                 let total = &agent.total;
-                return Err(format!("{id} says {base}, the books say {total}"));
+                return Err(format!(
+                    "{id} reports {base}, but the leader has recorded {total}"
+                ));
             }
         }
         Ok(())

@@ -35,13 +35,15 @@ impl Frameworks {
     pub(crate) fn matches(&self, registry: &Registry) -> Result<(), String> {
         let records = registry.frameworks();
         if self.owners != *records.owners() {
-            return Err(String::from("frameworks have other owners in the registry"));
+            return Err(String::from(
+                "the frameworks' owners differ from the registry",
+            ));
         }
         if self.removed == *records.removed() && self.absent == *records.absent() {
             return Ok(());
         }
         Err(String::from(
-            "other frameworks ended or are absent in the registry",
+            "the removed or absent frameworks differ from the registry",
         ))
     }
 }
