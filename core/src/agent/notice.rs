@@ -225,7 +225,7 @@ impl fmt::Display for Notice {
                 status,
             } => match status {
                 Some(code) => write!(f, "executor {id}/{executor_id} exited with status {code}"),
-                None => write!(f, "executor {id}/{executor_id} exited"),
+                None => write!(f, "executor {id}/{executor_id} is over"),
             },
             Notice::TaskAccepted {
                 framework_id,
@@ -239,9 +239,9 @@ impl fmt::Display for Notice {
             Notice::Operation { uuid, name, state } => {
                 write!(f, "operation {name} ({uuid}) is {state}")
             }
-            Notice::Room { left: true } => f.write_str("accepts new tasks again"),
+            Notice::Room { left: true } => f.write_str("takes new tasks again"),
             Notice::Room { left: false } => {
-                f.write_str("accepts no new tasks: the disk of its work directory is nearly full")
+                f.write_str("takes no new tasks: the disk of its work directory is nearly full")
             }
             Notice::Refused { what } => write!(f, "refused: {what}"),
             Notice::Probe(probe) => write!(f, "probe {}", probe.id()),
