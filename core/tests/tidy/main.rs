@@ -3,9 +3,14 @@
 //! Known exceptions are listed in [`allowed`]; those lists may only shrink.
 
 mod allowed;
+mod errors;
 mod functions;
+mod glossary;
 mod layers;
+mod manual;
 mod modules;
+mod mutants;
+mod prose;
 mod source;
 mod words;
 
@@ -33,7 +38,7 @@ fn ratchet(rule: &str, bound: usize, found: &BTreeMap<String, usize>, allowed: &
     }
     for what in allowed.keys() {
         if !found.contains_key(*what) {
-            problems.push(format!("{what}: mended, take it off the list"));
+            problems.push(format!("{what}: fixed, take it off the list"));
         }
     }
     assert!(problems.is_empty(), "{rule}:\n  {}", problems.join("\n  "));
@@ -206,8 +211,8 @@ fn every_scenario_says_what_breaks_and_what_must_hold() {
 }
 
 #[test]
-#[should_panic(expected = "mended, take it off the list")]
-fn a_mended_exception_must_go() {
+#[should_panic(expected = "fixed, take it off the list")]
+fn a_fixed_exception_must_go() {
     ratchet("rule", 1, &BTreeMap::new(), &[("gone.rs", 2)]);
 }
 

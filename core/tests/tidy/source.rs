@@ -33,6 +33,11 @@ pub fn workspace() -> PathBuf {
     package.parent().unwrap().to_path_buf()
 }
 
+/// The contents of a file, by its path in the workspace.
+pub fn read(path: &str) -> String {
+    fs::read_to_string(workspace().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
+}
+
 /// The files below `roots` with one of these extensions, sorted. Directories that do not exist are
 /// skipped.
 pub fn files(roots: &[&str], extensions: &[&str]) -> Vec<String> {

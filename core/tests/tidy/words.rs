@@ -77,9 +77,9 @@ pub fn impure(text: &str) -> Vec<(usize, String)> {
 /// Finds marks of unfinished work, and paths that exist only on the author's machine.
 pub fn unfinished(text: &str) -> Vec<(usize, String)> {
     let words = [
-        (concat!("FIX", "ME"), "mend it, or open an issue"),
+        (concat!("FIX", "ME"), "fix it, or open an issue"),
         (concat!("TO", "DO"), "do it, or open an issue"),
-        (concat!("XX", "X"), "mend it, or open an issue"),
+        (concat!("XX", "X"), "fix it, or open an issue"),
         (concat!("todo", "!("), "do it"),
         (concat!("unimple", "mented!("), "do it"),
         (concat!("dbg", "!("), "a Notice, or nothing"),
