@@ -1,4 +1,4 @@
-//! Finds out where an agent answers.
+//! Finds the address of an agent.
 
 use crate::credentials;
 use serde_json::Value;
@@ -11,19 +11,21 @@ use tepui_node::net::find::Masters;
 /// How long to wait for an answer at one of an agent's addresses before the next one is tried.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Asks the masters for the `host:port` of an agent.
+/// Queries the masters for the `host:port` of an agent.
 ///
 /// # Errors
-/// When no master has its address, or it does not answer there.
+/// If no master has the agent's address, or the agent does not respond there.
 pub(super) async fn find_agent(masters: &Masters, agent_id: &AgentId) -> Result<String, String> {
-    let mut error = String::from("no master to ask");
+    let mut error = String::from("no master to query");
     let masters = crate::answering::ordered(masters).await;
     for master in masters.addresses() {
         let target = masters.target(master.clone());
         let answer = match target.find().await {
             Ok(address) => {
                 credentials::admit_plain_agents(&address).await;
-                client::get(&address, "/slaves").await
+                client::get(&address, "/slaves")
+                    .await
+                    .map_err(|error| error.to_string())
             }
             Err(why) => Err(why.to_string()),
         };
@@ -63,7 +65,8 @@ fn addresses_of(slaves: &Value, agent_id: &AgentId) -> Option<Vec<String>> {
     Some(addresses)
 }
 
-/// A tree of the whole answer could take many times its size.
+/// The only field read from an agent's state. Parsing the whole response into a tree could take
+/// many times its size.
 #[derive(serde::Deserialize)]
 struct AgentState {
     id: String,
@@ -84,7 +87,7 @@ async fn reachable(addresses: &[String], agent_id: &AgentId) -> Result<String, S
                 }
                 errors.push(format!("{address} is not {agent_id}"));
             }
-            Ok(Err(error)) => errors.push(error),
+            Ok(Err(error)) => errors.push(error.to_string()),
             Err(_) => errors.push(format!("{address} does not answer")),
         }
     }
@@ -97,16 +100,29 @@ pub(super) fn allowed(address: &str, answer: &client::Answer) -> Result<(), Stri
     refusal.map_or(Ok(()), |refusal| Err(refusal.message))
 }
 
-/// Requests a page from one master after another until one answers.
+/// Why no master returned a page.
+#[derive(Debug, thiserror::Error)]
+pub enum PageError {
+    /// A master rejected the caller's credentials or permissions.
+    #[error("{0}")]
+    Refused(String),
+    /// Every master failed. Holds the reason for each.
+    #[error("{}", .0.join("; "))]
+    Unavailable(Vec<String>),
+}
+
+/// Requests a page from each master in turn, until one returns it.
 ///
 /// # Errors
-/// When none does. The text names each master.
-pub async fn leader_page(masters: &Masters, path: &str) -> Result<Vec<u8>, String> {
+/// If a master refuses the caller, or none returns the page.
+pub async fn leader_page(masters: &Masters, path: &str) -> Result<Vec<u8>, PageError> {
     let mut failures = Vec::new();
     let masters = crate::answering::ordered(masters).await;
     for address in masters.addresses() {
         let answer = match masters.target(address.clone()).find().await {
-            Ok(found) => client::get(&found, path).await,
+            Ok(found) => client::get(&found, path)
+                .await
+                .map_err(|error| error.to_string()),
             Err(error) => Err(error.to_string()),
         };
         match answer {
@@ -116,13 +132,13 @@ pub async fn leader_page(masters: &Masters, path: &str) -> Result<Vec<u8>, Strin
                 failures.push(crate::absence_at(&asked).await);
             }
             Ok(answer) => {
-                allowed(address, &answer)?;
-                failures.push(format!("{address} answers {} to {path}", answer.status));
+                allowed(address, &answer).map_err(PageError::Refused)?;
+                failures.push(format!("{address} returned {} for {path}", answer.status));
             }
             Err(error) => failures.push(error),
         }
     }
-    Err(failures.join("; "))
+    Err(PageError::Unavailable(failures))
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Which master to ask first. A host that is switched off or frozen refuses no connection, so a
-//! request to it would wait for its whole timeout.
+//! Chooses which master to contact first. A host that is switched off or frozen does not refuse
+//! connections, so a request to it would wait for its whole timeout.
 
 use std::time::Duration;
 use tepui_node::http::client;
@@ -10,16 +10,16 @@ use tokio::task::JoinSet;
 const HEAD_START: Duration = Duration::from_millis(100);
 
 /// How long [`ordered`] waits for any master.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The masters, with one in front that has just answered. The probe changes nothing, so it can go
-/// to all of them; the request that follows may not be safe to repeat.
+/// Returns the masters, starting with one that has just responded. The probe is read-only, so it
+/// can go to all masters, while the request that follows may not be safe to repeat.
 ///
 /// # Errors
-/// If there are several, and none answers within `patience`. The text names each.
-pub async fn probed(masters: &Masters, patience: Duration) -> Result<Masters, String> {
+/// If there are several masters and none responds within `timeout`. The message lists them.
+pub(crate) async fn probed(masters: &Masters, timeout: Duration) -> Result<Masters, String> {
     let mut addresses = masters.addresses().to_vec();
-    // ZooKeeper counts as one.
+    // A ZooKeeper URL counts as one address.
     if addresses.len() < 2 {
         return Ok(masters.clone());
     }
@@ -31,7 +31,7 @@ pub async fn probed(masters: &Masters, patience: Duration) -> Result<Masters, St
             }
             (
                 index,
-                client::status(None, &address, "/health", patience).await,
+                client::status(None, &address, "/health", timeout).await,
             )
         });
     }
@@ -39,11 +39,11 @@ pub async fn probed(masters: &Masters, patience: Duration) -> Result<Masters, St
     while let Some(probe) = probes.join_next().await {
         match probe.expect("a probe does not panic") {
             (index, Ok(_)) => {
-                // Those before it did not answer, so they are asked last.
+                // The earlier masters did not respond, so try them last.
                 addresses.rotate_left(index);
                 return Ok(Masters::known(addresses));
             }
-            (index, Err(why)) => failures[index] = why,
+            (index, Err(why)) => failures[index] = why.to_string(),
         }
     }
     Err(failures.join("; "))
@@ -51,6 +51,6 @@ pub async fn probed(masters: &Masters, patience: Duration) -> Result<Masters, St
 
 /// Like [`probed`], for callers that try every master anyway, and report the failures themselves.
 pub async fn ordered(masters: &Masters) -> Masters {
-    let probed = probed(masters, PATIENCE).await;
+    let probed = probed(masters, PROBE_TIMEOUT).await;
     probed.unwrap_or_else(|_| masters.clone())
 }

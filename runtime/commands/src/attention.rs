@@ -1,8 +1,8 @@
-//! What needs an operator, from the masters and from all schedulers. `tepui status` and
-//! `tepui check` both read it here, so that they cannot disagree.
+//! Collects the problems that need an operator from the masters and all schedulers. `tepui status`
+//! and `tepui check` share this code, so that they cannot disagree.
 
 use crate::failure::{Failure, code};
-use crate::list::{Asked, first};
+use crate::list::{ListRequest, first};
 use crate::session::{Session, encoded};
 use crate::text::counted;
 use serde::de::DeserializeOwned;
@@ -16,31 +16,42 @@ use tepui_page::schedulers::{
 use tepui_page::text::ended;
 use tepui_page::view::{AgentRow, Overview, TaskRow};
 
-/// Adds the faults and notes of apps, jobs and failed tasks to an overview. Each scheduler has
-/// `patience` to answer. An app can have two faults then: see [`tepui_page::faults::merge`].
+/// Adds the problems and notes of apps, jobs and failed tasks to an overview. Each scheduler must
+/// respond within `timeout`. An app can then have two problems: see [`tepui_page::faults::merge`].
 pub fn complete(
     session: &mut Session<'_, '_>,
     view: &mut Overview,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), Failure> {
     if view.masters.leader.is_none() {
         return Ok(());
     }
     let mut unchecked = Vec::new();
-    let usual = std::mem::replace(&mut session.timeout, patience);
-    let apps = ("apps", TROUBLED_APPS);
-    let jobs = ("jobs", TROUBLED_JOBS);
-    for list in lists::<AppsWithAlerts>(session, apps, |list| &list.rows.scheduler, &mut unchecked)
-    {
+    let usual = std::mem::replace(&mut session.timeout, timeout);
+    let apps = lists::<AppsWithAlerts>(
+        session,
+        "apps",
+        TROUBLED_APPS,
+        |list| &list.rows.scheduler,
+        &mut unchecked,
+    );
+    for list in apps {
         list.rows.report_data(&list.data_warnings, view);
         list.rows.report_volumes(&list.volume_alerts, view);
         list.rows.report(view, session.now());
     }
-    for rows in lists::<Rows<Job>>(session, jobs, |rows| &rows.scheduler, &mut unchecked) {
+    let jobs = lists::<Rows<Job>>(
+        session,
+        "jobs",
+        TROUBLED_JOBS,
+        |rows| &rows.scheduler,
+        &mut unchecked,
+    );
+    for rows in jobs {
         rows.report(view);
     }
     session.timeout = usual;
-    // A scheduler that is away is a fault already.
+    // A disconnected scheduler is already reported as a problem.
     if view.faults.iter().all(|fault| fault.id != "framework_away") {
         view.notes.append(&mut unchecked);
     }
@@ -48,10 +59,11 @@ pub fn complete(
     Ok(())
 }
 
-/// The list of each scheduler. One that gives none gets a note.
+/// Fetches a list from each scheduler, and adds a note for each scheduler that does not return it.
 fn lists<T: DeserializeOwned>(
     session: &mut Session<'_, '_>,
-    (list, status): (&str, &str),
+    list: &str,
+    status: &str,
     scheduler_of: fn(&T) -> &Scheduler,
     notes: &mut Vec<Fault>,
 ) -> Vec<T> {
@@ -80,7 +92,7 @@ fn failed(session: &mut Session<'_, '_>, view: &Overview) -> Result<Option<Fault
     if view.tasks.keys().all(|state| state.family() != Family::Bad) {
         return Ok(None);
     }
-    let asked = Asked::first("state:bad since:1h", 1);
+    let asked = ListRequest::first("state:bad since:1h", 1);
     let (_, count) = first::<TaskRow>(session, "tasks", &asked)?;
     let text = format!("{} failed in the last hour", counted(count, "tasks"));
     let command = ["tasks", "--state", "bad", "--since", "1h"];
@@ -100,8 +112,9 @@ pub fn of_agents(session: &mut Session<'_, '_>) -> Vec<String> {
         .iter()
         .filter(|fault| fault.page.starts_with("/ui/agents"));
     let mut sentences: Vec<String> = faults.map(|fault| ended(&fault.text)).collect();
-    // While other agents are in use, unlisted ones are no fault.
-    let unlisted = first::<AgentRow>(session, "agents", &Asked::first("state:unlisted", 1));
+    // While other agents are in use, agents missing from the whitelist are not reported as a
+    // problem.
+    let unlisted = first::<AgentRow>(session, "agents", &ListRequest::first("state:unlisted", 1));
     if let Ok((_, count @ 1..)) = unlisted {
         sentences.push(format!(
             "The masters' --whitelist leaves out {}: see `tepui agents --state unlisted`.",

@@ -1,4 +1,4 @@
-//! Waits for changes of the cluster: the stream of events says when to ask again.
+//! Waits for the cluster to change. The event stream signals when to repeat a query.
 
 use crate::failure::{Failure, code};
 use crate::session::{API, Session, encoded};
@@ -8,7 +8,7 @@ use std::time::Duration;
 use tepui_page::query::natural;
 use tepui_page::time::Moment;
 
-/// In a busy cluster something changes all the time. Lists are not read more often than this.
+/// The minimum time between two queries, since a busy cluster changes constantly.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Moves to the first line and clears the terminal.
@@ -23,7 +23,7 @@ pub struct Changes {
     pub at: Option<String>,
     /// When waiting ends with [`code::TIMEOUT`].
     deadline: Option<Moment>,
-    /// Whether the user was told that no master answers.
+    /// Whether the warning that no master responds was printed.
     has_complained: bool,
 }
 
@@ -40,10 +40,10 @@ impl Changes {
         }
     }
 
-    /// Waits until something has changed, or may have.
+    /// Waits until something may have changed.
     ///
     /// # Errors
-    /// If the time is over.
+    /// If the deadline passes.
     pub fn wait(&mut self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
         self.pause(session)?;
         if self.lines.is_none() {
@@ -67,12 +67,12 @@ impl Changes {
                 Ok(1..) => {
                     let text = String::from_utf8_lossy(&line);
                     if let Some(id) = text.strip_prefix("id:") {
-                        // A busy cluster sends changes faster than they are asked for. Those that
-                        // the last answer had already are skipped.
+                        // A busy cluster sends changes faster than they are read. Skip those that
+                        // the last response already included.
                         let read = self.at.as_deref();
                         is_old = read.is_some_and(|read| natural(id.trim(), read).is_le());
                     }
-                    // A new leader starts the stream anew: `event: reset`.
+                    // A new leader restarts the stream with `event: reset`.
                     if text.starts_with("event:") || text.starts_with("data:") && !is_old {
                         return Ok(());
                     }
@@ -86,8 +86,8 @@ impl Changes {
         self.left(session).map(|_| ())
     }
 
-    /// Keeps trying after a failure that can pass, as when masters elect a new leader. Returns all
-    /// other failures.
+    /// Ignores a transient failure, such as one during an election, so that the caller retries.
+    /// Returns all other failures.
     pub fn excuse(
         &mut self,
         session: &mut Session<'_, '_>,
@@ -119,7 +119,7 @@ impl Changes {
             return Ok(None);
         };
         match deadline.since(session.now()) {
-            0 => Err(Failure::new(code::TIMEOUT, "the time of --timeout is over")),
+            0 => Err(Failure::new(code::TIMEOUT, "--timeout expired")),
             left => Ok(Some(Duration::from_millis(left))),
         }
     }

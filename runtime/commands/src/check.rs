@@ -1,4 +1,4 @@
-//! `tepui check`: the conditions that need an operator, for Nagios and its relatives.
+//! `tepui check`: reports conditions that need an operator, for Nagios and compatible tools.
 
 use crate::attention;
 use crate::contexts::{To, target};
@@ -7,7 +7,7 @@ use crate::leader::{self, State};
 use crate::session::{Session, TIMEOUT};
 use crate::status::{NO_LEADER, sentence};
 use crate::text::plain;
-use crate::world::Surroundings;
+use crate::world::Environment;
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use std::fmt::Write;
@@ -21,10 +21,10 @@ const SCHEDULER_TIMEOUT: Duration = Duration::from_secs(4);
 /// Flags of `tepui check`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// The conditions to check. Without any, all of them except the notes.
+    /// The conditions to check [default: all except the notes].
     #[arg(value_name = "CONDITION", value_parser = conditions())]
     conditions: Vec<String>,
-    /// Conditions to leave out.
+    /// Conditions to ignore.
     #[arg(long, value_name = "CONDITION", value_parser = conditions(), value_delimiter = ',')]
     ignore: Vec<String>,
     /// Notes that count as warnings. Other notes are shown, but do not change the exit code.
@@ -52,7 +52,7 @@ impl Flags {
     }
 }
 
-/// What monitoring tools read: the exit code and the word.
+/// The result for monitoring tools: an exit code and a status word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Level {
     Ok = 0,
@@ -82,7 +82,7 @@ impl Level {
 
 /// Checks, and returns the exit code. Errors are written to standard output too, because that is
 /// all that monitoring tools show.
-pub fn run(around: &mut Surroundings<'_>, flags: &Flags) -> u8 {
+pub fn run(around: &mut Environment<'_>, flags: &Flags) -> u8 {
     let checked = target(&flags.to, around).and_then(|target| {
         let mut session = Session {
             around: &mut *around,
@@ -102,7 +102,7 @@ pub fn run(around: &mut Surroundings<'_>, flags: &Flags) -> u8 {
             message,
         )
     });
-    // Without a reader, the exit code is still right.
+    // Ignore write errors: the exit code is still correct.
     let _ = writeln!(around.out, "TEPUI {} - {text}", level.word());
     let _ = around.out.flush();
     level as u8
@@ -112,7 +112,9 @@ fn check(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(Level, String)
     let State {
         mut view, absence, ..
     } = leader::overview(session)?;
-    if let Some(absence) = absence.filter(|_| flags.wants(NO_LEADER)) {
+    if flags.wants(NO_LEADER)
+        && let Some(absence) = absence
+    {
         return Err(absence.failure);
     }
     attention::complete(session, &mut view, SCHEDULER_TIMEOUT)?;
@@ -164,9 +166,11 @@ fn check(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(Level, String)
             let _ = write!(out, "\n{}", text(fault));
         }
     }
-    for note in view.notes.iter().filter(|_| flags.conditions.is_empty()) {
-        if !flags.wants(&note.id) && !flags.ignore.contains(&note.id) {
-            let _ = write!(out, "\nNote: {}", text(note));
+    if flags.conditions.is_empty() {
+        for note in &view.notes {
+            if !flags.wants(&note.id) && !flags.ignore.contains(&note.id) {
+                let _ = write!(out, "\nNote: {}", text(note));
+            }
         }
     }
     Ok((Level::of(&faults), plain_lines(&out)))

@@ -1,4 +1,4 @@
-//! The commands, as the command line names them.
+//! The command-line definitions of the commands, and their dispatch.
 
 use crate::act::moves::rebalance;
 use crate::act::schedulers as scheduled;
@@ -7,7 +7,7 @@ use crate::contexts::{To, target};
 use crate::failure::{Failure, code};
 use crate::session::{Session, TIMEOUT};
 use crate::things::{agents, frameworks, masters, offers, roles, schedulers, tasks};
-use crate::world::Surroundings;
+use crate::world::Environment;
 use crate::{
     admin, check, completion, events, files, logs, program, raw, search, status, top, why,
 };
@@ -15,134 +15,136 @@ use clap::Subcommand;
 use tepui_page::act::Act;
 use tepui_page::schedulers::{Change, definition_schema};
 
-/// The daily commands of operators.
+/// The commands for operating a cluster.
 #[derive(Clone, Debug, Subcommand)]
 #[non_exhaustive]
 pub enum Command {
-    /// Show what is wrong, who leads, and what is used.
+    /// Show cluster health, the leader and resource usage.
     Status(Box<status::Flags>),
-    /// List the apps and pods of `tepui service`; or show everything about one.
+    /// List apps and pods, or show one in detail. They are managed by `tepui service`.
     #[command(alias = "app")]
     Apps(Box<schedulers::Apps>),
-    /// List the jobs of `tepui cron`; or show everything about one. Times are in UTC.
+    /// List jobs, or show one in detail. They are managed by `tepui cron`. Times are in UTC.
     #[command(alias = "job")]
     Jobs(Box<schedulers::Jobs>),
     #[command(flatten)]
     Scheduled(Scheduled),
-    /// List the persistent volumes of apps; or save, restore, take back, move or wipe one.
+    /// List and manage persistent volumes. Subcommands save, restore, recover, move and wipe them.
     #[command(alias = "volume")]
     Volumes(Box<volumes::Flags>),
-    /// List tasks, running or ended; or show everything about one.
+    /// List tasks, or show one in detail. Finished tasks are included.
     #[command(alias = "task")]
     Tasks(Box<tasks::Flags>),
-    /// List agents; or show everything about one.
+    /// List agents, or show one in detail.
     #[command(aliases = ["nodes", "node", "slaves"])]
     Agents(Box<agents::Flags>),
-    /// List frameworks; or show everything about one.
+    /// List frameworks, or show one in detail.
     #[command(alias = "framework")]
     Frameworks(Box<frameworks::Flags>),
-    /// List roles with quota, weight and share; or show everything about one.
+    /// List roles, or show one in detail. Shows their quotas, weights and shares.
     #[command(alias = "role")]
     Roles(Box<roles::Flags>),
-    /// List offers that frameworks have not answered, the oldest first.
+    /// List outstanding offers, oldest first.
     Offers(Box<offers::Flags>),
-    /// List the masters: who leads, who votes, how far each has read the log.
+    /// List the masters, with the leader, the voters and their log positions.
     ///
-    /// The program has a command of this name, which calls this one.
+    /// The binary defines its own `masters` command, which calls this one.
     #[command(skip)]
     Masters(Box<masters::Flags>),
-    /// Watch the cluster on the whole terminal, and move around in it with keys.
+    /// Browse the cluster in an interactive terminal UI.
     Top(Box<top::Flags>),
-    /// Show why something waits, and what would help.
+    /// Explain why something is not running, and how to fix it.
     Why(Box<why::Flags>),
-    /// Show what happened, and follow what happens. Times are in UTC.
+    /// Show or follow cluster events. Times are in UTC.
     Events(Box<events::Flags>),
-    /// Search names, ids, hosts, ports, labels and roles.
+    /// Search names, IDs, hosts, ports, labels and roles.
     Search(Box<search::Flags>),
-    /// Show the output of a task, or of all instances of an application together.
+    /// Show the logs of a task, app or job.
     Logs(Box<logs::Flags>),
-    /// List the files of a task.
+    /// List the files in a task's sandbox.
     #[command(visible_alias = "files")]
     Ls(Box<files::List>),
-    /// Show a file of a task.
+    /// Print a file from a task's sandbox.
     Cat(Box<files::Show>),
-    /// Copy a file of a task to this host.
+    /// Copy a file from a task's sandbox to this host.
     Cp(Box<files::Copy>),
-    /// Kill tasks. Their schedulers may start others.
+    /// Kill tasks. Their schedulers may start replacements.
     Kill(Box<others::Kill>),
-    /// End a framework and all of its tasks, forever.
+    /// Permanently remove a framework and kill its tasks.
     Teardown(Box<others::OfFramework>),
-    /// Take back offers that frameworks do not answer.
+    /// Rescind outstanding offers.
     Rescind(Box<others::Rescind>),
-    /// Offer a framework again what it refused.
+    /// Clear a framework's offer filters. It is then offered the resources that it declined.
     ForgetFilters(Box<others::OfFramework>),
-    /// Delete all apps or jobs of a scheduler that is stopped, and free its name.
+    /// Delete the stored state of a stopped scheduler. This deletes all its apps or jobs, and frees
+    /// its name.
     ForgetScheduler(Box<others::ForgetScheduler>),
-    /// End the tasks of agents, and send them no new ones.
+    /// Stop all tasks on agents and disable scheduling there.
     Drain(Box<change::Drain>),
-    /// Move tasks of apps to even the load, or to make room. Each is replaced before it ends.
+    /// Move app tasks to balance load or free capacity. Each task is replaced before it is stopped.
     Rebalance(Box<rebalance::Flags>),
-    /// Send agents no new tasks. Those that run go on.
+    /// Disable scheduling on agents. Their tasks keep running.
     Deactivate(Box<change::Agents>),
-    /// Use drained or deactivated agents again.
+    /// Enable scheduling on drained or deactivated agents.
     Reactivate(Box<change::Agents>),
-    /// Declare that agents will never return.
+    /// Mark agents as permanently gone.
     MarkGone(Box<change::Agents>),
-    /// Show or set what roles are sure of, and what they may have at most.
+    /// Show or set resource guarantees and limits for roles.
     Quota(Box<quota::Quota>),
     /// Show or set the weights of roles.
     Weights(Box<quota::Weights>),
-    /// Show or plan when machines are down.
+    /// Show or schedule maintenance windows.
     Maintenance(Box<maintenance::Maintenance>),
-    /// Store, list and delete the secrets and configuration files of apps and jobs.
+    /// Manage secrets and configuration files for apps and jobs.
     #[command(alias = "secrets")]
     Secret(Box<crate::act::secrets::Flags>),
     #[command(flatten)]
     Admin(admin::Command),
-    /// Check for conditions that need an operator, with the exit codes of Nagios.
+    /// Check cluster health, with Nagios exit codes.
     Check(Box<check::Flags>),
-    /// Show metrics by Mesos' names.
+    /// Show metrics under their Mesos names.
     Metrics(Box<raw::Metrics>),
-    /// Send a call of Mesos' operator API, or read any path.
+    /// Call Mesos' operator API, or request any API path.
     Api(Box<raw::Api>),
-    /// Name clusters, and choose one.
+    /// Manage named clusters and switch between them.
     #[command(alias = "contexts")]
     Context(program::Flags),
-    /// Write a script that completes commands in a shell.
+    /// Print a shell completion script.
     Completion(completion::Completion),
     /// Complete the words of a command line.
     #[command(hide = true)]
     Complete(completion::Words),
-    /// Write the JSON schema of definitions, for editors.
+    /// Print the JSON schema of app and job definitions. Editors can use it for completion.
     Schema(scheduled::Schema),
-    /// Write manual pages into a directory.
+    /// Write man pages to a directory.
     Man(program::Manual),
 }
 
 /// The commands that change apps and jobs.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Scheduled {
-    /// Deploy apps, pods, groups or jobs from a file; or run a job or a command now.
+    /// Deploy from a file, or run a job or command now. The file can define apps, pods, groups and
+    /// jobs.
     Run(Box<scheduled::run::Flags>),
-    /// Set the number of an app's instances.
+    /// Set the number of instances of an app.
     Scale(Box<scheduled::Scale>),
-    /// Replace all instances of an app, as its upgrade strategy allows.
+    /// Restart an app with a rolling update. It follows the app's `upgradeStrategy`.
     Restart(Box<scheduled::OfApp>),
-    /// Take back the last change of an app.
+    /// Roll back an app to a previous version.
     Rollback(Box<scheduled::Rollback>),
-    /// Let an upgrade go on after its canaries.
+    /// Promote the canaries and continue the deployment.
     Promote(Box<scheduled::Promote>),
-    /// Hold an upgrade where it is. For a job, use `disable`.
+    /// Pause a rolling update. To pause a job, use `disable`.
     Pause(Box<scheduled::OfDeployment>),
-    /// Go on with an upgrade that is paused.
+    /// Resume a paused rolling update.
     Resume(Box<scheduled::Resume>),
-    /// Remove an app, a pod or a job, and end its tasks.
+    /// Delete an app, pod or job and stop its tasks.
     Destroy(Box<scheduled::Destroy>),
-    /// Start no new runs of a job.
+    /// Disable a job, so that no new runs start.
     Disable(Box<scheduled::OfJob>),
-    /// Start the runs of a disabled job again.
+    /// Enable a disabled job.
     Enable(Box<scheduled::OfJob>),
-    /// End the open runs of a job, without retries.
+    /// Kill the active runs of a job, without retries.
     Abort(Box<scheduled::OfJob>),
 }
 
@@ -182,7 +184,7 @@ impl Scheduled {
 }
 
 /// Runs a command and returns the exit code of the process.
-pub fn run(command: &Command, around: &mut Surroundings<'_>) -> u8 {
+pub fn run(command: &Command, around: &mut Environment<'_>) -> u8 {
     if let Command::Check(flags) = command {
         return check::run(around, flags);
     }
@@ -191,7 +193,7 @@ pub fn run(command: &Command, around: &mut Surroundings<'_>) -> u8 {
         return code::DONE;
     };
     if !failure.message.is_empty() {
-        // The exit code tells the same if standard error is closed.
+        // If standard error is closed, the exit code still reports the failure.
         let _ = writeln!(around.errors, "tepui: {}", failure.message);
     }
     failure.code
@@ -199,7 +201,7 @@ pub fn run(command: &Command, around: &mut Surroundings<'_>) -> u8 {
 
 /// Opens a session with the cluster that the flags name.
 pub(crate) fn with(
-    around: &mut Surroundings<'_>,
+    around: &mut Environment<'_>,
     to: &To,
     run: impl FnOnce(&mut Session<'_, '_>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
@@ -211,7 +213,7 @@ pub(crate) fn with(
     })
 }
 
-fn dispatch(command: &Command, around: &mut Surroundings<'_>) -> Result<(), Failure> {
+fn dispatch(command: &Command, around: &mut Environment<'_>) -> Result<(), Failure> {
     match command {
         Command::Status(flags) => with(around, &flags.to, |at| status::run(at, flags)),
         Command::Apps(flags) => with(around, &flags.of.to, |at| schedulers::apps(at, flags)),

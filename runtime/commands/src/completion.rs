@@ -5,22 +5,22 @@
 
 use crate::contexts::{Contexts, To, target_within};
 use crate::failure::Failure;
-use crate::list::{Asked, first, term};
+use crate::list::{ListRequest, first, term};
 use crate::session::Session;
 use crate::things::{agents, frameworks, offers, roles, tasks};
-use crate::world::Surroundings;
+use crate::world::Environment;
 use clap::{Arg, Args, Command, ValueEnum};
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate, complete};
 use std::ffi::{OsStr, OsString};
 use std::time::Duration;
 
-/// How long a master may take to send names. The user waits at the keyboard.
+/// The timeout for fetching names. It is short because the user is waiting at the keyboard.
 const TIMEOUT: Duration = Duration::from_millis(300);
 
-/// How many names are offered.
+/// The maximum number of names offered as completions.
 const NAMES: usize = 50;
 
-/// Stands before the kind of name that an argument takes, until the names are known.
+/// Prefixes a placeholder candidate, which is later replaced by names from the cluster.
 const MARK: char = '\u{1}';
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -41,11 +41,11 @@ pub struct Completion {
 #[derive(Clone, Debug, Args)]
 pub struct Words {
     shell: Shell,
-    /// All words up to the cursor. Bash sends the line as one text, because it splits words at
-    /// colons.
+    /// All words up to the cursor. Bash sends the line as one string, because it would split words
+    /// at colons.
     #[arg(last = true, allow_hyphen_values = true)]
     words: Vec<String>,
-    /// For the variable TEPUI_MASTER: the line that is completed has flags of its own.
+    /// Only used to read TEPUI_MASTER. Other flags come from the line being completed.
     #[command(flatten)]
     pub to: To,
 }
@@ -84,7 +84,7 @@ const FISH: &str = "complete --command NAME --keep-order --arguments \
     '(NAME complete fish -- (commandline --current-process --tokenize --cut-at-cursor) \
     (commandline --current-token))'\n";
 
-pub fn script(around: &mut Surroundings<'_>, flags: &Completion) -> Result<(), Failure> {
+pub fn script(around: &mut Environment<'_>, flags: &Completion) -> Result<(), Failure> {
     let script = match flags.shell {
         Shell::Bash => BASH,
         Shell::Zsh => ZSH,
@@ -150,7 +150,7 @@ fn flag(words: &[String], name: &str) -> Option<String> {
     }
 }
 
-pub fn candidates(around: &mut Surroundings<'_>, flags: &Words) -> Result<(), Failure> {
+pub fn candidates(around: &mut Environment<'_>, flags: &Words) -> Result<(), Failure> {
     let words = match (flags.shell, &*flags.words) {
         (Shell::Bash, [line]) => split(line),
         (_, words) => words.to_vec(),
@@ -161,7 +161,7 @@ pub fn candidates(around: &mut Surroundings<'_>, flags: &Words) -> Result<(), Fa
     let index = arguments.len().saturating_sub(1);
     // Without candidates, the shell completes names of files.
     let found = complete(&mut program, arguments, index, None).unwrap_or_default();
-    // Bash replaces only what stands after the last of these signs.
+    // Bash replaces only the text after the last of these characters.
     let kept = match flags.shell {
         Shell::Bash => current.rfind([':', '=']).map_or(0, |at| at + 1),
         _ => 0,
@@ -181,7 +181,7 @@ pub fn candidates(around: &mut Surroundings<'_>, flags: &Words) -> Result<(), Fa
             continue;
         };
         let begin = current.strip_prefix(before).unwrap_or(&current);
-        for name in names(around, (flags, &words), kind, begin).unwrap_or_default() {
+        for name in names(around, flags, &words, kind, begin).unwrap_or_default() {
             let value = format!("{before}{name}");
             writeln!(around.out, "{}", value.get(kept..).unwrap_or_default())?;
         }
@@ -191,8 +191,9 @@ pub fn candidates(around: &mut Surroundings<'_>, flags: &Words) -> Result<(), Fa
 
 /// Names that begin like the word at the cursor.
 fn names(
-    around: &mut Surroundings<'_>,
-    (flags, words): (&Words, &[String]),
+    around: &mut Environment<'_>,
+    flags: &Words,
+    words: &[String],
     kind: &str,
     begin: &str,
 ) -> Result<Vec<String>, Failure> {
@@ -222,7 +223,7 @@ fn names(
         "OFFER" => filter("id"),
         _ => String::new(),
     };
-    let asked = Asked::first(filter.trim(), 10 * NAMES);
+    let asked = ListRequest::first(filter.trim(), 10 * NAMES);
     macro_rules! names {
         ($kind:expr, $name:expr) => {{
             let (rows, _) = first(session, $kind.path, &asked)?;
@@ -244,7 +245,7 @@ fn names(
     })
 }
 
-/// The names that begin right, without those that a shell would not take literally.
+/// Returns the names with the typed prefix, except those that would need shell quoting.
 fn fitting(names: impl Iterator<Item = impl Into<String>>, begin: &str) -> Vec<String> {
     let is_harmless = |c: char| c.is_ascii_alphanumeric() || "-_.:/@%+=,".contains(c);
     let mut names: Vec<String> = names

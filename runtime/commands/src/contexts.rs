@@ -1,9 +1,9 @@
 //! Which cluster a command talks to, and the file that names clusters.
 
-use crate::credentials::{self, PATIENCE};
+use crate::credentials::{self, PROBE_TIMEOUT};
 use crate::daily::settings;
 use crate::failure::{Failure, code};
-use crate::world::Surroundings;
+use crate::world::Environment;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -14,17 +14,17 @@ use tepui_node::cli;
 use tepui_node::disk::replaced;
 use tepui_node::net::find::Masters;
 
-/// The master that is asked if nothing names one.
+/// The default master, if no flag, context or variable specifies one.
 pub const HERE: &str = "127.0.0.1:5050";
 
 const FILE: &str = "contexts.toml";
 
-/// Which cluster to ask.
+/// Flags that select a cluster.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Cluster")]
 pub struct To {
-    /// Any of its masters: host:port[,host:port..], zk://host:port/path or file:///path. Without
-    /// it: the context in use, then the variable MESOS_MASTER, then 127.0.0.1:5050.
+    /// The cluster's masters: host:port[,host:port..], zk://host:port/path or file:///path.
+    /// Defaults to the current context, then MESOS_MASTER, then 127.0.0.1:5050.
     #[arg(
         long,
         env = "TEPUI_MASTER",
@@ -33,11 +33,11 @@ pub struct To {
         global = true
     )]
     pub master: Option<String>,
-    /// Instead of --master: a name from `tepui context`.
+    /// A context from `tepui context`, instead of --master.
     #[arg(long, value_name = "CONTEXT", global = true)]
     pub context: Option<String>,
-    /// The file with your token for a secure cluster. Without it: the variable TEPUI_TOKEN, then
-    /// what `tepui login` has stored.
+    /// A file with your token for a secure cluster. Defaults to TEPUI_TOKEN, then the token stored
+    /// by `tepui login`.
     #[arg(long = "token_file", env = "TEPUI_TOKEN_FILE", hide_env_values = true)]
     #[arg(value_name = "PATH", global = true)]
     pub token_file: Option<PathBuf>,
@@ -47,21 +47,21 @@ pub struct To {
 /// `--master`, as it does in Mesos.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Reach {
-    /// Any of the masters: host:port[,host:port..], zk://host:port/path or file:///path. Without
-    /// it: the context in use, if there is one [default: 127.0.0.1:5050].
+    /// The cluster's masters: host:port[,host:port..], zk://host:port/path or file:///path
+    /// [default: the current context, or else 127.0.0.1:5050].
     #[arg(long, env = "TEPUI_MASTER", hide_env_values = true)]
     pub master: Vec<String>,
-    /// Instead of --master: a name from `tepui context`.
+    /// A context from `tepui context`, instead of --master.
     #[arg(long, value_name = "CONTEXT")]
     pub context: Option<String>,
-    /// The file with your token for a secure cluster. Without it: the variable TEPUI_TOKEN, then
-    /// what `tepui login` has stored.
+    /// A file with your token for a secure cluster. Defaults to TEPUI_TOKEN, then the token stored
+    /// by `tepui login`.
     #[arg(long = "token_file", env = "TEPUI_TOKEN_FILE", hide_env_values = true)]
     #[arg(value_name = "PATH")]
     pub token_file: Option<PathBuf>,
 }
 
-/// What a command does with a cluster.
+/// Whether a command only reads a cluster, or changes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
     Read,
@@ -80,8 +80,8 @@ impl Reach {
         find(&to, settings().as_deref(), mesos_master.as_deref())
     }
 
-    /// Makes this process use the token of `--token_file` or `TEPUI_TOKEN`, and returns whether
-    /// there is one. Stored tokens are not used, as befits a daemon.
+    /// Makes this process use the token from `--token_file` or `TEPUI_TOKEN`, and returns whether
+    /// there is one. Stored tokens are ignored, because the caller is a daemon.
     ///
     /// # Errors
     /// If the token is invalid.
@@ -103,7 +103,7 @@ impl Reach {
             return Ok(());
         }
         let tokens = credentials::file::Stored::read(settings().as_deref()).unwrap_or_default();
-        match credentials::probe(&tokens, server, PATIENCE)? {
+        match credentials::probe(&tokens, server, PROBE_TIMEOUT)? {
             Some(token) => Ok(credentials::install(token, &self.target()?.masters)?),
             None => Ok(()),
         }
@@ -116,20 +116,20 @@ impl Reach {
     pub fn masters(&self, access: Access) -> Result<Masters, cli::Failure> {
         let target = self.target()?;
         let is_guarded = access == Access::Change && target.is_protected && !target.is_named;
-        if let Some(name) = target.name.as_ref().filter(|_| is_guarded) {
+        if is_guarded && let Some(name) = &target.name {
             return Err(cli::Failure {
                 message: format!("{name} is protected: add --context {name}"),
                 code: code::REFUSED,
             });
         }
         let token_file = self.token_file.as_deref();
-        credentials::choose(&target, token_file, settings().as_deref(), PATIENCE)?;
+        credentials::choose(&target, token_file, settings().as_deref(), PROBE_TIMEOUT)?;
         let masters = target.masters.parse();
         masters.map_err(|error| cli::Failure::usage(format!("--master: {error}")))
     }
 }
 
-/// The cluster that a command asks.
+/// The cluster that a command connects to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     pub masters: String,
@@ -137,7 +137,7 @@ pub struct Target {
     pub name: Option<String>,
     /// Whether its name must be typed before anything is changed.
     pub is_protected: bool,
-    /// Whether `--context` names it.
+    /// Whether the context was selected explicitly with `--context`.
     pub is_named: bool,
 }
 
@@ -154,7 +154,7 @@ pub struct Context {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Contexts {
-    /// The context that is used if nothing else is said.
+    /// The context used when no flag selects a cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub current: Option<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -197,20 +197,20 @@ fn wrong(path: &Path, error: &dyn std::fmt::Display) -> Failure {
     Failure::new(code::FAILED, format!("{}: {error}", path.display()))
 }
 
-/// Finds out which cluster to ask, and with which token.
-pub fn target(to: &To, around: &Surroundings<'_>) -> Result<Target, Failure> {
-    target_within(to, around, PATIENCE)
+/// Determines which cluster to connect to, and which token to use.
+pub fn target(to: &To, around: &Environment<'_>) -> Result<Target, Failure> {
+    target_within(to, around, PROBE_TIMEOUT)
 }
 
-/// Like [`target`]. Without an answer within `patience`, no stored token is used.
+/// Like [`target`], but uses no stored token unless the cluster responds within `timeout`.
 pub fn target_within(
     to: &To,
-    around: &Surroundings<'_>,
-    patience: Duration,
+    around: &Environment<'_>,
+    timeout: Duration,
 ) -> Result<Target, Failure> {
     let settings = around.settings.as_deref();
     let target = find(to, settings, around.mesos_master.as_deref())?;
-    credentials::choose(&target, to.token_file.as_deref(), settings, patience)?;
+    credentials::choose(&target, to.token_file.as_deref(), settings, timeout)?;
     Ok(target)
 }
 

@@ -1,10 +1,9 @@
-//! The daily commands of operators, such as `tepui status`. Here is their
-//! connection to masters, and to the person at the terminal.
+//! Connects the operator commands, such as `tepui status`, to real masters and the real terminal.
 
 use super::exec::terminal::Raw;
 use crate::contexts::{self, To};
 use crate::session::{Session, TIMEOUT};
-use crate::{Command, Reply, Request, Screen, Surroundings, Unreachable, World, answering};
+use crate::{Command, Environment, Reply, Request, Screen, Unreachable, World, answering};
 use http_body_util::BodyExt;
 use hyper::body::{Bytes, Incoming};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -23,7 +22,7 @@ use tepui_page::time::Moment;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::Instant;
 
-/// How long a master may take to begin an answer without an end.
+/// The timeout for the start of a streaming response.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// At most this many bytes of keys are read at once. A pasted text can be longer.
@@ -63,7 +62,7 @@ pub fn reading<T>(
 
 fn within<T>(
     program: fn() -> clap::Command,
-    work: &mut dyn FnMut(&mut Surroundings<'_>) -> T,
+    work: &mut dyn FnMut(&mut Environment<'_>) -> T,
 ) -> Result<T, Failure> {
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::run(error.to_string()))?;
@@ -74,11 +73,11 @@ fn within<T>(
     };
     let out = io::stdout();
     let is_terminal = out.is_terminal();
-    let done = work(&mut Surroundings {
+    let done = work(&mut Environment {
         world: &mut world,
         out: &mut BufWriter::new(out.lock()),
         errors: &mut io::stderr(),
-        screen: screen().filter(|_| is_terminal),
+        screen: if is_terminal { screen() } else { None },
         has_colour: is_terminal && std::env::var_os("NO_COLOR").is_none(),
         settings: settings(),
         mesos_master: std::env::var("MESOS_MASTER").ok(),
@@ -97,7 +96,7 @@ pub fn settings() -> Option<PathBuf> {
     Some(own?.join("tepui"))
 }
 
-/// The size of the terminal now; `None` if the output is none.
+/// The current size of the terminal, or `None` if standard output is not a terminal.
 fn screen() -> Option<Screen> {
     let size = tcgetwinsize(stdout()).ok()?;
     Some(Screen {
@@ -108,9 +107,9 @@ fn screen() -> Option<Screen> {
 
 struct Outside {
     runtime: Rc<Runtime>,
-    /// While a command uses the whole terminal. Dropping it restores the terminal.
+    /// Set while the terminal is in raw mode. Dropping it restores the terminal.
     raw: Option<Raw>,
-    /// The text of the masters that were asked last, and the order that was found for them.
+    /// The last `--master` value, and its masters in the order found by probing.
     latest: Option<(String, Masters)>,
 }
 
@@ -118,7 +117,9 @@ impl World for Outside {
     fn send(&mut self, text: &str, request: &Request<'_>) -> Result<Reply, Unreachable> {
         let masters: Masters = match self.latest.take() {
             Some((latest, masters)) if latest == text => masters,
-            _ => text.parse().map_err(Unreachable)?,
+            _ => text
+                .parse::<Masters>()
+                .map_err(|error| Unreachable(error.to_string()))?,
         };
         let deadline = request.timeout.map(|timeout| Instant::now() + timeout);
         let start = request.timeout.unwrap_or(START_TIMEOUT);
@@ -138,7 +139,8 @@ impl World for Outside {
                 let asked = async {
                     let found = found.map_err(|error| error.to_string())?;
                     let url = format!("http://{found}{}", request.path);
-                    client::follow_as(&url, json, login.as_deref()).await
+                    let answer = client::follow_as(&url, json, login.as_deref()).await;
+                    answer.map_err(|error| error.to_string())
                 };
                 match tokio::time::timeout(start, asked).await {
                     // That master has not passed the request on, so it is safe to repeat.

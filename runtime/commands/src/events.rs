@@ -1,10 +1,10 @@
-//! `tepui events`: what happened, in the order in which it happened.
+//! `tepui events`: the cluster's events in chronological order.
 
 use crate::changes::Changes;
 use crate::contexts::To;
 use crate::failure::Failure;
 use crate::find::short;
-use crate::list::{Asked, Listing, Page, Terms, path};
+use crate::list::{ListRequest, Listing, Page, Terms, path};
 use crate::session::Session;
 use crate::text::{Tone, day_clock, json_line, plain, toned};
 use clap::Args;
@@ -21,24 +21,24 @@ const SHOWN: usize = 50;
 /// Flags of `tepui events`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// What to look for: a word of the text, or terms such as by:ana.
+    /// Words to search for, or filter terms such as by:ana.
     words: Vec<String>,
-    /// Go on with new events as they happen.
+    /// Keep printing new events as they happen.
     #[arg(short, long)]
     follow: bool,
-    /// Only events since then, as in 1h, 14:05 or 2026-12-17T14:05Z (UTC).
+    /// Only show events since this time, such as 1h, 14:05 or 2026-12-17T14:05Z (UTC).
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
-    /// Only events before then.
+    /// Only show events before this time.
     #[arg(long, value_name = "TIME")]
     before: Option<String>,
-    /// Only events of this kind: master, agent, framework, task or operator.
+    /// Only show events of this kind: master, agent, framework, task or operator.
     #[arg(long)]
     kind: Option<String>,
-    /// Show at most this many, the newest. Without it: 50, or all since --since.
+    /// Show at most this many of the newest events [default: 50, or all with --since].
     #[arg(short = 'n', long, value_name = "COUNT")]
     limit: Option<usize>,
-    /// Write one JSON object a line, and nothing else.
+    /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -54,8 +54,8 @@ struct Written {
     read: Option<String>,
 }
 
-/// The end of the time that the user asks for. A time of day that is still to come means
-/// yesterday's, but not after a beginning of today: then there is no end yet.
+/// Returns the `--before` bound. A time of day in the future normally means yesterday. If `--since`
+/// is today, it means later today instead, so there is no bound yet.
 fn end(flags: &Flags, now: Moment) -> Option<&String> {
     let clock = now.0 % DAY;
     let is_past = |text: &Option<String>| {
@@ -63,7 +63,7 @@ fn end(flags: &Flags, now: Moment) -> Option<&String> {
         time.map(|time| time <= clock)
     };
     let is_open = is_past(&flags.since) == Some(true) && is_past(&flags.before) == Some(false);
-    flags.before.as_ref().filter(|_| !is_open)
+    if is_open { None } else { flags.before.as_ref() }
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
@@ -108,7 +108,7 @@ fn write_new(
     let mut found: Vec<(Event, Box<RawValue>)> = Vec::new();
     let mut after = None;
     while found.len() < limit {
-        let asked = Asked {
+        let asked = ListRequest {
             filter: filter.trim(),
             sort: Some("-at"),
             limit: (limit - found.len()).min(LIMIT_MAX),
@@ -119,7 +119,8 @@ fn write_new(
         for item in &page.items {
             found.push((session.parsed(item.get().as_bytes())?, (*item).to_owned()));
         }
-        // The first page is the oldest answer: nothing after it is missed.
+        // Keep the position of the first page, which is the oldest response, so that no event is
+        // missed.
         written.read = written.read.take().or(page.at);
         after = page.next;
         if after.is_none() {
@@ -147,13 +148,10 @@ fn write_event(session: &mut Session<'_, '_>, event: &Event) -> Result<(), Failu
     let now = session.now();
     let at = day_clock(event.at, now);
     let at = toned(&at, Tone::Quiet, session.around.has_colour);
-    let by = event
-        .by
-        .as_ref()
-        .filter(|_| event.kind == EventKind::Operator);
-    let by = by
-        .map(|by: &Arc<str>| format!(" (by {})", short(by)))
-        .unwrap_or_default();
+    let by = match &event.by {
+        Some(by) if event.kind == EventKind::Operator => format!(" (by {})", short(by)),
+        _ => String::new(),
+    };
     let kind = event.kind.word();
     let text = session.shown(&event.text);
     session.say(format_args!("{at}  {kind:<9}  {text}{by}"))

@@ -35,9 +35,8 @@ use tokio::task::JoinHandle;
 pub struct Flags {
     #[command(flatten)]
     pub(crate) reach: Reach,
-    /// The command line to run, in a shell. The task is killed if its output cannot be written any
-    /// more, for example because the next command of a pipe has ended. If it is absent, the image
-    /// runs its own command.
+    /// The shell command to run [default: the image's own command]. The task is killed if its
+    /// output can no longer be written, for example because the next command in a pipe has exited.
     #[arg(long, env = "TEPUI_COMMAND", required_unless_present = "docker_image")]
     pub(crate) command: Option<String>,
     /// The task's name.
@@ -49,8 +48,8 @@ pub struct Flags {
     /// An environment variable for the task, NAME=VALUE. May be repeated.
     #[arg(long, value_parser = variable)]
     pub(crate) env: Vec<(String, String)>,
-    /// The user of the agent's host that runs the command [default: your own. If you are root in a
-    /// secure cluster, agents that refuse root run it as the user 'nobody'].
+    /// The user that runs the command on the agent [default: your own. If you are root in a secure
+    /// cluster, agents that refuse root run it as the user 'nobody'].
     #[arg(long, env = "TEPUI_USER")]
     pub(crate) user: Option<String>,
     /// The role whose offers are used.
@@ -58,10 +57,10 @@ pub struct Flags {
     pub(crate) role: String,
     #[command(flatten)]
     pub(crate) container: ContainerFlags,
-    /// How many tasks to run. The exit status is the first one that is not 0.
+    /// How many tasks to run. The command exits with the first nonzero status.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) instances: u32,
-    /// The least severe messages to log.
+    /// The minimum severity of log messages.
     #[arg(long = "logging_level", env = "TEPUI_LOGGING_LEVEL", default_value = "WARNING",
           value_parser = ["DEBUG", "INFO", "WARNING", "ERROR"], ignore_case = true)]
     pub(crate) logging_level: String,
@@ -85,10 +84,10 @@ const ROTATION: &str = "TEPUI_OUTPUT_FILE_SIZE";
 /// How many notices may wait to be shown.
 const NOTICES_MAX: usize = 4_096;
 
-/// Runs the command and waits for its end.
+/// Runs the command and waits for it to exit.
 ///
 /// # Errors
-/// When a flag is wrong or the cluster cannot be asked.
+/// If a flag is invalid or the cluster is unreachable.
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     flags.wire.apply();
     let masters = flags.reach.masters(Access::Change)?;
@@ -105,8 +104,12 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
 
 impl Flags {
     fn resources(&self) -> Result<Resources, Failure> {
-        let ports = self.container.ports();
-        let ports = ports.filter(|_| !self.resources.contains("ports:"));
+        // Ports in --resources override those that --publish implies.
+        let ports = if self.resources.contains("ports:") {
+            None
+        } else {
+            self.container.ports()
+        };
         let text = [&self.resources, ports.as_deref().unwrap_or_default()].join(";");
         let parsed = Resources::parse(text.trim_end_matches(';'), &Role::any());
         let resources = parsed.map_err(|error| Failure::usage(format!("--resources: {error}")))?;
@@ -154,7 +157,7 @@ impl Flags {
         let is_own_user = self.user.is_none() && self.container.docker_image.is_none();
         if is_own_user && tepui_http::secure::is_on() && nix::unistd::geteuid().is_root() {
             let instead = (CommandInfo::USER_INSTEAD_OF_ROOT.into(), "nobody".into());
-            // A variable of --env comes later, and so it counts.
+            // Insert this first, so that a variable from --env overrides it.
             command.environment.insert(0, instead);
         }
         let task = TaskTemplate {
@@ -178,7 +181,7 @@ impl Flags {
         let info = FrameworkInfo {
             id: None,
             user: self.user()?,
-            // Two commands at the same time can be told apart by it.
+            // The name distinguishes commands that run at the same time.
             name: match self.name.as_str() {
                 "execute" => String::from("tepui-execute"),
                 name => name.to_owned(),
@@ -242,12 +245,12 @@ async fn serve(
             }
             _ = signals.next() => {
                 if interrupted {
-                    report("ended without waiting for the task's end");
+                    report("exiting without waiting for the task to stop");
                     return Ok(ExitCode::from(INTERRUPTED));
                 }
                 interrupted = true;
                 report(match launched.load(Ordering::Relaxed) {
-                    true => "killing the task; once more does not wait for its end",
+                    true => "killing the task; interrupt again to exit without waiting",
                     false => "nothing was started",
                 });
             }
@@ -269,7 +272,7 @@ async fn serve(
     if interrupted {
         return Ok(ExitCode::from(INTERRUPTED));
     }
-    let exit = exit.ok_or_else(|| Failure::run("ended before its task"))?;
+    let exit = exit.ok_or_else(|| Failure::run("exited before its task finished"))?;
     exit_code(&exit, output_failed, shown)
 }
 

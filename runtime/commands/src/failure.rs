@@ -1,22 +1,23 @@
-//! Why a command ends without success, and the exit code that says so to scripts.
+//! Command failures and their exit codes.
 
 use crate::world::Unreachable;
+use std::fmt::Display;
 use std::io::{self, ErrorKind};
 
 /// The exit codes of all commands, except those that say otherwise.
 pub mod code {
     pub const DONE: u8 = 0;
-    /// The command failed, or what it waits for cannot come any more.
+    /// The command failed, or the condition that it waits for can no longer be met.
     pub const FAILED: u8 = 1;
     /// Wrong flags, or a filter that is not understood.
     pub const USAGE: u8 = 2;
-    /// There is no such thing, or there are several.
+    /// The name matches nothing, or is ambiguous.
     pub const MISSING: u8 = 3;
     /// No master answers, or none leads.
     pub const NO_MASTER: u8 = 4;
     /// Not allowed, or not confirmed.
     pub const REFUSED: u8 = 5;
-    /// A deployment failed, and the last version that served is back.
+    /// A deployment failed and was rolled back to the last working version.
     pub const REVERTED: u8 = 6;
     /// `--timeout` has passed.
     pub const TIMEOUT: u8 = 124;
@@ -29,20 +30,21 @@ pub mod code {
 /// The exit codes, for the help and the manual page of the whole program.
 pub const EXIT_CODES: &str = "\
 Exit codes:
-  0    done
-  1    failed, or what the command waits for cannot come any more
-  2    wrong usage
-  3    there is no such thing, or there are several
-  4    no master answers, or none leads
-  5    not allowed, or not confirmed
-  6    a deployment failed, and the last version that served is back
-  124  the time of --timeout is over
-  130  ended by ctrl-C
-  141  the reader of the output closed it
-Other codes: `execute`, `exec` and `run` end with their command's code,
-`check` with those of Nagios.";
+  0    success
+  1    failure, or the awaited condition can no longer be met
+  2    invalid usage
+  3    the name matches nothing, or is ambiguous
+  4    no master is reachable, or there is no leader
+  5    permission denied, or the change was not confirmed
+  6    a deployment failed and was rolled back
+  124  --timeout expired
+  130  interrupted by Ctrl-C
+  141  the output pipe was closed
+Exceptions: `execute`, `exec`, and `run` with a job or command return that
+command's exit code. `check` uses the Nagios codes. `sim run`, the other `sim`
+commands, `plan` and `rehearse` define their own codes.";
 
-/// Why a command ends.
+/// The exit code and error message of a failed command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// What failed, where, and what to do about it. Empty if there is nothing to say.
@@ -58,8 +60,8 @@ impl Failure {
         }
     }
 
-    pub fn usage(message: impl Into<String>) -> Failure {
-        Failure::new(code::USAGE, message)
+    pub fn usage(message: impl Display) -> Failure {
+        Failure::new(code::USAGE, message.to_string())
     }
 
     pub fn missing(message: impl Into<String>) -> Failure {
@@ -79,7 +81,7 @@ impl From<io::Error> for Failure {
 
 impl From<Unreachable> for Failure {
     fn from(Unreachable(mut text): Unreachable) -> Failure {
-        if text.starts_with(&format!("cannot ask {}:", crate::contexts::HERE)) {
+        if text.starts_with(&format!("cannot query {}:", crate::contexts::HERE)) {
             text += ". For another cluster, use --master, or first 'tepui login MASTERS'. \
                      Without a token, add --security_dir on a master's host";
         }

@@ -27,13 +27,14 @@ const MESSAGE_MAX: usize = 300;
 /// Flags of `tepui ls`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct List {
-    /// A task and a directory of its sandbox, as in cart.17:data.
+    /// A task and a directory in its sandbox, such as cart.17:data.
     #[arg(value_name = "TASK[:FOLDER]")]
     place: String,
-    /// The framework's name or id, if several have such a task. Without it: the newest task.
+    /// The framework's name or ID, if several frameworks have a task with this ID [default: the
+    /// newest task].
     #[arg(long, value_name = "FRAMEWORK")]
     framework: Option<String>,
-    /// Write one JSON array, and nothing else.
+    /// Print one JSON array.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -43,14 +44,14 @@ pub struct List {
 /// Flags of `tepui cat`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Show {
-    /// A task and a file of its sandbox, as in cart.17:stdout.
+    /// A task and a file in its sandbox, such as cart.17:stdout.
     #[arg(value_name = "TASK:FILE")]
     place: String,
-    /// The framework's name or id, if several have such a task. Without it: the newest task.
+    /// The framework's name or ID, if several frameworks have a task with this ID [default: the
+    /// newest task].
     #[arg(long, value_name = "FRAMEWORK")]
     framework: Option<String>,
-    /// Send control characters to the terminal, which obeys them. A pipe always gets the file as it
-    /// is.
+    /// Do not escape control characters on a terminal. Output to a pipe is never escaped.
     #[arg(long)]
     raw: bool,
     #[command(flatten)]
@@ -60,16 +61,17 @@ pub struct Show {
 /// Flags of `tepui cp`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Copy {
-    /// A task and a file of its sandbox, as in cart.17:data/result.csv.
+    /// A task and a file in its sandbox, such as cart.17:data/result.csv.
     #[arg(value_name = "TASK:FILE")]
     place: String,
-    /// Where to write it. Without it: here, with the same name.
+    /// The destination [default: the same name in the current directory].
     #[arg(value_name = "LOCAL")]
     local: Option<PathBuf>,
-    /// Replace a file that exists.
+    /// Overwrite the file if it exists.
     #[arg(short, long)]
     force: bool,
-    /// The framework's name or id, if several have such a task. Without it: the newest task.
+    /// The framework's name or ID, if several frameworks have a task with this ID [default: the
+    /// newest task].
     #[arg(long, value_name = "FRAMEWORK")]
     framework: Option<String>,
     #[command(flatten)]
@@ -103,7 +105,7 @@ impl<'a> Place<'a> {
         Ok(Place { task, file })
     }
 
-    /// Its path in the API.
+    /// The API path of this file or directory.
     fn address(&self, page: &str) -> String {
         format!("{}/{page}?path={}", path(&self.task), encoded(self.file))
     }
@@ -112,7 +114,7 @@ impl<'a> Place<'a> {
 /// The failure to read a file of a task, with the task's name. For a missing file, it says why.
 pub fn explained(failure: &Failure, task: &TaskRow, file: &str) -> Failure {
     let id = short(&task.task_id);
-    // Some answers have a text, others only a status.
+    // Some error responses have a message, others only a status.
     let is_missing = failure.code == code::MISSING || failure.message.contains("no such file");
     if !is_missing {
         return Failure::new(failure.code, format!("{id}: {}", failure.message));

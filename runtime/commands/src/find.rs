@@ -1,78 +1,78 @@
-//! Finds the thing that a user means by a part of its name.
+//! Resolves a full or partial name to a task, agent or framework.
 
 use crate::failure::Failure;
-use crate::list::{Asked, Kind, first, term};
+use crate::list::{Kind, ListRequest, first, term};
 use crate::session::Session;
 use crate::text::{cut, plain, width};
 use serde::de::DeserializeOwned;
 use tepui_page::query::LIMIT_MAX;
 use tepui_page::time::Moment;
 
-/// How many things are listed if several fit.
+/// The maximum number of matches listed for an ambiguous name.
 const LISTED: usize = 10;
 
-/// How much of a name an error repeats.
+/// The maximum length of a name quoted in an error.
 const SHOWN: usize = 60;
 
 /// Whether a field of a row has this value.
 type Equals<R> = fn(&R, &str) -> bool;
 
-/// How things of one kind are found.
+/// Describes how to look up one kind of object by name.
 pub struct Finder<R: 'static> {
     pub kind: &'static Kind<R>,
-    /// As in `task`.
+    /// The kind of object, such as `task`.
     pub thing: &'static str,
-    /// The field that orders them by name.
+    /// The field that sorts the objects by name.
     pub sort: &'static str,
     /// Filters to try one after another, with the name in place of `{}`. Whole names come first, so
     /// that `cart.1` is found although `cart.10` exists.
     pub steps: &'static [&'static str],
-    /// The fields that several names can have in common, the one of the id first.
+    /// The fields against which a list of names can be matched, starting with the id.
     pub fields: &'static [&'static str],
-    /// Everything that names the thing, its id first.
+    /// Returns an object's id and name.
     pub names: fn(&R) -> [&str; 2],
-    /// What tells it from others of the same name.
+    /// Returns details that distinguish an object from others with the same name.
     pub beside: fn(&R, Moment) -> String,
-    /// Fields whose whole value names the thing for a change, the one of the id first, each with
-    /// the same comparison for a row.
+    /// The fields that identify an object exactly, starting with the id, each with the equivalent
+    /// comparison on a row.
     pub whole: &'static [(&'static str, Equals<R>)],
     /// The filter for things that can still be changed.
     pub live: &'static str,
-    /// What is true of the others, as in `is gone already`.
+    /// Describes an object that can no longer be changed, as in `is gone already`.
     pub over: &'static str,
 }
 
-/// What a name means.
-pub enum Found<R> {
+/// The result of looking up a name.
+pub enum Lookup<R> {
     Nothing,
     One(R),
-    /// The first ones, and how many there are.
+    /// The first matches, and the total count.
     Several(Vec<R>, usize),
 }
 
-/// Looks for things that the name can mean.
+/// Looks up the objects that match a name.
 pub fn find<R: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     finder: &Finder<R>,
     name: &str,
-) -> Result<Found<R>, Failure> {
+) -> Result<Lookup<R>, Failure> {
     find_among(session, finder, name, None)
 }
 
-/// Looks for things that the name can mean, and that pass a test.
+/// Looks up the objects that match a name and pass a test.
 pub fn find_among<R: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     finder: &Finder<R>,
     name: &str,
     test: Option<&dyn Fn(&R) -> bool>,
-) -> Result<Found<R>, Failure> {
-    // The test is made here, so that all rows are needed.
+) -> Result<Lookup<R>, Failure> {
+    // The test runs in the client, so all rows must be fetched.
     let limit = if test.is_some() { LIMIT_MAX } else { LISTED };
     let quoted = format!("\"{}\"", name.replace('"', ""));
     let wanted = name.to_lowercase();
     for step in finder.steps {
         let filter = step.replace("{}", &quoted);
-        let asked = Asked::first(&filter, limit).by(finder.sort);
+        let asked = ListRequest::first(&filter, limit).by(finder.sort);
         let (mut rows, total) = first::<R>(session, finder.kind.path, &asked)?;
         // In a filter, a comma separates several names.
         let is_meant = |row: &R| {
@@ -83,7 +83,7 @@ pub fn find_among<R: DeserializeOwned>(
         let total = if total > limit { total } else { rows.len() };
         match (rows.len(), total) {
             (0, _) => {}
-            (1, 1) => return Ok(Found::One(rows.remove(0))),
+            (1, 1) => return Ok(Lookup::One(rows.remove(0))),
             _ => {
                 // `S7` is the whole last part of one id, and the beginning of others.
                 let is_last = |row: &R| {
@@ -93,26 +93,26 @@ pub fn find_among<R: DeserializeOwned>(
                 };
                 let mut last = rows.iter().enumerate().filter(|(_, row)| is_last(row));
                 if let (Some((at, _)), None) = (last.next(), last.next()) {
-                    return Ok(Found::One(rows.swap_remove(at)));
+                    return Ok(Lookup::One(rows.swap_remove(at)));
                 }
-                return Ok(Found::Several(rows, total));
+                return Ok(Lookup::Several(rows, total));
             }
         }
     }
-    Ok(Found::Nothing)
+    Ok(Lookup::Nothing)
 }
 
-/// Finds what a change is about. Unlike [`find`], it never takes a thing that only contains the
-/// name: the same command a second time would change another thing.
+/// Looks up the object to change. Unlike [`find`], it never accepts a partial match, because
+/// repeating the command could then change a different object.
 ///
 /// # Errors
-/// If the thing is over already.
+/// If the object has already finished or is gone.
 pub fn exact<R: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     finder: &Finder<R>,
     name: &str,
     test: Option<&dyn Fn(&R) -> bool>,
-) -> Result<Found<R>, Failure> {
+) -> Result<Lookup<R>, Failure> {
     for (at, (field, is_same)) in finder.whole.iter().enumerate() {
         let test = |row: &R| is_same(row, name) && test.is_none_or(|test| test(row));
         let term = term(field, '=', name);
@@ -124,9 +124,9 @@ pub fn exact<R: DeserializeOwned>(
                 if at == 0 {
                     warn_of_namesakes(session, finder, name, &row)?;
                 }
-                return Ok(Found::One(row));
+                return Ok(Lookup::One(row));
             }
-            total => return Ok(Found::Several(rows, total)),
+            total => return Ok(Lookup::Several(rows, total)),
         }
         if let Some(row) = all(session, finder, &term, &test)?.first() {
             let thing = finder.thing;
@@ -136,7 +136,7 @@ pub fn exact<R: DeserializeOwned>(
             return Err(Failure::missing(text));
         }
     }
-    Ok(Found::Nothing)
+    Ok(Lookup::Nothing)
 }
 
 /// All rows that match a filter and pass a test.
@@ -146,14 +146,14 @@ fn all<R: DeserializeOwned>(
     filter: &str,
     test: &dyn Fn(&R) -> bool,
 ) -> Result<Vec<R>, Failure> {
-    let asked = Asked::first(filter, LIMIT_MAX).by(finder.sort);
+    let asked = ListRequest::first(filter, LIMIT_MAX).by(finder.sort);
     let (mut rows, _) = first::<R>(session, finder.kind.path, &asked)?;
     rows.retain(test);
     Ok(rows)
 }
 
-/// Tells which thing is changed if its id is the name of another. A hostile framework can choose
-/// such a name.
+/// Reports which object is changed if its id is the name of another. A malicious framework can
+/// choose such a name.
 fn warn_of_namesakes<R: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     finder: &Finder<R>,
@@ -171,8 +171,8 @@ fn warn_of_namesakes<R: DeserializeOwned>(
         let thing = finder.thing;
         let beside = (finder.beside)(found, session.now());
         session.hint(format_args!(
-            "{name} is the id of one {thing} and the name of another. The one with the id is \
-             meant: {beside}."
+            "{name} is the id of one {thing} and the name of another. Using the one with this \
+             id: {beside}."
         ));
     }
     Ok(())
@@ -185,25 +185,25 @@ pub fn exactly_one<R: DeserializeOwned>(
     name: &str,
 ) -> Result<R, Failure> {
     match exact(session, finder, name, None)? {
-        Found::One(row) => Ok(row),
-        Found::Nothing => Err(only_similar(session, finder, name)?),
-        Found::Several(rows, total) => Err(several(finder, name, (&rows, total), session.now())),
+        Lookup::One(row) => Ok(row),
+        Lookup::Nothing => Err(only_similar(session, finder, name)?),
+        Lookup::Several(rows, total) => Err(several(finder, name, &rows, total, session.now())),
     }
 }
 
-/// The failure of a name that is at most a part of others, with these.
+/// Builds the failure for a name with only partial matches, and lists them.
 pub fn only_similar<R: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     finder: &Finder<R>,
     name: &str,
 ) -> Result<Failure, Failure> {
     let rows = match find(session, finder, name)? {
-        Found::Nothing => return Ok(nothing(finder.thing, finder.kind.path, name)),
-        Found::One(row) => vec![row],
-        Found::Several(rows, _) => rows,
+        Lookup::Nothing => return Ok(nothing(finder.thing, finder.kind.path, name)),
+        Lookup::One(row) => vec![row],
+        Lookup::Several(rows, _) => rows,
     };
     let text = format!(
-        "no {} has the whole id or name {}, and changes need a whole one. Similar:",
+        "no {} has the exact id or name {}, which changes require. Similar:",
         finder.thing,
         short(name)
     );
@@ -212,19 +212,20 @@ pub fn only_similar<R: DeserializeOwned>(
     ))
 }
 
-/// The failure of a name that several things have, with what tells them apart.
+/// Builds the failure for an ambiguous name, and lists the matches.
 pub fn several<R>(
     finder: &Finder<R>,
     name: &str,
-    (rows, total): (&[R], usize),
+    rows: &[R],
+    total: usize,
     now: Moment,
 ) -> Failure {
     let things = finder.kind.things;
-    let text = format!("{} can be one of {total} {things}:", short(name));
+    let text = format!("{} matches {total} {things}:", short(name));
     Failure::missing(text + &lines(finder, rows, now))
 }
 
-/// A line for each of the first things: its id, and what tells it from others.
+/// Formats the first matches, one per line, with their ids and distinguishing details.
 fn lines<R>(finder: &Finder<R>, rows: &[R], now: Moment) -> String {
     let mut text = String::new();
     let rows = rows.iter().take(LISTED);
@@ -244,7 +245,7 @@ pub fn nothing(thing: &str, list: &str, name: &str) -> Failure {
     Failure::missing(text)
 }
 
-/// A name for a sentence.
+/// Escapes and shortens a name for use in a message.
 pub fn short(name: &str) -> String {
     plain(&cut(name, SHOWN)).into_owned()
 }

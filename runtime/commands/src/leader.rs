@@ -1,5 +1,5 @@
-//! Whether a master leads. One that has just started, or that has lost the others, reports none
-//! although there is one: then the others are asked too.
+//! Finds out whether the cluster has a leader. A master that has just started or is partitioned
+//! reports no leader even if one exists, so the other masters are queried too.
 
 use crate::failure::{Failure, code};
 use crate::session::{API, Session};
@@ -11,7 +11,7 @@ use tepui_page::view::{Masters, Overview};
 /// How long another master may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// An election takes a moment, and so does the start of a master.
+/// The delay between attempts, to allow for an election or a master's startup.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// How often all masters are asked before a cluster counts as one without a leader.
@@ -19,9 +19,9 @@ const TRIES: usize = 3;
 
 /// What is known of the masters while none leads.
 pub struct Absence {
-    /// How many answer, and who does not.
+    /// An error that says how many masters respond, and lists those that do not.
     pub failure: Failure,
-    /// With the masters that answer from here, too.
+    /// The masters' status, including which respond to this client.
     pub masters: Masters,
 }
 
@@ -32,7 +32,7 @@ pub struct State {
     pub absence: Option<Absence>,
 }
 
-/// Reads the overview, if need be from another master. Then the session stays with that one.
+/// Reads the overview, from another master if necessary. The session then keeps using that master.
 pub fn overview(session: &mut Session<'_, '_>) -> Result<State, Failure> {
     let mut absence = None;
     for _ in 0..TRIES {
@@ -72,7 +72,8 @@ pub fn check(session: &mut Session<'_, '_>) -> Result<bool, Failure> {
     }
 }
 
-/// Reads a path that needs a leader. Without one, the failure names the masters that are silent.
+/// Reads a path that requires a leader. Without a leader, the failure lists the unresponsive
+/// masters.
 pub fn get(session: &mut Session<'_, '_>, path: &str) -> Result<Vec<u8>, Failure> {
     match session.get(path) {
         Err(failure) if failure.code == code::NO_MASTER => {
@@ -101,7 +102,7 @@ fn search(session: &mut Session<'_, '_>) -> Result<Option<Absence>, Failure> {
         }
     }
     session.target.masters = before.0;
-    let text = format!("no master leads: {}", masters.absence());
+    let text = format!("there is no leader: {}", masters.absence());
     let failure = Failure::new(code::NO_MASTER, text);
     Ok(Some(Absence { failure, masters }))
 }
@@ -111,7 +112,7 @@ pub async fn absence_at(address: &str) -> String {
     let page = client::get(address, &format!("{API}masters")).await.ok();
     let masters = page.and_then(|page| serde_json::from_slice::<Masters>(&page.body).ok());
     match masters.filter(Masters::are_too_few) {
-        Some(masters) => format!("no master leads: {}", masters.absence()),
-        None => format!("{address} answers: no master leads"),
+        Some(masters) => format!("there is no leader: {}", masters.absence()),
+        None => format!("{address} reports that there is no leader"),
     }
 }

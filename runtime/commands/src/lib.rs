@@ -1,23 +1,23 @@
-//! The daily commands of operators: what runs, what is wrong, why something waits; and how to
-//! change it. They read the JSON API below `/tepui/v1`, which is also what the web interface shows.
+//! The commands for inspecting and changing a cluster. They use the JSON API under `/tepui/v1`,
+//! which returns the same data as the web UI.
 //!
-//! These commands reach the masters through a [`World`]. [`daily`] implements it for real
-//! clusters, and tests with samples. [`exec`] and [`execute`] speak Mesos' APIs instead.
+//! These commands reach the masters through a [`World`]. [`daily`] implements it for real clusters,
+//! and tests implement it with sample data. [`exec`] and [`execute`] use Mesos' APIs instead.
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`world`](World) | what the program provides: masters to ask, a clock, a user |
+//! | [`world`](World) | the environment: masters, a clock and a terminal |
 //! | `command` | the commands |
-//! | `contexts` | which cluster a command asks |
-//! | [`credentials`] | with which token it asks a secure one |
-//! | `admin` | tokens, principals, hosts, the authority, the audit log |
-//! | `session` | requests to the API, and output |
-//! | `list`, `changes` | lists: filtered, sorted, watched, or waited for |
-//! | `leader` | whether a master leads, and where |
-//! | `find` | the thing that a user means by a part of its name |
+//! | `contexts` | selecting a cluster |
+//! | [`credentials`] | selecting a token for a secure cluster |
+//! | `admin` | tokens, principals, hosts, the CA, the audit log |
+//! | `session` | API requests and output |
+//! | `list`, `changes` | filtering, sorting, watching and waiting on lists |
+//! | `leader` | finding the leader |
+//! | `find` | resolving partial names |
 //! | `things` | tasks, agents, frameworks, roles, offers, masters |
-//! | `top` | the same on the whole terminal, with keys |
-//! | `table`, `text` | output that fits the terminal, and that hostile names cannot control |
+//! | `top` | the interactive terminal UI |
+//! | `table`, `text` | output that fits the terminal, with control characters escaped |
 
 #![allow(
     missing_docs,
@@ -61,11 +61,11 @@ mod waiting;
 mod why;
 mod world;
 
-pub use agents::leader_page;
+pub use agents::{PageError, leader_page};
 pub use command::{Command, run};
 pub use contexts::{Access, Reach, To};
 pub use failure::{EXIT_CODES, code};
 pub use leader::absence_at;
 pub use text::{command as command_line, plain};
 pub use things::masters::Flags as MastersFlags;
-pub use world::{Reply, Request, Screen, Surroundings, Unreachable, World};
+pub use world::{Environment, Reply, Request, Screen, Unreachable, World};

@@ -5,7 +5,7 @@ mod source;
 use crate::contexts::To;
 use crate::failure::{Failure, code};
 use crate::find::short;
-use crate::list::{Asked, first, term};
+use crate::list::{ListRequest, first, term};
 use crate::recall;
 use crate::session::Session;
 use crate::text::{Tone, command, plain, plain_line, toned, width};
@@ -25,40 +25,41 @@ const TASKS_MAX: usize = 64;
 /// How often tasks are asked for new output.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// New instances of an application are looked for each time after so many pauses.
+/// The number of polls between two searches for new instances of an app.
 const PAUSES: u64 = 5;
 
 /// Flags of `tepui logs`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// A task; an application: all of its instances are shown together; or a job: its last run.
+    /// A task, an app (shows all its instances), or a job (shows its last run).
     #[arg(value_name = "TASK")]
     name: String,
-    /// Go on with new output as it is written.
+    /// Keep printing new output as it is written.
     #[arg(short, long)]
     follow: bool,
     /// Show standard error instead of standard output.
     #[arg(long)]
     stderr: bool,
-    /// Show another file of the sandbox.
+    /// Show this file from the sandbox instead.
     #[arg(long, value_name = "PATH", conflicts_with = "stderr")]
     file: Option<String>,
-    /// How many of the last lines of each task to show. `tepui cat` shows a whole file.
+    /// The number of lines to show from the end of each task's log. `tepui cat` prints a whole
+    /// file.
     #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 100)]
     lines: usize,
-    /// Of an application, also show instances that ended since then.
+    /// For an app, also include instances that stopped since this time.
     #[arg(long, value_name = "TIME", default_value = "10m")]
     since: String,
-    /// Only tasks of this framework: its name or id. Without it: of tasks with the same id, the
-    /// newest.
+    /// Only match tasks of this framework (name or ID). By default, the newest task with the ID is
+    /// used.
     #[arg(long, value_name = "FRAMEWORK")]
     framework: Option<String>,
     #[command(flatten)]
     pub to: To,
 }
 
-/// The name by which the master finds the tasks of an app or a job of a scheduler: the application
-/// of its tasks, or the task of the job's last run. `None` for any other name.
+/// Translates the name of an app or job into the master's name for its tasks: the app's application
+/// name, or the task id of the job's last run. Returns `None` for any other name.
 fn scheduled(session: &mut Session<'_, '_>, name: &str) -> Option<String> {
     let Some(task) = task_of_app(session, name) else {
         return task_of_job(session, name);
@@ -66,15 +67,15 @@ fn scheduled(session: &mut Session<'_, '_>, name: &str) -> Option<String> {
     Some(one(session, &task, None).ok()?.app.to_string())
 }
 
-/// The tasks that a name means.
-struct Meant {
+/// The tasks that match a name.
+struct MatchingTasks {
     tasks: Vec<TaskRow>,
-    /// Whether it names an application. Then there can be more than [`TASKS_MAX`].
+    /// Whether the name is that of an app, which can have more than [`TASKS_MAX`] tasks.
     is_app: bool,
     total: usize,
 }
 
-fn meant(session: &mut Session<'_, '_>, flags: &Flags) -> Result<Meant, Failure> {
+fn meant(session: &mut Session<'_, '_>, flags: &Flags) -> Result<MatchingTasks, Failure> {
     if let Some(meant) = named_exactly(session, flags)? {
         return Ok(meant);
     }
@@ -93,25 +94,25 @@ fn meant(session: &mut Session<'_, '_>, flags: &Flags) -> Result<Meant, Failure>
         .or_else(|failure| containers(session, &flags.name).ok_or(failure))
 }
 
-/// The containers of the pod's instance with this id. The instance itself is no task: the
-/// container `db` of `shop.UUID` is the task `shop.UUID_db`.
-fn containers(session: &mut Session<'_, '_>, instance: &str) -> Option<Meant> {
+/// Returns the containers of a pod instance. The instance itself is not a task: the container `db`
+/// of `shop.UUID` is the task `shop.UUID_db`.
+fn containers(session: &mut Session<'_, '_>, instance: &str) -> Option<MatchingTasks> {
     let filter = term("task", ':', instance);
-    let asked = Asked::first(&filter, TASKS_MAX);
+    let asked = ListRequest::first(&filter, TASKS_MAX);
     let (mut tasks, _) = first::<TaskRow>(session, "tasks", &asked).ok()?;
     let prefix = format!("{instance}_");
     // The id of an app in a group has a `_` too, but a dot follows it.
     tasks.retain(|task| (task.task_id.strip_prefix(&prefix)).is_some_and(|own| !own.contains('.')));
     let total = tasks.len();
-    (instance.contains('.') && total > 0).then_some(Meant {
+    (instance.contains('.') && total > 0).then_some(MatchingTasks {
         tasks,
         is_app: false,
         total,
     })
 }
 
-fn only(task: TaskRow) -> Meant {
-    Meant {
+fn only(task: TaskRow) -> MatchingTasks {
+    MatchingTasks {
         tasks: vec![task],
         is_app: false,
         total: 1,
@@ -119,10 +120,13 @@ fn only(task: TaskRow) -> Meant {
 }
 
 /// The task with this id, or the recent tasks of this application.
-fn named_exactly(session: &mut Session<'_, '_>, flags: &Flags) -> Result<Option<Meant>, Failure> {
+fn named_exactly(
+    session: &mut Session<'_, '_>,
+    flags: &Flags,
+) -> Result<Option<MatchingTasks>, Failure> {
     let framework = flags.framework.as_deref();
     let mut read = |filter: String, sort, limit| {
-        let asked = Asked {
+        let asked = ListRequest {
             filter: &filter,
             sort: Some(sort),
             limit: if framework.is_some() {
@@ -130,7 +134,7 @@ fn named_exactly(session: &mut Session<'_, '_>, flags: &Flags) -> Result<Option<
             } else {
                 limit
             },
-            ..Asked::default()
+            ..ListRequest::default()
         };
         let (mut tasks, mut total) = first::<TaskRow>(session, "tasks", &asked)?;
         if let Some(framework) = framework {
@@ -146,7 +150,7 @@ fn named_exactly(session: &mut Session<'_, '_>, flags: &Flags) -> Result<Option<
     }
     let app = term("app", '=', &flags.name);
     let since = term("since", ':', &flags.since);
-    // Those that ended last come first: they are often the reason to look.
+    // List the most recently stopped tasks first, since they are often why the user reads the logs.
     let ended = format!("{app} state:over {since}");
     let (mut tasks, ended) = read(ended, "-changed", TASKS_MAX / 2)?;
     let (live, running) = read(format!("{app} state:live"), "task", TASKS_MAX - tasks.len())?;
@@ -161,14 +165,14 @@ fn named_exactly(session: &mut Session<'_, '_>, flags: &Flags) -> Result<Option<
     {
         return Ok(Some(only(task)));
     }
-    Ok(Some(Meant {
+    Ok(Some(MatchingTasks {
         tasks,
         is_app: true,
         total,
     }))
 }
 
-/// What stands before each line of several tasks.
+/// Chooses the prefix of each line when several tasks are shown.
 #[derive(Clone, Copy)]
 struct Names {
     /// Whether the tasks are on several hosts.
@@ -252,7 +256,8 @@ pub fn last(
     write(session, &mut source, &lines, None)
 }
 
-/// Tells once that a task has no such file, or that its agent is away. The others go on.
+/// Reports once that a task's file is missing or its agent is unreachable. The other tasks are
+/// still read.
 fn complain(session: &mut Session<'_, '_>, source: &mut Source, failure: &Failure) {
     if !source.has_failed {
         source.has_failed = true;
@@ -302,7 +307,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         session.hint(format_args!("{text}"));
     }
     if flags.follow && (is_app || sources.len() > 1) {
-        follow_app(session, flags, (&mut sources, file), &mut names)?;
+        follow_app(session, flags, &mut sources, file, &mut names)?;
     } else if let (true, [source]) = (flags.follow, &mut *sources) {
         follow(session, source)?;
     }
@@ -315,7 +320,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     Ok(())
 }
 
-/// What to tell a user who sees no output. A task that failed often has its reason elsewhere.
+/// Returns a hint for a task with no output. The cause of a failure is often in another file.
 fn nothing_written(source: &Source) -> String {
     let task = &source.task;
     let id = short(&task.task_id);
@@ -339,7 +344,7 @@ fn follow(session: &mut Session<'_, '_>, source: &mut Source) -> Result<(), Fail
     let task = path(&source.task);
     for pauses in 1_u64.. {
         session.around.out.flush()?;
-        // A busy task writes more than one part in a pause.
+        // A busy task writes more than one chunk per poll, so only sleep once caught up.
         if !source.has_more {
             session.around.world.sleep(PAUSE);
         }
@@ -372,12 +377,13 @@ fn follow(session: &mut Session<'_, '_>, source: &mut Source) -> Result<(), Fail
     Ok(())
 }
 
-/// Writes the new output of all instances of an application, also of those that start later. Ends
-/// only with the command.
+/// Follows the output of all instances of an app, including those that start later, until the
+/// command is interrupted.
 fn follow_app(
     session: &mut Session<'_, '_>,
     flags: &Flags,
-    (sources, file): (&mut Vec<Source>, &str),
+    sources: &mut Vec<Source>,
+    file: &str,
     names: &mut Option<Names>,
 ) -> Result<(), Failure> {
     for pauses in 1_u64.. {
@@ -394,7 +400,7 @@ fn follow_app(
         if !pauses.is_multiple_of(PAUSES) {
             continue;
         }
-        let Ok(Meant { tasks, .. }) = meant(session, flags) else {
+        let Ok(MatchingTasks { tasks, .. }) = meant(session, flags) else {
             continue;
         };
         let is_same = |source: &Source, task: &TaskRow| {

@@ -113,8 +113,8 @@ pub async fn follow(source: Source, mut over: watch::Receiver<bool>) -> Result<(
                     continue;
                 }
             }
-            Err(Trouble::Write(error)) => return Err(unwritable(error)),
-            Err(Trouble::Read(error)) => {
+            Err(CopyError::Write(error)) => return Err(unwritable(error)),
+            Err(CopyError::Read(error)) => {
                 tracing::debug!(%error, "cannot read the output");
                 address = None;
                 failures += 1;
@@ -135,16 +135,16 @@ pub async fn follow(source: Source, mut over: watch::Receiver<bool>) -> Result<(
 
 /// Why output could not be copied.
 #[derive(Debug)]
-enum Trouble {
+enum CopyError {
     /// The agent did not answer, or no master has its address.
     Read(String),
     /// Our own output cannot be written.
     Write(io::Error),
 }
 
-impl From<String> for Trouble {
-    fn from(error: String) -> Trouble {
-        Trouble::Read(error)
+impl From<String> for CopyError {
+    fn from(error: String) -> CopyError {
+        CopyError::Read(error)
     }
 }
 
@@ -154,7 +154,7 @@ async fn round(
     source: &Source,
     address: &mut Option<String>,
     files: &mut [(&'static str, Shown); 2],
-) -> Result<bool, Trouble> {
+) -> Result<bool, CopyError> {
     let agent = match address {
         Some(address) => address.clone(),
         None => {
@@ -173,7 +173,8 @@ async fn round(
         );
         let answer = client::Expect::Agent
             .get_start(&agent, &path, READ_BYTES)
-            .await?;
+            .await
+            .map_err(|error| error.to_string())?;
         // A task that never started has no files.
         if answer.status == hyper::StatusCode::NOT_FOUND {
             continue;
@@ -190,14 +191,14 @@ async fn round(
             );
             let shown_end = show(name, &shown.end(id));
             let told = shown_end.and_then(|()| show("stderr", text.as_bytes()));
-            told.map_err(Trouble::Write)?;
+            told.map_err(CopyError::Write)?;
             (shown.offset, grown) = (first, true);
             continue;
         }
         allowed(&agent, &answer)?;
         if !answer.status.is_success() {
             let error = format!("{agent}{path}: {}", answer.status);
-            return Err(Trouble::Read(error));
+            return Err(CopyError::Read(error));
         }
         if answer.body.is_empty() {
             continue;
@@ -208,7 +209,7 @@ async fn round(
             true => show(name, &shown.lines(source.task_id.as_str(), &answer.body)),
             false => show(name, &answer.body),
         };
-        written.map_err(Trouble::Write)?;
+        written.map_err(CopyError::Write)?;
     }
     Ok(grown)
 }

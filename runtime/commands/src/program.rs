@@ -4,7 +4,7 @@ use crate::contexts::{Context, Contexts};
 use crate::failure::{Failure, code};
 use crate::table::{Head, Table};
 use crate::text::{command, plain};
-use crate::world::Surroundings;
+use crate::world::Environment;
 use clap::{Args, Subcommand};
 use std::fs;
 use std::path::PathBuf;
@@ -18,30 +18,30 @@ pub struct Flags {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Verb {
-    /// List the clusters. The one in use has a star.
+    /// List the contexts. A star marks the current one.
     List,
-    /// Name a cluster. The first one is used from then on.
+    /// Add a named cluster. The first context that you add becomes the current one.
     Add {
         name: String,
-        /// Its masters: host:port[,host:port..], zk://host:port/path or file:///path.
+        /// The cluster's masters: host:port[,host:port..], zk://host:port/path or file:///path.
         masters: String,
-        /// Ask for the cluster's name before every change.
+        /// Require the context's name to be typed before every change.
         #[arg(long)]
         protect: bool,
     },
-    /// Use a cluster if nothing else is said.
+    /// Set the current context.
     Use {
         #[arg(value_name = "CONTEXT")]
         name: String,
     },
-    /// Forget a cluster's name.
+    /// Remove a context.
     Remove {
         #[arg(value_name = "CONTEXT")]
         name: String,
     },
 }
 
-pub fn context(around: &mut Surroundings<'_>, flags: &Flags) -> Result<(), Failure> {
+pub fn context(around: &mut Environment<'_>, flags: &Flags) -> Result<(), Failure> {
     let settings = around.settings.clone();
     let mut file = Contexts::read(settings.as_deref())?;
     let unknown = |name: &str| Failure::missing(format!("there is no context {name}"));
@@ -82,7 +82,7 @@ pub fn context(around: &mut Surroundings<'_>, flags: &Flags) -> Result<(), Failu
     Ok(writeln!(around.out, "{}", plain(&text))?)
 }
 
-fn list(around: &mut Surroundings<'_>, file: &Contexts) -> Result<(), Failure> {
+fn list(around: &mut Environment<'_>, file: &Contexts) -> Result<(), Failure> {
     if file.contexts.is_empty() {
         writeln!(
             around.errors,
@@ -116,7 +116,7 @@ pub struct Manual {
     directory: PathBuf,
 }
 
-pub fn man(around: &mut Surroundings<'_>, flags: &Manual) -> Result<(), Failure> {
+pub fn man(around: &mut Environment<'_>, flags: &Manual) -> Result<(), Failure> {
     let directory = &flags.directory;
     let program = (around.program)().disable_help_subcommand(true);
     let written =

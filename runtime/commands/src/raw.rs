@@ -1,4 +1,4 @@
-//! `tepui metrics` and `tepui api`: what a master answers to Mesos' own clients.
+//! `tepui metrics` and `tepui api`: raw access to a master's Mesos API.
 
 use crate::contexts::To;
 use crate::failure::{Failure, code};
@@ -16,10 +16,10 @@ const METRICS: &str = "/metrics/snapshot";
 /// Flags of `tepui metrics`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Metrics {
-    /// A metric by Mesos' name, as in master/tasks_running: only its number is written. Or a part
-    /// of several names.
+    /// A metric's Mesos name, such as master/tasks_running, to print only its value. Part of a name
+    /// lists all matches.
     name: Option<String>,
-    /// Write one JSON object a line, and nothing else.
+    /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -29,7 +29,8 @@ pub struct Metrics {
 /// Flags of `tepui api`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Api {
-    /// A call of Mesos' operator API, as in GET_AGENTS; or a path, as in /tepui/v1/tasks?q=cart.
+    /// A call of Mesos' operator API, such as GET_AGENTS, or a path, such as
+    /// /tepui/v1/tasks?q=cart.
     #[arg(value_name = "CALL|PATH")]
     what: String,
     /// JSON to send: the call's fields, or the body of a POST.
@@ -50,12 +51,12 @@ pub fn metrics(session: &mut Session<'_, '_>, flags: &Metrics) -> Result<(), Fai
             }
         }
         Err(failure) if failure.code == code::NO_MASTER => return Err(failure),
-        // Metrics need another right than the list of masters.
+        // Listing the masters requires a different permission than reading metrics.
         Err(_) => {}
     }
     let body = match session.open(&request) {
         Err(failure) if failure.code == code::NO_MASTER => {
-            // Its address may be one that only masters and agents can reach.
+            // The leader's address may be reachable only from masters and agents.
             session.target.masters = asked;
             session.open(&request)?
         }
@@ -109,13 +110,13 @@ pub fn api(session: &mut Session<'_, '_>, flags: &Api) -> Result<(), Failure> {
         call = Value::Object(fields).to_string();
         ("/api/v1", Some(&*call))
     };
-    // Some calls, such as SUBSCRIBE, are answered without end.
+    // Some calls, such as SUBSCRIBE, return an endless stream.
     let Reply { status, body } = session.send(&Request::new(path, body, None))?;
     copy(session, body, false)?;
     if (200..300).contains(&status) {
         return Ok(());
     }
-    let text = format!("{} answered {status}", session.target.masters);
+    let text = format!("{} returned {status}", session.target.masters);
     Err(Failure::new(
         if status == 403 {
             code::REFUSED

@@ -16,11 +16,11 @@ use tepui_page::view::{List, Search};
 /// Flags of `tepui search`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// Names, ids, hosts, addresses, ports, labels, roles, or parts of them; or terms such as
-    /// port:31002.
+    /// Full or partial names, IDs, hosts, addresses, ports, labels or roles, or filter terms such
+    /// as port:31002.
     #[arg(required = true)]
     words: Vec<String>,
-    /// Write one JSON object a line, and nothing else.
+    /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
     #[command(flatten)]

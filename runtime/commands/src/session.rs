@@ -1,10 +1,10 @@
-//! One run of a command: the cluster that it asks, and where its output goes.
+//! One run of a command: the cluster that it connects to, and where its output goes.
 
 use crate::contexts::Target;
 use crate::credentials;
 use crate::failure::{Failure, code};
 use crate::text::{cut, plain};
-use crate::world::{Reply, Request, Surroundings};
+use crate::world::{Environment, Reply, Request};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fmt::Arguments;
@@ -14,19 +14,19 @@ use tepui_page::time::Moment;
 
 pub use tepui_page::encoded;
 
-/// Where the API begins.
+/// The path prefix of the API.
 pub const API: &str = "/tepui/v1/";
 
-/// How long a user waits for an answer.
+/// The default request timeout.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How much of an answer is shown that is not from our API.
+/// The maximum length shown of an error response that is not in the API's format.
 const SHOWN: usize = 600;
 
 /// The longest text in a sentence on a terminal, in columns.
 const TEXT_MAX: usize = 400;
 
-/// What the API answers if it refuses.
+/// The body of an API error response.
 #[derive(Debug, Deserialize)]
 struct Refusal {
     error: String,
@@ -36,9 +36,9 @@ struct Refusal {
 
 #[derive(Debug)]
 pub struct Session<'a, 'w> {
-    pub around: &'a mut Surroundings<'w>,
+    pub around: &'a mut Environment<'w>,
     pub target: Target,
-    /// How long an answer may take that is not a stream.
+    /// The timeout for requests other than streams.
     pub timeout: Duration,
 }
 
@@ -52,19 +52,20 @@ impl Session<'_, '_> {
         Ok(writeln!(self.around.out, "{text}")?)
     }
 
-    /// Writes a line for the user at the terminal, where scripts do not read it.
+    /// Writes a line to standard error, so that scripts do not read it as output.
     pub fn hint(&mut self, text: Arguments<'_>) {
         // The command still does its work if standard error is closed.
         let _ = writeln!(self.around.errors, "{text}");
     }
 
-    /// A text of a task or framework for a sentence. On a terminal, it cannot hide what follows.
+    /// Escapes untrusted text from a task or framework. On a terminal, also shortens it so that it
+    /// cannot hide what follows.
     pub fn shown(&self, text: &str) -> String {
         let longest = self.around.screen.map_or(usize::MAX, |_| TEXT_MAX);
         plain(&cut(text, longest)).into_owned()
     }
 
-    /// Sends a request and returns the answer, also if it is an error.
+    /// Sends a request and returns the response, even if its status is an error.
     pub fn send(&mut self, request: &Request<'_>) -> Result<Reply, Failure> {
         Ok(self.around.world.send(&self.target.masters, request)?)
     }
@@ -96,7 +97,7 @@ impl Session<'_, '_> {
         let masters = &self.target.masters;
         Failure::new(
             code::NO_MASTER,
-            format!("the answer of {masters} broke off: {error}"),
+            format!("the response from {masters} was cut off: {error}"),
         )
     }
 
@@ -123,9 +124,9 @@ impl Session<'_, '_> {
         path: &str,
         body: Option<&impl Serialize>,
     ) -> Result<T, Failure> {
-        let json = body.map(|body| serde_json::to_string(body).expect("keys are texts"));
+        let json = body.map(|body| serde_json::to_string(body).expect("keys are strings"));
         let answer = match self.read(path, json.as_deref()) {
-            // A route that exists names what is missing.
+            // A bare 404 means an unknown route. A known route would say which object is missing.
             Err(failure) if failure.message.ends_with("404 Not Found.") => {
                 let why = format!("the leader has no route {path}: upgrade all masters first");
                 return Err(Failure::new(code::FAILED, why));
@@ -138,7 +139,9 @@ impl Session<'_, '_> {
     pub fn parsed<'b, T: Deserialize<'b>>(&self, body: &'b [u8]) -> Result<T, Failure> {
         serde_json::from_slice(body).map_err(|error| {
             let masters = &self.target.masters;
-            let text = format!("{masters} sent an answer that this tepui cannot read: {error}");
+            let text = format!(
+                "{masters} sent a response that this version of tepui cannot read: {error}"
+            );
             Failure::new(code::FAILED, text)
         })
     }
@@ -165,7 +168,7 @@ fn refused(status: u16, body: &[u8], masters: &str) -> Failure {
             }
             let text = String::from_utf8_lossy(&body[..body.len().min(SHOWN)]);
             let text = plain(text.trim()).into_owned();
-            format!("{masters} answered {status}: {text}")
+            format!("{masters} returned {status}: {text}")
         }
     };
     Failure { message, code }

@@ -8,10 +8,10 @@ use std::time::Duration;
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Output")]
 pub struct Short {
-    /// Show the list again whenever it changes.
+    /// Refresh the list whenever it changes.
     #[arg(short, long)]
     watch: bool,
-    /// Stop watching after this time, with exit code 124.
+    /// Stop watching after this time and exit with code 124.
     #[arg(long, value_name = "TIME", value_parser = span, requires = "watch")]
     timeout: Option<Duration>,
     #[command(flatten)]

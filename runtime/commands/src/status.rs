@@ -1,4 +1,4 @@
-//! `tepui status`: what is wrong, who leads, what is used.
+//! `tepui status`: the cluster's problems, leader and resource usage.
 
 use crate::attention;
 use crate::changes::{CLEAR, Changes};
@@ -19,7 +19,7 @@ use tepui_page::schedulers::{DATA_CONFLICT, DATA_UNAVAILABLE};
 use tepui_page::time::Moment;
 use tepui_page::view::Overview;
 
-/// The fault of a cluster without a leader.
+/// The id of the problem that the cluster has no leader.
 pub const NO_LEADER: &str = "no_leader";
 
 /// How long the status waits for the list of a scheduler.
@@ -28,13 +28,13 @@ const SCHEDULER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Flags of `tepui status`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// Write one JSON object, and nothing else.
+    /// Print one JSON object.
     #[arg(long)]
     json: bool,
-    /// Show it again whenever something changes.
+    /// Refresh the status whenever something changes.
     #[arg(short, long)]
     watch: bool,
-    /// Stop watching after this time, with exit code 124.
+    /// Stop watching after this time and exit with code 124.
     #[arg(long, value_name = "TIME", value_parser = span, requires = "watch")]
     timeout: Option<Duration>,
     #[command(flatten)]
@@ -94,7 +94,7 @@ fn write_overview(session: &mut Session<'_, '_>, view: &Overview) -> Result<(), 
     let has_leader = view.masters.leader.is_some();
     let agents = agents(view);
     if !has_leader && agents == 0 {
-        // The failure at the end says it all.
+        // The error that the command exits with already explains this.
         return Ok(());
     }
     let name = toned(&name, Tone::Strong, session.around.has_colour).into_owned();
@@ -118,7 +118,7 @@ fn write_overview(session: &mut Session<'_, '_>, view: &Overview) -> Result<(), 
         let verdict = if view.notes.is_empty() {
             "All is well"
         } else {
-            "No faults"
+            "No problems"
         };
         let conditions = meanings().count();
         session.say(format_args!(
@@ -142,7 +142,7 @@ pub fn masters(view: &Overview, now: Moment) -> String {
     let masters = &view.masters;
     let leader = match &masters.leader {
         Some(leader) => format!("master {leader} leads"),
-        None => "no master leads".to_string(),
+        None => "no leader".to_string(),
     };
     // A master that has just started has no time of an election yet.
     let since = match masters.since {
@@ -182,7 +182,8 @@ pub fn load(view: &Overview) -> String {
 /// Monitoring tools read only a few thousand bytes.
 const SENTENCE_MAX: usize = 300;
 
-/// A fault about data ends with the commands that resolve it.
+/// The limit for a problem about data is higher, because its text ends with the commands that fix
+/// it.
 const DATA_SENTENCE_MAX: usize = 1_000;
 
 fn text_max(fault: &Fault) -> usize {
@@ -192,7 +193,7 @@ fn text_max(fault: &Fault) -> usize {
     }
 }
 
-/// Since when there is a fault, if that is known.
+/// When the problem started, if known.
 fn since(fault: &Fault) -> Option<Moment> {
     fault.since.filter(|since| since.0 > 0)
 }
@@ -206,7 +207,8 @@ pub fn sentence(fault: &Fault, now: Moment) -> String {
     }
 }
 
-/// Writes each fault with the command that shows more: beside it if there is room, else below.
+/// Prints each problem with the command that shows details: on the same line if it fits, or else
+/// below.
 fn faults(
     session: &mut Session<'_, '_>,
     faults: &[((&str, Tone), &Fault)],
@@ -240,7 +242,7 @@ fn faults(
         .map(|(_, _, _, command)| width(command))
         .max()
         .unwrap_or(0);
-    // Sign, time, and the spaces between.
+    // The margin covers the symbol, the time and the spaces between them.
     let is_beside = widest <= SENTENCE_MAX && widest + commands + 10 <= columns;
     let has_colour = session.around.has_colour;
     for ((sign, tone), since, text, command) in &lines {

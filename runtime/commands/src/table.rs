@@ -3,7 +3,7 @@
 use crate::text::{Tone, cut, plain, toned, width, wrapped};
 use std::io::{self, Write};
 
-/// A narrower terminal breaks lines by itself. Tables would lose too much.
+/// The minimum table width. On a narrower terminal, lines wrap instead of being truncated further.
 const COLUMNS_MIN: usize = 80;
 
 /// In a pipe, a longer text is not cut, but it does not make its column wider either.
@@ -41,7 +41,7 @@ impl<T: Into<String>> From<T> for Cell {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
     pub title: &'static str,
-    /// Numbers are aligned to the right.
+    /// Numbers are right-aligned.
     pub is_number: bool,
 }
 
@@ -71,8 +71,8 @@ impl Table {
         }
     }
 
-    /// The end of a reason is often its useful part. A table that must fit the height of a screen
-    /// has no room for it.
+    /// Prints long reasons in full below their rows, since the end is often the useful part. Not
+    /// for tables that must fit the screen's height.
     pub fn keep_reasons(&mut self) {
         let last = self.heads.last().map(|head| head.title);
         self.keeps_reasons = matches!(last, Some("REASON" | "WHY"));
@@ -98,13 +98,16 @@ impl Table {
             self.row(out, &titles)?;
         }
         for mut row in rows {
-            let last = row
-                .last_mut()
-                .zip(self.widths.last())
-                .filter(|_| self.keeps_reasons);
-            let below = last.zip(self.screen).and_then(|((cell, wide), columns)| {
-                (width(&cell.text) > *wide).then(|| (std::mem::take(&mut cell.text), columns - GAP))
-            });
+            // A reason that does not fit its column moves below the row.
+            let mut below = None;
+            if self.keeps_reasons
+                && let Some(columns) = self.screen
+                && let Some(cell) = row.last_mut()
+                && let Some(wide) = self.widths.last()
+                && width(&cell.text) > *wide
+            {
+                below = Some((std::mem::take(&mut cell.text), columns - GAP));
+            }
             self.row(out, &row)?;
             if let Some((reason, columns)) = below {
                 for line in wrapped(&reason, columns) {
@@ -132,7 +135,8 @@ impl Table {
         loop {
             let sum: usize = self.widths.iter().sum();
             let excess = (sum + gaps).saturating_sub(columns);
-            if let Some(last) = self.widths.last_mut().filter(|_| self.keeps_reasons)
+            if self.keeps_reasons
+                && let Some(last) = self.widths.last_mut()
                 && excess > 0
                 && *last > NARROW
             {
@@ -145,7 +149,7 @@ impl Table {
                 .iter_mut()
                 .zip(&self.heads)
                 .filter(|(_, head)| !head.is_number);
-            // The widest column loses least. Of equal ones, the last: names stand first.
+            // Shrink the widest column. On a tie, shrink the last, because names come first.
             match texts.map(|(wide, _)| wide).max_by_key(|wide| **wide) {
                 Some(widest) if excess > 0 && *widest > NARROW => *widest -= 1,
                 _ => return,

@@ -16,7 +16,7 @@ use tepui_plan::fit::explain::why_waiting;
 use tepui_plan::input::Wanted;
 
 /// How long tasks wait before the reason is printed.
-const PATIENCE: Duration = Duration::from_secs(3);
+const EXPLAIN_AFTER: Duration = Duration::from_secs(3);
 
 /// The pause between two checks whether the reason has changed.
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -62,11 +62,12 @@ pub(super) fn announce(info: &FrameworkInfo, needs: &Resources) -> Result<Framew
     framework::to_core(&labelled).map_err(|error| error.to_string())
 }
 
-/// What the allocator holds back although there is room, with the commands that would help. `why`
-/// is the leader's answer.
+/// Returns the reasons why the allocator withholds free resources, with commands that would help.
+/// `why` is the leader's response.
 fn held_back(why: &[u8]) -> Option<Vec<String>> {
     let why: Why = serde_json::from_slice(why).ok()?;
-    // Agents that are set aside, quotas, and unanswered offers. The planner explains the rest.
+    // These causes are disabled agents, quotas and unanswered offers. The planner explains the
+    // rest.
     let is_policy = |cause: &&Cause| ["A4", "C1", "C2", "D4"].contains(&cause.id.as_str());
     let cause = why.causes.first().filter(is_policy)?;
     let remedies = cause.remedies.iter().filter(|one| !one.command.is_empty());
@@ -111,7 +112,7 @@ impl Waiting {
     /// Prints why the tasks wait, and prints again whenever the reason changes. Never returns: the
     /// caller aborts this future.
     pub(super) async fn explain(self) {
-        tokio::time::sleep(PATIENCE).await;
+        tokio::time::sleep(EXPLAIN_AFTER).await;
         let mut printed = Vec::new();
         let mut answered = false;
         loop {
@@ -124,7 +125,7 @@ impl Waiting {
             if lines != printed {
                 let what = match answered {
                     true => "an offer that is large enough",
-                    false => "a master that leads",
+                    false => "a leader",
                 };
                 report(format_args!("still waiting for {what}"));
                 for line in &lines {
@@ -143,7 +144,10 @@ impl Waiting {
         if !unknown.is_empty() {
             return Ok(unknown);
         }
-        let ask = |_: &str, path: &str| runtime.block_on(leader_page(&self.masters, path));
+        let ask = |_: &str, path: &str| {
+            let page = runtime.block_on(leader_page(&self.masters, path));
+            page.map_err(|error| error.to_string())
+        };
         if let Some(ports) = self.ports() {
             let agents = ask("", "/slaves")?;
             if let Some(reason) = without_ports(&agents, &ports) {
@@ -178,14 +182,17 @@ impl Waiting {
         })
     }
 
-    /// An error message for each requested resource with a name of its own, such as `licenses`:
-    /// agents have it only if their operator adds it.
+    /// Returns a warning for each requested custom resource, such as `licenses`, which agents have
+    /// only if an operator adds it.
     fn unknown_names(&self) -> Vec<String> {
         let names = self.resources.iter().map(Resource::name);
         let unknown = names.filter(|name| !NAMES.contains(name));
         let line = |name| {
             let list = NAMES.join(", ");
-            format!("'{name}' in --resources is none of {list}: no agent may have it")
+            format!(
+                "'{name}' in --resources is not one of {list}: it is possible that no agent \
+                     has it"
+            )
         };
         unknown.map(line).collect()
     }

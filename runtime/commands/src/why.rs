@@ -1,9 +1,9 @@
-//! `tepui why`: why something waits, and what would help.
+//! `tepui why`: explains why something is waiting, and what would help.
 
 use crate::contexts::To;
 use crate::failure::Failure;
 use crate::find::{nothing, short};
-use crate::list::{Asked, first, term};
+use crate::list::{ListRequest, first, term};
 use crate::session::{Session, encoded};
 use crate::text::{Tone, clock, command, plain, toned};
 use crate::things::write_json;
@@ -13,22 +13,21 @@ use tepui_page::view::{FrameworkRow, RoleRow, Stops, TaskRow, Why, WhyQuestion};
 /// Flags of `tepui why`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// A framework, a role, an app, a job or a task. The flags say which, if several have the
-    /// name.
+    /// A framework, role, app, job or task. If the name is ambiguous, use one of the flags instead.
     name: Option<String>,
-    /// A framework's name or id.
+    /// A framework's name or ID.
     #[arg(long)]
     framework: Option<String>,
     /// A role.
     #[arg(long)]
     role: Option<String>,
-    /// An application, or a task's id.
+    /// An app, or a task ID.
     #[arg(long)]
     app: Option<String>,
-    /// What a task would need, as in cpus=1,mem=2g,gpus=1,model=A100,ports=80.
-    #[arg(long)]
+    /// The resources of a hypothetical task, such as cpus=1,mem=2g,gpus=1,model=A100,ports=80.
+    #[arg(long, visible_alias = "resources")]
     shape: Option<String>,
-    /// Write one JSON object, and nothing else.
+    /// Print one JSON object.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -43,7 +42,7 @@ fn named(session: &mut Session<'_, '_>, name: &str) -> Result<WhyQuestion, Failu
             // An ended framework waits for nothing. Its tasks may have the same name.
             filter.push_str(" state:live");
         }
-        let asked = Asked::first(&filter, 1);
+        let asked = ListRequest::first(&filter, 1);
         match list {
             "tasks" => first::<TaskRow>(session, list, &asked).map(|(_, total)| total),
             _ => first::<FrameworkRow>(session, list, &asked).map(|(_, total)| total),
@@ -56,7 +55,7 @@ fn named(session: &mut Session<'_, '_>, name: &str) -> Result<WhyQuestion, Failu
             ..WhyQuestion::default()
         });
     }
-    let (roles, _) = first::<RoleRow>(session, "roles", &Asked::default())?;
+    let (roles, _) = first::<RoleRow>(session, "roles", &ListRequest::default())?;
     if roles.iter().any(|row| *row.role.name == *name) {
         return Ok(WhyQuestion {
             role: name,
@@ -101,7 +100,8 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         }
     }
     if question == WhyQuestion::default() {
-        let text = "name what waits, as in `tepui why marathon` or `tepui why --shape cpus=1`";
+        let text = "specify what is waiting, as in `tepui why marathon` or `tepui why --shape \
+                 cpus=1`";
         return Err(Failure::usage(text));
     }
     let fields = [
@@ -128,7 +128,7 @@ fn show(session: &mut Session<'_, '_>, why: &Why) -> Result<(), Failure> {
     if let Some(since) = why.waits_since {
         let since = clock(since, now);
         session.say(format_args!(
-            "{} waits since {since} UTC.",
+            "{} has been waiting since {since} UTC.",
             short(&why.asked)
         ))?;
     }
@@ -136,8 +136,8 @@ fn show(session: &mut Session<'_, '_>, why: &Why) -> Result<(), Failure> {
         let text = session.shown(&cause.text);
         match (at, cause.stops) {
             (0, _) => session.say(format_args!("{text}"))?,
-            (_, Stops::All) => session.say(format_args!("Also in the way: {text}"))?,
-            (_, Stops::Some) => session.say(format_args!("In the way in part: {text}"))?,
+            (_, Stops::All) => session.say(format_args!("Also blocking: {text}"))?,
+            (_, Stops::Some) => session.say(format_args!("Partly blocking: {text}"))?,
         }
         for remedy in &cause.remedies {
             let text = session.shown(&remedy.text);
@@ -148,10 +148,10 @@ fn show(session: &mut Session<'_, '_>, why: &Why) -> Result<(), Failure> {
         }
     }
     if why.causes.is_empty() {
-        session.say(format_args!("Nothing is in the way."))?;
+        session.say(format_args!("Nothing is blocking it."))?;
     }
     if !why.ruled_out.is_empty() {
-        let checks = format!("Not in the way: {}", plain(&why.ruled_out.join(", ")));
+        let checks = format!("Ruled out: {}", plain(&why.ruled_out.join(", ")));
         session.say(format_args!("{}", toned(&checks, Tone::Quiet, has_colour)))?;
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! What the commands need from the process that runs them: masters to ask, a clock, and a user.
+//! The environment that the commands run in: masters, a clock and a terminal.
 
 use std::fmt;
 use std::io::{Read, Write};
@@ -28,7 +28,7 @@ impl<'a> Request<'a> {
     }
 }
 
-/// The beginning of a master's answer.
+/// A master's response, with a streaming body.
 pub struct Reply {
     pub status: u16,
     /// The rest, read as it arrives. It can be endless.
@@ -61,13 +61,13 @@ pub trait World {
 
     fn sleep(&mut self, time: Duration);
 
-    /// Shows a question on the terminal and reads a line, without its end. `None` if standard input
-    /// is no terminal, or has ended.
+    /// Prints a prompt and reads a line, without its newline. Returns `None` if standard input is
+    /// not a terminal, or is closed.
     fn ask(&mut self, question: &str) -> Option<String>;
 
-    /// Begins (`true`) or ends the use of the whole terminal by `tepui top`: each key is sent at
-    /// once, is not shown, and has no effect of its own, not even ctrl-C. Returns false if standard
-    /// input is no terminal.
+    /// Enters (`true`) or leaves raw mode for `tepui top`. In raw mode, keys arrive immediately,
+    /// are not echoed, and raise no signals, not even Ctrl-C. Returns false if standard input is
+    /// not a terminal.
     fn take_terminal(&mut self, taken: bool) -> bool {
         let _ = taken;
         false
@@ -92,8 +92,8 @@ pub struct Screen {
     pub rows: usize,
 }
 
-/// Where a command runs.
-pub struct Surroundings<'a> {
+/// The output streams, terminal and settings that a command runs with.
+pub struct Environment<'a> {
     pub world: &'a mut dyn World,
     /// Standard output. Results, and nothing else.
     pub out: &'a mut dyn Write,
@@ -101,7 +101,8 @@ pub struct Surroundings<'a> {
     pub errors: &'a mut dyn Write,
     /// The terminal, if standard output is one.
     pub screen: Option<Screen>,
-    /// Whether texts may have colours. False if `NO_COLOR` is set, or output is no terminal.
+    /// Whether output may use colour. False if `NO_COLOR` is set, or standard output is not a
+    /// terminal.
     pub has_colour: bool,
     /// The directory of `contexts.toml`: `$XDG_CONFIG_HOME/tepui` or `~/.config/tepui`.
     pub settings: Option<PathBuf>,
@@ -111,7 +112,7 @@ pub struct Surroundings<'a> {
     pub program: fn() -> clap::Command,
 }
 
-impl fmt::Debug for Surroundings<'_> {
+impl fmt::Debug for Environment<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Surroundings")
             .field("screen", &self.screen)

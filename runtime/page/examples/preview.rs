@@ -1,7 +1,6 @@
-//! Shows the pages of made-up clusters:
-//! `cargo run -p tepui-page --example preview -- small 8080`, then open `http://localhost:8080/`.
-//! With `busy` as a third word, tasks change each second.
-//! Scripts and style are read from the disk for each request, so a change of them needs no build.
+//! Serves the web UI for a sample cluster: `cargo run -p tepui-page --example preview -- small
+//! 8080`, then open `http://localhost:8080/`. With `busy` as a third argument, tasks change every
+//! second. Scripts and styles are read from disk on each request, so editing them needs no rebuild.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -52,7 +51,7 @@ fn main() {
     }
 }
 
-/// A made-up cluster, whose clock runs.
+/// A sample cluster with a running clock.
 struct World {
     cluster: RwLock<Cluster>,
     started: Instant,
@@ -64,7 +63,7 @@ impl World {
         Moment(sample::NOW.0 + self.started.elapsed().as_millis() as u64)
     }
 
-    /// Ends a task and starts another one.
+    /// Stops a task and starts another one.
     fn change(&self, number: u64) {
         std::thread::sleep(Duration::from_secs(1));
         let mut cluster = self.cluster.write().expect("no thread panicked");
@@ -157,7 +156,7 @@ fn serve(world: &World, mut stream: TcpStream) -> Option<()> {
     stream.write_all(&response.body).ok()
 }
 
-/// The newest text of a script or style, instead of the one in the program.
+/// Replaces an embedded script or style sheet with its current version from disk.
 fn from_disk(path: &str, mut response: Response) -> Response {
     let name = path.rsplit('/').next().unwrap_or_default();
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/assets/");
@@ -172,7 +171,7 @@ fn from_disk(path: &str, mut response: Response) -> Response {
     response
 }
 
-/// Tells that something changed.
+/// Streams an event whenever the cluster changes.
 fn send_events(world: &World, stream: &mut TcpStream) -> Option<()> {
     let head = "HTTP/1.1 200 .\r\nconnection: close\r\ncontent-type: text/event-stream\r\n\r\n";
     stream.write_all(head.as_bytes()).ok()?;
@@ -185,7 +184,7 @@ fn send_events(world: &World, stream: &mut TcpStream) -> Option<()> {
     }
 }
 
-/// Made-up results of what only a real master can do.
+/// Returns sample results for the operations that only a real master can perform.
 fn given(need: &Need) -> Given {
     match need {
         Need::Directory(_) => Given::Directory(Ok(["stderr", "stdout", "data"]

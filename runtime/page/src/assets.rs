@@ -1,5 +1,5 @@
-//! Scripts, style and icon, embedded into the program. Their directory's name changes with their
-//! contents, so browsers may keep them forever.
+//! The scripts, styles and icon embedded in the binary. Their directory name contains a hash of
+//! their contents, so browsers can cache them forever.
 
 use crate::answer::Response;
 use std::sync::LazyLock;
@@ -61,8 +61,8 @@ pub fn directory() -> &'static str {
     &CURRENT
 }
 
-/// Answers a path below [`DIRECTORY`]. Assets tell nothing about the cluster, so every caller gets
-/// them.
+/// Serves a path under [`DIRECTORY`]. Assets reveal nothing about the cluster, so they require no
+/// permission.
 pub(crate) fn answer(path: &str) -> Response {
     let (hash, name) = path.split_once('/').unwrap_or(("", path));
     let Some(asset) = ALL.iter().find(|asset| asset.name == name) else {
@@ -72,8 +72,8 @@ pub(crate) fn answer(path: &str) -> Response {
             &b"There is no such file.\n"[..],
         );
     };
-    // A page of another version may still ask for its files: this version's must not be kept as
-    // those.
+    // A page from another version may request its own assets. This version's files must not be
+    // cached under those URLs.
     let is_current = CURRENT.ends_with(hash) && !hash.is_empty();
     let keep = if is_current {
         "public, max-age=31536000, immutable"

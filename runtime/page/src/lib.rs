@@ -1,24 +1,24 @@
-//! The web interface of a master, and the JSON API below `/tepui/v1`, without input and output.
+//! The master's web UI and the JSON API under `/tepui/v1`. This crate does no IO.
 //!
 //! A server copies the leader's state into a [`model::Cluster`], keeps it up to date, and calls
-//! [`answer`] for each request. The function returns a complete [`Response`], or a [`Need`]: what
-//! only the server can do, such as reading a file on an agent. The server then calls [`answer`]
-//! again with the result.
+//! [`answer`] for each request. The function returns either a complete [`Response`] or a [`Need`]:
+//! an operation that only the server can perform, such as reading a file on an agent. The server
+//! then calls [`answer`] again with the result.
 //!
 //! | module | contents |
 //! |---|---|
 //! | [`model`] | the cluster, indexed, with counts and sums that are always up to date |
-//! | [`act`] | what operators can change |
-//! | [`query`] | filters, order and paging of lists; one language for pages, API and command line |
+//! | [`act`] | the changes that operators can make |
+//! | [`query`] | filtering, sorting and paging, shared by the web UI, API and command line |
 //! | [`faults`] | the conditions that need an operator |
-//! | [`reserve`] | whether apps have room after the loss of a host or a rack, and for upgrades |
-//! | [`view`] | what each page shows, as data; pages and JSON are written from it |
+//! | [`reserve`] | capacity for losing a host or rack, and for rolling updates |
+//! | [`view`] | the data of each page, rendered as HTML or JSON |
 //! | [`schedulers`] | apps and jobs, read and changed through their schedulers' APIs |
-//! | `pages`, `templates/` | the same as HTML |
-//! | `assets/` | scripts and style, embedded into the program |
-//! | [`login`] | the form for readers who have no name yet |
-//! | [`routes`] | every address, with the right that it needs |
-//! | `sample` | made-up clusters for tests and previews, with the feature `sample` |
+//! | `pages`, `templates/` | the HTML pages |
+//! | `assets/` | scripts and styles, embedded in the binary |
+//! | [`login`] | the login form |
+//! | [`routes`] | every route, with the permission that it requires |
+//! | `sample` | sample clusters for tests and previews, with the feature `sample` |
 
 #![allow(
     missing_docs,
@@ -46,9 +46,9 @@ pub mod time;
 pub mod view;
 
 pub use answer::{
-    Answer, Entry, Given, Need, POLICY, Part, Place, Request, Response, Sought, Text, answer,
+    Answer, Entry, Given, Need, POLICY, Part, Place, Request, Response, SandboxSearch, Text, answer,
 };
 pub use percent::encoded;
 
-/// The label by which a framework tells the resources of its next task, so that `why` can use them.
+/// The label in which a framework announces the resources of its next task, for use by `why`.
 pub const ASKS_FOR_LABEL: &str = "tepui.asks_for";

@@ -1,14 +1,14 @@
-//! The form that a reader without a name is sent to. It tells nothing about the cluster.
+//! The login form for unauthenticated users. It reveals nothing about the cluster.
 
 use crate::answer::{Response, html};
 use crate::assets;
 use crate::html as h;
 use askama::Template;
 
-/// Where the form is sent.
+/// The path that the login form posts to.
 pub const LOGIN: &str = "/ui/login";
 
-/// Where the button of the header is sent.
+/// The path that the logout button posts to.
 pub const LOGOUT: &str = "/ui/logout";
 
 const NEXT_BYTES_MAX: usize = 2_000;
@@ -22,9 +22,9 @@ struct Form<'a> {
     is_from_elsewhere: bool,
 }
 
-/// The form, with status 401 if there is a `problem`. `next` is the path that follows the login.
-/// `is_from_elsewhere` tells that a link of another site led here, so that the browser has held
-/// back its cookie.
+/// Renders the login form, with status 401 if there is a `problem`. `next` is the path to open
+/// after login. `is_from_elsewhere` means that the user followed a link from another site, so the
+/// browser withheld its cookie.
 #[must_use]
 pub fn form(next: &str, problem: Option<&str>, is_from_elsewhere: bool) -> Response {
     let form = Form {
@@ -36,7 +36,7 @@ pub fn form(next: &str, problem: Option<&str>, is_from_elsewhere: bool) -> Respo
     html(if problem.is_some() { 401 } else { 200 }, &form)
 }
 
-/// `next` if it is a page of this server, and otherwise the first page.
+/// Returns `next` if it is a page of this server, or else the home page.
 #[must_use]
 pub fn own_page(next: &str) -> &str {
     let is_plain = next.len() <= NEXT_BYTES_MAX && next.bytes().all(|byte| byte.is_ascii_graphic());

@@ -13,7 +13,7 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
 #[must_use]
 pub fn encoded(text: &str) -> String {
     match text {
-        // A part of dots alone would mean the directory above.
+        // Encode the dots, since `.` and `..` have a special meaning in paths.
         "." | ".." => text.replace('.', "%2E"),
         _ => utf8_percent_encode(text, RESERVED).to_string(),
     }

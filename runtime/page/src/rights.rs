@@ -1,5 +1,5 @@
-//! Who may do what. Every view and every action asks the server's [`Policy`]. Lists are filtered
-//! before that, by [`crate::model::Cluster::filtered`].
+//! Authorization. Every view and action checks the server's [`Policy`]. Lists are filtered
+//! beforehand by [`crate::model::Cluster::filtered`].
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ pub struct Caller {
     pub address: String,
 }
 
-/// What a request does. Named as Mesos' rules for access name it, where Mesos has a name.
+/// The action that a request performs. Uses the name from Mesos' ACLs where one exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Verb {
     ViewCluster,
@@ -121,7 +121,7 @@ impl fmt::Display for Object {
 pub trait Policy: Sync {
     fn may(&self, caller: &Caller, verb: Verb, object: &Object) -> bool;
 
-    /// Whether the caller has proved its name. Pages then show it, with a button that logs out.
+    /// Whether the caller is authenticated. Pages then show the caller's name and a logout button.
     fn is_logged_in(&self) -> bool {
         false
     }
@@ -137,7 +137,7 @@ impl Policy for AllowAll {
     }
 }
 
-/// No caller may do anything. For tests that every address asks.
+/// Denies everything. Used to test that every route checks permissions.
 #[derive(Clone, Copy, Debug)]
 pub struct DenyAll;
 

@@ -1,5 +1,5 @@
-//! Every address, with the right that it needs. Pages are below `/ui`, and the same as JSON below
-//! `/tepui/v1`.
+//! Every route, with the permission that it requires. Pages are under `/ui`, and their JSON
+//! equivalents under `/tepui/v1`.
 
 use crate::answer::{Answer, Context, Refusal};
 use crate::pages::schedulers::{apps, change, define, jobs};
@@ -25,7 +25,7 @@ impl Method {
     }
 }
 
-/// An address.
+/// A route.
 #[derive(Clone, Copy)]
 pub struct Route {
     pub method: Method,
@@ -59,14 +59,14 @@ impl Route {
         }
     }
 
-    /// Whether any master can answer, also while none leads.
+    /// Whether any master can serve the route, even when there is no leader.
     #[must_use]
     pub fn is_known_without_leader(&self) -> bool {
         ["", "overview", "faults", "masters", "help"].contains(&self.path)
     }
 }
 
-/// The table.
+/// All routes.
 pub const ROUTES: &[Route] = &[
     get("", Verb::ViewCluster, all, overview::page),
     get("overview", Verb::ViewCluster, all, overview::page),
@@ -121,14 +121,14 @@ pub const ROUTES: &[Route] = &[
     get("jobs/*", Verb::ViewJobs, job, jobs::one),
     get("calendar", Verb::ViewJobs, all, jobs::calendar),
     get("graph", Verb::ViewJobs, all, jobs::graph),
-    // These also ask for the right to make the change that they describe or make.
+    // These routes also check the permission for the change that they preview or apply.
     get("define/app", Verb::ViewApps, app, define::app),
     get("define/app", Verb::ViewApps, app, define::app).posted(),
     get("define/job", Verb::ViewJobs, job, define::job),
     get("define/job", Verb::ViewJobs, job, define::job).posted(),
     get("change", Verb::ViewCluster, all, change::change),
     get("change", Verb::ViewCluster, all, change::change).posted(),
-    // Both also ask for the right to make the change itself, for each thing that it names.
+    // Both routes also check the permission for the change itself, on every object that it affects.
     get("act", Verb::ViewCluster, all, act::form),
     Route {
         method: Method::Post,
@@ -189,7 +189,7 @@ fn parts(path: &str) -> Option<Vec<&str>> {
 
 /// The names that a path has where the route has `*`, decoded. `None` if they do not match.
 fn names(route: &Route, parts: &[&str]) -> Option<Vec<String>> {
-    // These names can have slashes, which people do not encode.
+    // These names can contain slashes, which users do not encode.
     if let ("apps/*" | "roles/*", [list, name @ ..]) = (route.path, parts)
         && name.len() > 1
     {
@@ -220,7 +220,7 @@ pub fn find(method: Method, path: &str) -> Option<(&'static Route, Vec<String>)>
     routes.find_map(|route| Some((route, names(route, &parts)?)))
 }
 
-/// The methods that a path answers.
+/// The methods that a path supports.
 #[must_use]
 pub fn methods(path: &str) -> Vec<Method> {
     let methods = [Method::Get, Method::Post].into_iter();

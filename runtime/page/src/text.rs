@@ -1,4 +1,4 @@
-//! Plain texts that the pages and the command line share.
+//! Text formatting shared by the web UI and the command line.
 
 pub use tepui_render::{is_plain, plain, symbol};
 
@@ -41,8 +41,8 @@ pub fn counted(number: impl std::fmt::Display, thing: &str) -> String {
     format!("{number} {thing}{}", if number == "1" { "" } else { "s" })
 }
 
-/// The first line of a text, in about `bytes` at most. It is cut between words if possible,
-/// because a part of a flag or a path would mislead.
+/// Returns the first line of `text`, truncated to about `bytes`. It is cut between words if
+/// possible, because half a flag or path would mislead.
 #[must_use]
 pub fn shortened(text: &str, bytes: usize) -> String {
     let line = text
@@ -71,7 +71,7 @@ pub fn ended(text: &str) -> String {
     format!("{text}{stop}")
 }
 
-/// Thousandths as a number of at most one decimal place, or as many as it takes below one.
+/// Formats thousandths of a CPU with at most one decimal place, or as many as needed below 1.
 #[must_use]
 pub fn cpus(milli: i64) -> String {
     let sign = if milli < 0 { "-" } else { "" };
@@ -112,7 +112,7 @@ pub fn bytes(size: u64) -> String {
     }
 }
 
-/// The share of a part, as in `61 %`. Only nothing is shown as 0, and only all as 100.
+/// Formats a percentage, as in `61 %`. Rounding never gives 0 or 100 unless that is exact.
 #[must_use]
 pub fn percent(part: f64, total: f64) -> String {
     let share = part * 100.0 / total;

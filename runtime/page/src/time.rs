@@ -36,7 +36,7 @@ impl Moment {
         format!("{:.0}", self.civil().time())
     }
 
-    /// As in `17 Dec 14:06`, without what the reader can guess: today's date, this year.
+    /// Formats as `17 Dec 14:06`, omitting today's date and the current year.
     #[must_use]
     pub fn near(self, now: Moment) -> String {
         let at = self.civil();
@@ -49,7 +49,7 @@ impl Moment {
         at.strftime(format).to_string()
     }
 
-    /// Reads RFC 3339 in UTC, also without seconds, `2026-12-17T14:06Z`, or a date alone.
+    /// Reads RFC 3339 in UTC. Also accepts `2026-12-17T14:06Z` and a bare date.
     #[must_use]
     pub fn parse(text: &str) -> Option<Moment> {
         let (date, clock) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));
@@ -62,7 +62,7 @@ impl Moment {
         {
             return None;
         }
-        // A day after the end of its month is one of the next month.
+        // A day past the end of its month rolls over into the next month.
         let first = Date::new(year as i16, month as i8, 1).ok()?;
         let first = first.duration_since(EPOCH.date()).as_millis() as u64;
         Some(Moment(first + (day - 1) * DAY + clock_millis(clock)?))

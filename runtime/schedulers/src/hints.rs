@@ -1,14 +1,15 @@
-//! The hints of one request.
+//! Collects the warnings about one request.
 //!
-//! Clients of both APIs fail on unknown keys or on unexpected bodies, so an answer has its hints in
-//! `Warning` headers. They never change its status.
+//! Clients of both APIs fail on unknown keys and unexpected bodies, so hints are returned in
+//! `Warning` headers. They never change the response's status.
 
 use axum::http::{HeaderValue, header};
 use axum::response::Response;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// The size of all hints in headers. By default, nginx answers 502 for more than 4 KiB of headers.
+/// The size limit of all hint headers together. By default, nginx returns 502 for more than 4 KiB
+/// of headers.
 const HEADERS_BYTES_MAX: usize = 2 << 10;
 
 /// The hints for one request. Clones share them.
@@ -30,7 +31,7 @@ impl Hints {
         self.0.lock().clone().into_list()
     }
 
-    /// For a change that was stored: most clients do not show headers.
+    /// Logs the hints of a stored change, because most clients do not show headers.
     pub fn log(&self) {
         for hint in self.list() {
             tracing::warn!("{hint}");

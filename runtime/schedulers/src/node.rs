@@ -89,7 +89,7 @@ impl<L: HostedRecordable> InstanceLoop<L> {
         let ports = &mut self.node.ports_mut().ports;
         ports.links.close_all();
         if let Some(link) = ports.last_link.take() {
-            // A master that no longer reads notices the end of the connection.
+            // Ignore a timeout: the master will notice that the connection closed.
             let _ = tokio::time::timeout(LEAVE_TIMEOUT, link).await;
         }
         ended
@@ -107,7 +107,7 @@ impl<L: HostedRecordable> InstanceLoop<L> {
         let owner = &mut self.node.ports_mut().ports.owner;
         let command = tokio::select! {
             biased;
-            // The ports own a sender, so this queue never ends.
+            // The ports own a sender, so this channel never closes.
             _ = self.inputs.recv_many(batch, MESSAGES_AT_ONCE_MAX) => None,
             Some(command) = owner.next() => Some(command),
             () = sleep => None,
@@ -141,7 +141,7 @@ impl<L: HostedRecordable> InstanceLoop<L> {
                     // The step gets the time for which the request was prepared.
                     return self.node.handle(now, Input::Request { id, request });
                 }
-                // A refusal shows something of the state, so it waits like a read.
+                // A refusal reveals state, so it waits for pending writes, like a read.
                 Err(refusal) => {
                     let refusals = &mut self.node.ports_mut().ports.refusals;
                     refusals.insert(id, (answer, refusal));
@@ -193,7 +193,7 @@ struct InstancePorts<L: Hosted> {
     answers: HashMap<u64, Answer<L>>,
     reads: HashMap<u64, Release>,
     refusals: HashMap<u64, (Answer<L>, L::Answer)>,
-    /// These wait for [`Ports::observe`], which can read the term.
+    /// Held until [`Ports::observe`], which has access to the term.
     to_publish: Vec<Publication<L::Output>>,
     is_subscribed: bool,
     oldest_version: Option<u16>,
@@ -248,10 +248,11 @@ impl<L: Hosted> Ports<ReplicatedNode<L>> for InstancePorts<L> {
         let describe = |status: &mut Status| {
             status.framework_id = node.framework_id().map(ToString::to_string);
             // Only the leader's driver has subscribed, and so has the master's own address.
-            let subscribed = driver
-                .master()
-                .filter(|_| driver.is_subscribed())
-                .map(|master| master.address.clone());
+            let subscribed = if driver.is_subscribed() {
+                driver.master().map(|master| master.address.clone())
+            } else {
+                None
+            };
             status.master = subscribed.or_else(|| self.masters.called());
         };
         if self.is_subscribed != driver.is_subscribed() {

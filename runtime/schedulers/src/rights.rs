@@ -20,7 +20,7 @@ pub fn secret_name(label: &str) -> &str {
 ///
 /// # Errors
 /// The sentence for the caller.
-pub fn may_launch(
+pub(crate) fn may_launch(
     caller: &Caller,
     object: &Object<'_>,
     outline: &TaskSpec,
@@ -33,13 +33,15 @@ pub fn may_launch(
         Some(&command),
         container.as_deref(),
     );
-    // The operator has chosen this user for everybody.
+    // The default user needs no permission, because the operator chose it for all callers.
     launch
         .users
         .retain(|user| user == "root" || Some(user.as_str()) != default.name());
-    // An image chooses its own user, who reaches the host only through the host's paths.
+    // An image chooses its own user, who can reach the host only through host paths.
     let with_image = outline.container.as_ref().filter(|own| own.image.is_some());
-    if let Some(own) = with_image.filter(|_| command.user.is_none()) {
+    if command.user.is_none()
+        && let Some(own) = with_image
+    {
         // Docker Engine runs no executors, so nothing would keep one in its image.
         let is_outside = own.kind == ContainerKind::Docker && outline.executor.is_some();
         let reaches_host = is_outside || !launch.host_paths.is_empty();

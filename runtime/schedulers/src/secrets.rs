@@ -19,14 +19,15 @@ pub fn follow<L: Hosted>(instance: &Instance<L>, request: fn(SecretVersions) -> 
     tokio::spawn(async move {
         loop {
             let Status { leader, master, .. } = statuses.borrow_and_update().clone();
-            let master = master.filter(|_| matches!(leader, Leader::This { .. }));
+            let is_leader = matches!(leader, Leader::This { .. });
             let feeding = async {
                 match master {
-                    Some(master) => feed(&instance, &master, request).await,
-                    None => std::future::pending().await,
+                    Some(master) if is_leader => feed(&instance, &master, request).await,
+                    _ => std::future::pending().await,
                 }
             };
-            // A new term needs the whole list, and a lost master may never answer.
+            // Restart the request on a status change: a new term needs the whole list, and a lost
+            // master may never respond.
             tokio::select! {
                 () = feeding => {}
                 changed = statuses.changed() => if changed.is_err() { return },
@@ -82,11 +83,12 @@ fn versions(secrets: Vec<Listed>) -> SecretVersions {
 
 async fn list(master: &str, after: Option<&str>) -> Result<List, String> {
     let after = tepui_http::encoded(after.unwrap_or_default());
-    let answer = cluster::get(master, &format!("{LIST}?after={after}")).await?;
+    let answer = cluster::get(master, &format!("{LIST}?after={after}")).await;
+    let answer = answer.map_err(|error| error.to_string())?;
     match answer.status {
         StatusCode::OK => serde_json::from_slice(&answer.body).map_err(|error| error.to_string()),
         // Masters of earlier releases store no secrets.
         StatusCode::NOT_FOUND => Ok(List::default()),
-        status => Err(format!("{master} answers {status}")),
+        status => Err(format!("{master} returned {status}")),
     }
 }

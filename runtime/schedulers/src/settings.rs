@@ -8,10 +8,10 @@ use tepui_services::{Request, Services};
 
 /// The pause after a failure.
 const RETRY: Duration = Duration::from_secs(1);
-/// The pause between two looks at the moves.
+/// The interval at which moves are checked for changes.
 const MOVES_EVERY: Duration = Duration::from_secs(3);
 
-/// Starts a tokio task that sends the `request` for its term whenever `instance` begins to lead.
+/// Starts a tokio task that sends `request` whenever `instance` becomes the leader.
 pub fn store<L: Hosted>(
     instance: &Instance<L>,
     request: impl Fn(u64) -> L::Request + Send + 'static,

@@ -8,14 +8,14 @@ const server = (cluster.leader + 1) % cluster.masters.length;
 /** The first questions of operators: what to click from the overview on, and what answers them. */
 const QUESTIONS = [
   ["Is anything wrong now?", [], /Needs attention|All is well/],
-  ["Why is it waiting?", ["Why?", "shop"], /Nothing is in the way|would help|offer/i],
+  ["Why is it waiting?", ["Why?", "shop"], /Nothing is blocking|would help|offer/i],
   ["Why did it die?", ["Failed"], /Command exited with status 3/],
   ["Where is its output?", ["Tasks", "cart.1"], /beat \d/],
   ["Where does it run?", ["Tasks", "cart.1"], /Agent\s*127\.0\.0\.1/],
   ["Do more fit?", ["Resources", "Try"], /\d+ of \d+ fit/],
   ["May I take this machine away?", ["127.0.0.1", "Drain…"], /\d+ tasks/],
-  ["What happened?", ["Latest"], /mail\.1/],
-  ["Who did that?", ["Latest", "operator"], /weight of role own[^]*by 127\.0\.0\.1/],
+  ["What happened?", ["Recent events"], /mail\.1/],
+  ["Who did that?", ["Recent events", "operator"], /weight of role own[^]*by 127\.0\.0\.1/],
   ["Is it shared fairly?", ["Roles"], /web[^]*%/],
 ];
 
@@ -47,7 +47,7 @@ async function kill(page, task) {
   await page.waitForFunction(() => document.activeElement?.textContent === "Cancel");
   await page.keyboard.press("Tab");
   await page.keyboard.press("Enter");
-  await page.getByRole("link", { name: "Go on" }).waitFor();
+  await page.getByRole("link", { name: "Continue" }).waitFor();
 }
 
 /** Waits until the output has grown. */

@@ -1,12 +1,12 @@
-//! Changes of agents.
+//! Commands that change agents: `drain`, `deactivate`, `reactivate` and `mark-gone`.
 
 use super::moves::drain::start_first;
 use super::{Consent, change};
 use crate::changes::Changes;
 use crate::contexts::To;
 use crate::failure::{Failure, code};
-use crate::find::{Found, exact, exactly_one, several, short};
-use crate::list::{Asked, first, span, term};
+use crate::find::{Lookup, exact, exactly_one, several, short};
+use crate::list::{ListRequest, first, span, term};
 use crate::session::{Session, encoded};
 use crate::text::counted;
 use crate::things::agents::FINDER;
@@ -26,7 +26,7 @@ const MOVES_TIMEOUT: Duration = Duration::from_secs(600);
 /// Flags of commands that change agents.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Agents {
-    /// Agents: whole ids, hosts or IPs, or host:port.
+    /// The agents, each as a full ID, host name, IP address or host:port.
     #[arg(required = true, value_name = "AGENT")]
     agents: Vec<String>,
     #[command(flatten)]
@@ -41,20 +41,22 @@ pub struct Agents {
 pub struct Drain {
     #[command(flatten)]
     agents: Agents,
-    /// How long each task may take to end. Without it, the task's own limit holds.
+    /// How long each task may take to stop [default: the task's own grace period].
     #[arg(long, value_name = "TIME", value_parser = span)]
     grace: Option<Duration>,
-    /// Mark the agents gone once they are drained. Their hosts can join again only as new agents.
+    /// Mark the agents gone once they are drained. Their hosts can rejoin only as new agents.
     #[arg(long)]
     mark_gone: bool,
     /// Wait until the agents are drained.
     #[arg(short, long, group = "waits")]
     wait: bool,
-    /// First move the tasks of apps: each ends only when its replacement serves on another agent.
+    /// Move the tasks of apps first: stop each task only after its replacement is ready on another
+    /// agent.
     #[arg(long, group = "waits")]
     start_first: bool,
-    /// Stop waiting after this time, with exit code 124. The agents are drained all the same. With
-    /// --start-first it also limits the moves, by default to 10m: then no further task is ended.
+    /// Stop waiting after this time and exit with code 124. The drain continues. With
+    /// --start-first, this also limits the time for the moves (default 10m), after which no more
+    /// tasks are stopped.
     #[arg(long, value_name = "TIME", value_parser = span, requires = "waits")]
     timeout: Option<Duration>,
 }
@@ -69,35 +71,35 @@ fn found(session: &mut Session<'_, '_>, names: &[String]) -> Result<Vec<AgentRow
     names.iter().map(|name| named(session, name)).collect()
 }
 
-/// The agent that a change is about.
+/// Resolves the name of an agent that a command changes.
 pub fn named(session: &mut Session<'_, '_>, name: &str) -> Result<AgentRow, Failure> {
     if let Some((host, port)) = name.rsplit_once(':')
-        && matches!(exact(session, FINDER, name, None)?, Found::Nothing)
+        && matches!(exact(session, FINDER, name, None)?, Lookup::Nothing)
         && let Some(agent) = at_address(session, host, port)?
     {
         return Ok(agent);
     }
     if let Ok(ip) = name.parse::<IpAddr>()
-        && matches!(exact(session, FINDER, name, None)?, Found::Nothing)
+        && matches!(exact(session, FINDER, name, None)?, Lookup::Nothing)
     {
         let mut agents = at_ip(session, ip)?;
         match agents.len() {
             0 => {}
             1 => return Ok(agents.remove(0)),
-            total => return Err(several(FINDER, name, (&agents, total), session.now())),
+            total => return Err(several(FINDER, name, &agents, total, session.now())),
         }
     }
     exactly_one(session, FINDER, name)
 }
 
-/// The agent that is to receive something. A host that has joined under a new id is also listed
-/// with its former one, so the only agent in use with this name wins.
+/// Resolves the name of a destination agent. A host that rejoined under a new id is also listed
+/// under its old id, so the only active agent with this name is preferred.
 pub fn named_as_target(session: &mut Session<'_, '_>, name: &str) -> Result<AgentRow, Failure> {
     let mut agents = match (exact(session, FINDER, name, None)?, name.parse::<IpAddr>()) {
-        (Found::One(agent), _) => return Ok(agent),
-        (Found::Several(agents, _), _) => agents,
-        (Found::Nothing, Ok(ip)) => at_ip(session, ip)?,
-        (Found::Nothing, Err(_)) => Vec::new(),
+        (Lookup::One(agent), _) => return Ok(agent),
+        (Lookup::Several(agents, _), _) => agents,
+        (Lookup::Nothing, Ok(ip)) => at_ip(session, ip)?,
+        (Lookup::Nothing, Err(_)) => Vec::new(),
     };
     agents.retain(|agent| agent.state == AgentState::InUse);
     match agents.len() {
@@ -115,9 +117,10 @@ fn at_ip(session: &mut Session<'_, '_>, ip: IpAddr) -> Result<Vec<AgentRow>, Fai
     };
     let mut found: Vec<AgentRow> = Vec::new();
     for field in ["agent", "address"] {
-        // Filters find parts: 10.0.0.3 is a part of 110.0.0.3.
+        // Filters match substrings, so 10.0.0.3 also matches 110.0.0.3.
         let filter = format!("{} -state:gone", term(field, ':', &format!("{ip}:")));
-        let (agents, _) = first::<AgentRow>(session, "agents", &Asked::first(&filter, SAME_HOST))?;
+        let (agents, _) =
+            first::<AgentRow>(session, "agents", &ListRequest::first(&filter, SAME_HOST))?;
         for agent in agents {
             let detail: AgentDetail =
                 session.view(&format!("agents/{}", encoded(&agent.agent_id)))?;
@@ -142,11 +145,11 @@ fn at_address(
         format!("{} {filter}", term("address", ':', &format!("{host}:"))),
     ];
     for filter in filters {
-        let asked = Asked::first(&filter, SAME_HOST);
+        let asked = ListRequest::first(&filter, SAME_HOST);
         let (agents, _) = first::<AgentRow>(session, "agents", &asked)?;
         let mut found = None;
         for agent in agents {
-            // Filters find parts: port 5051 is a part of 50510.
+            // Filters match substrings, so port 5051 also matches 50510.
             let path = format!("agents/{}", encoded(&agent.agent_id));
             let detail: AgentDetail = session.view(&path)?;
             let is_here = detail.address.rsplit_once(':').is_some_and(|(ip, own)| {
@@ -170,7 +173,7 @@ fn ids(agents: &[AgentRow]) -> Vec<String> {
         .collect()
 }
 
-/// Does the same to all agents that are named.
+/// Applies the same change to every agent named on the command line.
 pub fn each(
     session: &mut Session<'_, '_>,
     flags: &Agents,
@@ -184,7 +187,7 @@ pub fn drain(session: &mut Session<'_, '_>, flags: &Drain) -> Result<(), Failure
     let agents = found(session, &flags.agents.agents)?;
     let act = Act::Drain {
         agents: ids(&agents),
-        // Less than a second would mean no time at all.
+        // Round up, since a fraction of a second would become zero.
         grace: flags
             .grace
             .map(|grace| grace.as_millis().div_ceil(1000) as u64),
@@ -193,7 +196,7 @@ pub fn drain(session: &mut Session<'_, '_>, flags: &Drain) -> Result<(), Failure
     let consent = flags.agents.consent;
     let limit = flags.timeout.unwrap_or(MOVES_TIMEOUT);
     let is_made = match flags.start_first {
-        true => start_first(session, (ids(&agents), &act), consent, limit)?,
+        true => start_first(session, ids(&agents), &act, consent, limit)?,
         false => change(session, &act, consent)?,
     };
     if is_made && flags.wait {
@@ -202,17 +205,17 @@ pub fn drain(session: &mut Session<'_, '_>, flags: &Drain) -> Result<(), Failure
     Ok(())
 }
 
-/// Waits until the agents are drained, and tells how many tasks are left.
+/// Waits until the agents are drained, and reports how many tasks are left.
 fn wait(
     session: &mut Session<'_, '_>,
     mut agents: Vec<AgentRow>,
     timeout: Option<Duration>,
 ) -> Result<(), Failure> {
     let mut changes = Changes::new(session, timeout);
-    // The leader needs a moment to begin: until then the agent is still in use.
+    // The leader takes a moment to start the drain. Until then, the agent still shows as in use.
     let mut has_begun = vec![false; agents.len()];
     loop {
-        // The oldest of the answers: what changed after it is asked for again.
+        // Watch from the position of the oldest response, so that no later change is missed.
         changes.at = None;
         for (agent, has_begun) in agents.iter_mut().zip(&mut has_begun) {
             if is_drained(agent.state) {
@@ -236,7 +239,7 @@ fn wait(
     }
 }
 
-/// Writes what has changed on an agent that is being drained.
+/// Prints the progress of an agent that is being drained.
 fn report(
     session: &mut Session<'_, '_>,
     before: &AgentRow,
@@ -249,7 +252,7 @@ fn report(
         AgentState::InUse | AgentState::DiskFull | AgentState::Unlisted
     ) && has_begun
     {
-        let text = format!("{host} is in use again: its drain was ended");
+        let text = format!("{host} is in use again: its drain was cancelled");
         return Err(Failure::new(code::FAILED, text));
     }
     let at = session.now().clock();
@@ -257,8 +260,8 @@ fn report(
         session.say(format_args!("{at} {host} is drained"))?;
     } else if now.tasks == 0 && before.tasks > 0 {
         session.say(format_args!(
-            "{at} {host}: all tasks have ended. It is drained when their schedulers have \
-             acknowledged that; `tepui frameworks` shows those that are away"
+            "{at} {host}: all tasks have stopped. The drain completes when their schedulers \
+             acknowledge this; `tepui frameworks` shows which are disconnected"
         ))?;
     } else if now.tasks != before.tasks {
         session.say(format_args!(

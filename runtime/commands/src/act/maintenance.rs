@@ -28,29 +28,29 @@ pub struct Maintenance {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Verb {
-    /// Plan when machines go down. Frameworks are asked to leave them in time.
+    /// Schedule a maintenance window. Frameworks are asked to leave the machines before it starts.
     Plan {
         #[command(flatten)]
         machines: Machines,
-        /// When it begins: now, in a while, as 2h, or at a time, as 22:00 or 2026-12-24T22:00
-        /// (UTC).
+        /// Start of the window: now, a delay such as 2h, or a UTC time such as 22:00 or
+        /// 2026-12-24T22:00.
         #[arg(long, value_name = "TIME")]
         from: String,
-        /// How long it lasts. Without it, until `tepui maintenance up`.
+        /// Length of the window [default: until `tepui maintenance up`].
         #[arg(long = "for", value_name = "TIME", value_parser = span)]
         length: Option<Duration>,
     },
-    /// Take machines out of the plan.
+    /// Cancel the scheduled maintenance of machines.
     Cancel(Machines),
-    /// Take planned machines down now: their agents are removed, and all tasks there end.
+    /// Take scheduled machines down now. This removes their agents and stops all their tasks.
     Down(Machines),
-    /// Machines are back: their agents can register again.
+    /// Finish the maintenance of machines, so that their agents can register again.
     Up(Machines),
 }
 
 #[derive(Clone, Debug, Args)]
 struct Machines {
-    /// Machines: agents, or HOST,IP if no agent runs there.
+    /// The machines, each as an agent, or as HOST,IP if no agent runs there.
     #[arg(required = true, value_name = "MACHINE")]
     machines: Vec<String>,
     #[command(flatten)]
@@ -109,7 +109,7 @@ fn name(machine: &Machine) -> MachineName {
     }
 }
 
-/// The schedule without these machines. Mesos replaces all of it at once.
+/// Returns the schedule without these machines. Mesos' API can only replace the whole schedule.
 fn others(windows: &[Window], without: &[MachineName]) -> Vec<Planned> {
     let windows = windows.iter().map(|window| {
         let machines = window.machines.iter().map(name);
@@ -126,7 +126,7 @@ fn others(windows: &[Window], without: &[MachineName]) -> Vec<Planned> {
         .collect()
 }
 
-/// A machine as the user names it: from the plan, from an agent, or as `HOST,IP`.
+/// Resolves a machine name against the schedule, then the agents, or parses it as `HOST,IP`.
 fn machine(
     session: &mut Session<'_, '_>,
     windows: &[Window],
@@ -143,7 +143,10 @@ fn machine(
         });
     }
     let agent = super::agents::named(session, word).map_err(|failure| Failure {
-        message: format!("{}\nA machine without an agent: HOST,IP", failure.message),
+        message: format!(
+            "{}\nFor a machine without an agent, use HOST,IP",
+            failure.message
+        ),
         ..failure
     })?;
     let path = format!("agents/{}", crate::session::encoded(&agent.agent_id));
@@ -173,7 +176,7 @@ fn cancelled(windows: &[Window], machines: &[MachineName]) -> Result<Vec<Planned
     }
 }
 
-/// When maintenance begins: a time of day is the next one.
+/// Parses the start of a maintenance window. A time of day means its next occurrence.
 fn begin(text: &str, now: Moment) -> Result<Moment, Failure> {
     if text == "now" {
         return Ok(now);

@@ -1,4 +1,5 @@
-//! Changes: first what will happen, then a question, then the change itself.
+//! Commands that change the cluster. Each shows a preview, asks for confirmation, and then applies
+//! the change.
 
 pub mod agents;
 pub mod maintenance;
@@ -18,24 +19,24 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 use tepui_page::act::{Act, Preview};
 
-/// Flags of every change.
+/// Flags shared by all commands that change the cluster.
 #[derive(Clone, Copy, Debug, Default, Args)]
 #[command(next_help_heading = "Change")]
 pub struct Consent {
-    /// Do not ask. In a protected context, --context must name the cluster as well.
+    /// Skip the confirmation prompt. A protected context also requires --context.
     #[arg(short, long)]
     yes: bool,
-    /// Only show what would happen.
+    /// Show what would happen, without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Write one JSON object, and nothing else.
+    /// Print the result as one JSON object.
     #[arg(long)]
     json: bool,
 }
 
-/// A change as the API reads it.
+/// The request body for a change.
 #[derive(Debug, Serialize)]
-struct Asked<'a> {
+struct ChangeRequest<'a> {
     #[serde(flatten)]
     act: &'a Act,
     dry_run: bool,
@@ -54,7 +55,7 @@ fn send<T: serde::de::DeserializeOwned>(
     expect: &str,
     dry_run: bool,
 ) -> Result<T, Failure> {
-    let asked = Asked {
+    let asked = ChangeRequest {
         act,
         dry_run,
         expect,
@@ -63,7 +64,7 @@ fn send<T: serde::de::DeserializeOwned>(
     session
         .post("act", &json)
         .map_err(|failure| match failure.code {
-            // The flags are right: the cluster is not as the change needs it.
+            // This is not a usage error: the cluster's state does not allow the change.
             code::USAGE => Failure {
                 code: code::FAILED,
                 ..failure
@@ -72,7 +73,7 @@ fn send<T: serde::de::DeserializeOwned>(
         })
 }
 
-/// Makes a change, if the user agrees. Returns whether it was made.
+/// Applies a change after the user confirms it. Returns whether it was applied.
 pub fn change(session: &mut Session<'_, '_>, act: &Act, consent: Consent) -> Result<bool, Failure> {
     let preview: Preview = send(session, act, "", true)?;
     if consent.dry_run {
@@ -105,7 +106,7 @@ fn would(question: &str) -> String {
     format!("Would {}{}", first.unwrap_or_default(), letters.as_str())
 }
 
-/// The title, the cluster, and what will happen.
+/// Formats a preview: its title, the cluster's name and the effects.
 fn description(session: &Session<'_, '_>, preview: &Preview, title: &str) -> String {
     let target = &session.target;
     let cluster = target.name.as_ref().unwrap_or(&target.masters);
@@ -116,7 +117,7 @@ fn description(session: &Session<'_, '_>, preview: &Preview, title: &str) -> Str
     text
 }
 
-/// A further line with the command that rehearses the change on the same cluster, or nothing.
+/// Returns an extra line with the command that rehearses the change, or an empty string.
 fn rehearsal(session: &Session<'_, '_>, preview: &Preview) -> String {
     if preview.rehearse.is_empty() {
         return String::new();
@@ -146,28 +147,34 @@ pub fn confirm(session: &mut Session<'_, '_>, title: String, yes: bool) -> Resul
     )
 }
 
-/// Asks the user. What cannot be taken back needs more than one key.
+/// Prompts for confirmation. For an irreversible change, the user must type a name.
 fn agree(
     session: &mut Session<'_, '_>,
     preview: &Preview,
     consent: Consent,
 ) -> Result<(), Failure> {
     let target = &session.target;
-    let protected = target.name.clone().filter(|_| target.is_protected);
+    let protected = if target.is_protected {
+        target.name.clone()
+    } else {
+        None
+    };
     if consent.yes && (protected.is_none() || target.is_named) {
         return Ok(());
     }
     let description = description(session, preview, &preview.title);
     let typed = protected.as_ref().or(preview.typed.as_ref());
     let question = match typed {
-        Some(name) => format!("{description}\nType {} to go on: ", plain(name)),
-        None => format!("{description}\nGo on? [y/N] "),
+        Some(name) => format!("{description}\nType {} to continue: ", plain(name)),
+        None => format!("{description}\nContinue? [y/N] "),
     };
     let refused = |text: String| Err(Failure::new(code::REFUSED, text));
     let Some(answer) = session.around.world.ask(&question) else {
         return refused(match protected {
             Some(name) => format!("{name} is protected: add --yes and --context {name}"),
-            None => "nothing was changed: there is no terminal to ask; add --yes".to_string(),
+            None => {
+                "nothing was changed: there is no terminal to confirm on; add --yes".to_string()
+            }
         });
     };
     let answer = answer.trim();

@@ -1,10 +1,10 @@
-//! Changes of tasks, frameworks and offers.
+//! Commands that change tasks, frameworks and offers.
 
 use super::{Consent, change};
 use crate::contexts::To;
 use crate::failure::Failure;
 use crate::find::{exactly_one, nothing};
-use crate::list::{Asked, first, term};
+use crate::list::{ListRequest, first, term};
 use crate::session::Session;
 use crate::things::{frameworks, tasks};
 use clap::Args;
@@ -14,11 +14,11 @@ use tepui_page::view::OfferRow;
 /// Flags of `tepui kill`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Kill {
-    /// Tasks: whole ids or names, or an application with one task. FRAMEWORK/TASK tells apart tasks
-    /// with the same id.
+    /// The tasks, each as a full ID or name, or an app with one task. Use FRAMEWORK/TASK if several
+    /// tasks have the same ID.
     #[arg(required = true, value_name = "TASK")]
     tasks: Vec<String>,
-    /// Only tasks of this framework: its name or id.
+    /// Only match tasks of this framework (name or ID).
     #[arg(long, value_name = "FRAMEWORK")]
     framework: Option<String>,
     #[command(flatten)]
@@ -30,7 +30,7 @@ pub struct Kill {
 /// Flags of commands that change one framework.
 #[derive(Clone, Debug, Default, Args)]
 pub struct OfFramework {
-    /// The framework: its whole id or name.
+    /// The framework's full ID or name.
     framework: String,
     #[command(flatten)]
     consent: Consent,
@@ -41,8 +41,8 @@ pub struct OfFramework {
 /// Flags of `tepui forget-scheduler`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct ForgetScheduler {
-    /// service/NAME or cron/NAME, with its --framework_name. Stop its instances and tear down its
-    /// framework first.
+    /// service/NAME or cron/NAME, where NAME is the scheduler's --framework_name. Stop its
+    /// instances and tear down its framework first.
     name: String,
     #[command(flatten)]
     consent: Consent,
@@ -53,7 +53,7 @@ pub struct ForgetScheduler {
 /// Flags of `tepui rescind`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Rescind {
-    /// Offers, as `tepui offers` lists them.
+    /// The offer IDs, as listed by `tepui offers`.
     #[arg(required = true, value_name = "OFFER")]
     offers: Vec<String>,
     #[command(flatten)]
@@ -100,7 +100,7 @@ pub fn forget_scheduler(
 pub fn rescind(session: &mut Session<'_, '_>, flags: &Rescind) -> Result<(), Failure> {
     for id in &flags.offers {
         let filter = term("id", '=', id);
-        let asked = Asked::first(&filter, 1);
+        let asked = ListRequest::first(&filter, 1);
         if first::<OfferRow>(session, "offers", &asked)?.1 == 0 {
             return Err(nothing("offer", "offers", id));
         }

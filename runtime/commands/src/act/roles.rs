@@ -3,7 +3,7 @@
 use super::{Consent, change};
 use crate::contexts::To;
 use crate::failure::Failure;
-use crate::list::{Asked, Kind, Terms, first, list, number, text};
+use crate::list::{Kind, ListRequest, Terms, first, list, number, text};
 use crate::session::Session;
 use crate::short::Short;
 use crate::text::cpus;
@@ -26,19 +26,20 @@ pub struct Quota {
 
 #[derive(Clone, Debug, Subcommand)]
 enum QuotaVerb {
-    /// Set what a role is sure of, and what it may have at most. Other amounts stay as they are.
+    /// Set a role's resource guarantee and limit. Resources that you omit are unchanged.
     Set {
         role: String,
-        /// What is kept free for the role, as in cpus=10,mem=64g. `none` for nothing.
+        /// Resources kept free for the role, such as cpus=10,mem=64g. `none` removes the guarantee.
         #[arg(long, value_name = "AMOUNTS")]
         guarantee: Option<String>,
-        /// The most that the role may have, as in cpus=41. `cpus=none` ends one limit, `none` all.
+        /// The most that the role may use, such as cpus=41. `cpus=none` removes one limit, and
+        /// `none` removes all.
         #[arg(long, value_name = "AMOUNTS")]
         limit: Option<String>,
         #[command(flatten)]
         consent: Consent,
     },
-    /// End a role's quota.
+    /// Remove a role's quota.
     Remove {
         role: String,
         #[command(flatten)]
@@ -51,14 +52,15 @@ const QUOTAS: &Kind<RoleRow> = &Kind {
     things: "roles",
     columns: &[
         text("ROLE", |row, _| (&*row.role.name).into()),
-        text("SURE OF", |row, _| sure(&row.role.guarantee).into()),
+        text("SURE OF", |row, _| sure(&row.role.guarantee).into()), // words: allow
         number("HAS", |row, _| cpus(row.role.consumed.cpus).into()),
         text("AT MOST", |row, _| most(&row.role.limit).into()),
     ],
     name: |row| &row.role.name,
 };
 
-/// The amounts in a text such as `cpus=4,mem=2g`: `None` for `none`. Memory and disk in MiB.
+/// Amounts parsed from a string such as `cpus=4,mem=2g`, with `None` for `none`. Memory and disk
+/// are in MiB.
 type Named = Vec<(String, Option<f64>)>;
 
 fn amounts(text: &str) -> Result<Option<Named>, Failure> {
@@ -93,11 +95,11 @@ fn amounts(text: &str) -> Result<Option<Named>, Failure> {
 }
 
 fn role(session: &mut Session<'_, '_>, name: &str) -> Result<Option<RoleRow>, Failure> {
-    let (roles, _) = first::<RoleRow>(session, "roles", &Asked::default())?;
+    let (roles, _) = first::<RoleRow>(session, "roles", &ListRequest::default())?;
     Ok(roles.into_iter().find(|row| *row.role.name == *name))
 }
 
-/// The role's guarantee with the amounts that were given.
+/// Returns the role's guarantee, updated with the amounts in `text`.
 fn guarantee(mut now: Amounts, text: Option<&str>) -> Result<Amounts, Failure> {
     let Some(text) = text else { return Ok(now) };
     let Some(named) = amounts(text)? else {
@@ -115,7 +117,7 @@ fn guarantee(mut now: Amounts, text: Option<&str>) -> Result<Amounts, Failure> {
     Ok(now)
 }
 
-/// The role's limit with the amounts that were given.
+/// Returns the role's limit, updated with the amounts in `text`.
 fn limit(mut now: Limit, text: Option<&str>) -> Result<Limit, Failure> {
     let Some(text) = text else { return Ok(now) };
     let Some(named) = amounts(text)? else {
@@ -141,7 +143,8 @@ pub fn quota(session: &mut Session<'_, '_>, flags: &Quota) -> Result<(), Failure
             limit: None,
             ..
         }) => {
-            let text = "say what to set, as in --limit cpus=40 or --guarantee cpus=10,mem=64g";
+            let text = "nothing to set: add a flag such as --limit cpus=40 or --guarantee \
+                     cpus=10,mem=64g";
             return Err(Failure::usage(text));
         }
         Some(QuotaVerb::Set {
@@ -190,7 +193,7 @@ enum WeightVerb {
         #[command(flatten)]
         consent: Consent,
     },
-    /// Give a role the weight 1 again.
+    /// Reset a role's weight to 1.
     Remove {
         role: String,
         #[command(flatten)]
@@ -220,7 +223,7 @@ pub fn weights(session: &mut Session<'_, '_>, flags: &Weights) -> Result<(), Fai
         Some(WeightVerb::Remove { role, consent, .. }) => (role, 1.0, consent),
     };
     if !weight.is_finite() || weight <= 0.0 {
-        let text = format!("a weight is more than 0, not {weight}");
+        let text = format!("a weight must be greater than 0, not {weight}");
         return Err(Failure::usage(text));
     }
     change(

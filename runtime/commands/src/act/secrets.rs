@@ -19,8 +19,8 @@ use tepui_page::schedulers::{App, Job, Rows};
 use tepui_page::time::Moment;
 use tepui_security::secrets::{self as api, List};
 
-const OPEN: &str = "This cluster is open: anybody who reaches its masters can read its secrets \
-                    by running a task.";
+const OPEN: &str = "This cluster is insecure: anyone who can reach its masters can read its \
+                    secrets by running a task.";
 
 /// Flags of `tepui secret`.
 #[derive(Clone, Debug, Args)]
@@ -33,32 +33,32 @@ pub struct Flags {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Verb {
-    /// Store a secret, or replace its value. The value is read from standard input, or asked for.
+    /// Create or update a secret. The value is read from standard input, or from a prompt.
     ///
     /// If the input is a single line, its final newline is removed. Any other input, and the
-    /// content of --file, is stored byte for byte. A value has at most 500 KiB.
+    /// content of --file, is stored byte for byte. The maximum size is 500 KiB.
     Set {
-        /// Such as shop/db/password.
+        /// The secret's name, such as shop/db/password.
         #[arg(value_parser = name)]
         name: String,
         /// Store the content of this file. /dev/stdin keeps the input's final newline.
         #[arg(long, value_name = "PATH")]
         file: Option<PathBuf>,
-        /// Do not ask in a protected context. --context must name the cluster as well.
+        /// Skip the confirmation prompt of a protected context. Also requires --context.
         #[arg(short, long)]
         yes: bool,
     },
     /// List the secrets, and the apps and jobs that use them. No command shows a value.
     List {
-        /// Write one JSON object a line, and nothing else.
+        /// Print one JSON object per line.
         #[arg(long)]
         json: bool,
     },
-    /// Delete a secret. Running tasks keep it, and new ones wait for it.
+    /// Delete a secret. Running tasks keep their copy, and new tasks wait until it exists again.
     Delete {
         #[arg(value_parser = name)]
         name: String,
-        /// Do not ask. In a protected context, --context must name the cluster as well.
+        /// Skip the confirmation prompt. A protected context also requires --context.
         #[arg(short, long)]
         yes: bool,
     },
@@ -125,7 +125,7 @@ fn value(
     };
     let mut bytes = bytes?;
     if bytes.len() > SECRET_BYTES_MAX {
-        let text = format!("a secret has at most {SECRET_BYTES_MAX} bytes");
+        let text = format!("a secret can be at most {SECRET_BYTES_MAX} bytes");
         return Err(Failure::usage(text));
     }
     match (single_line(&bytes), file) {
@@ -140,7 +140,8 @@ fn value(
     }
     // Most likely, the command before the pipe has failed.
     if bytes.is_empty() && file.is_none() {
-        let text = "the value is empty: nothing was changed; to store that, add --file /dev/null";
+        let text = "the value is empty, so nothing was changed; to store an empty value, add \
+                    --file /dev/null";
         return Err(Failure::usage(text));
     }
     Ok(bytes)
@@ -153,7 +154,7 @@ fn single_line(bytes: &[u8]) -> Option<usize> {
     (!line.contains(['\n', '\0'])).then_some(line.len())
 }
 
-/// Reads one line from a terminal that is taken, and so shows nothing.
+/// Reads one line from a terminal in raw mode, which does not echo it.
 pub fn prompt(session: &mut Session<'_, '_>, name: &str) -> Result<Vec<u8>, Failure> {
     write!(session.around.errors, "Value of {name} (not shown): ")?;
     let mut typed = Vec::new();
@@ -209,7 +210,9 @@ fn list(session: &mut Session<'_, '_>, as_json: bool) -> Result<(), Failure> {
             .write(session.around.out, rows)?;
     }
     match list.secrets.is_empty() {
-        true => session.hint(format_args!("There are no secrets: tepui secret set NAME")),
+        true => session.hint(format_args!(
+            "There are no secrets. Create one with: tepui secret set NAME"
+        )),
         false if list.is_open => session.hint(format_args!("{OPEN}")),
         false => {}
     }

@@ -1,4 +1,4 @@
-//! What changes of several steps share: requests straight to `tepui service`, and waiting for it.
+//! Helpers for multi-step changes, which send requests directly to `tepui service` and wait for it.
 
 use super::{Consent, agree, description, would};
 use crate::credentials;
@@ -21,14 +21,14 @@ use tepui_page::time::{Moment, SECOND};
 use tepui_page::view::FrameworkDetail;
 use tokio::runtime::{Builder, Runtime};
 
-/// The longest answer of a scheduler, and the most of a refusal that is shown.
+/// The maximum size of a scheduler's response.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 const REFUSAL_MAX: usize = 1000;
 
-/// The time between two questions.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// The reason for a wait is shown after this time, and another one at most this often.
+/// The delay before the reason for a wait is printed, and the minimum time between two reasons.
 const QUIET: u64 = 5 * SECOND;
 
 /// The leader of one `tepui service`.
@@ -36,18 +36,18 @@ const QUIET: u64 = 5 * SECOND;
 pub struct Service {
     pub framework_id: String,
     pub runtime: Runtime,
-    /// `None` after a failure, because another instance may lead then.
+    /// The leader's address. Cleared after a failure, because the leader may have changed.
     address: Option<String>,
 }
 
 impl Service {
-    /// The scheduler with this name or id, or the usual one.
+    /// Returns the scheduler with this name or id, or the default scheduler.
     pub fn named(session: &mut Session<'_, '_>, name: Option<&str>) -> Result<Service, Failure> {
         Service::of(scheduler(session, name)?.framework_id)
     }
 
-    /// All of the cluster. Fails if there is none, as after an election: the tasks of apps would
-    /// then look like those of other frameworks.
+    /// Returns all service schedulers. Fails if there are none, as after an election, because the
+    /// tasks of apps would then be mistaken for tasks of other frameworks.
     pub fn all(session: &mut Session<'_, '_>) -> Result<Vec<Service>, Failure> {
         let first = scheduler(session, None)?;
         let others = first.others.into_iter().map(|(id, _)| id);
@@ -96,7 +96,8 @@ impl Service {
             let request = request
                 .body(Full::from(json.unwrap_or_default()))
                 .map_err(|error| error.to_string())?;
-            Expect::Scheduler.send(&address, request).await
+            let answer = Expect::Scheduler.send(&address, request).await;
+            answer.map_err(|error| error.to_string())
         };
         let exchange = async {
             let mut answer = send(None).await?;
@@ -126,7 +127,8 @@ impl Service {
         let address = url
             .split_once("://")
             .map(|(_, rest)| rest.trim_end_matches('/'));
-        let missing = || failed("the scheduler has no address: check that an instance of it runs");
+        let missing =
+            || failed("the scheduler has no address: check that one of its instances is running");
         address.map(str::to_owned).ok_or_else(missing)
     }
 }
@@ -136,18 +138,18 @@ fn scheduler(session: &mut Session<'_, '_>, name: Option<&str>) -> Result<Schedu
     Ok(session.view::<Rows<IgnoredAny>>(&path)?.scheduler)
 }
 
-pub async fn whole(body: Incoming, bytes_max: usize) -> Result<Bytes, String> {
+pub(crate) async fn whole(body: Incoming, bytes_max: usize) -> Result<Bytes, String> {
     let body = Limited::new(body, bytes_max).collect().await;
-    let body = body.map_err(|error| format!("an answer broke off: {error}"))?;
+    let body = body.map_err(|error| format!("the response was cut off: {error}"))?;
     Ok(body.to_bytes())
 }
 
-/// `text` may come from a server.
+/// Builds a failure from `text`, which is escaped because it may come from a server.
 pub fn failed(text: impl AsRef<str>) -> Failure {
     Failure::new(code::FAILED, plain(text.as_ref()))
 }
 
-/// The failure for an error of a scheduler or an agent.
+/// Converts an error response from a scheduler or agent into a failure.
 pub fn refusal(address: &str, status: u16, body: &[u8]) -> Failure {
     let json: Value = serde_json::from_slice(body).unwrap_or_default();
     let details = json["details"].as_array().into_iter().flatten();
@@ -164,11 +166,11 @@ pub fn refusal(address: &str, status: u16, body: &[u8]) -> Failure {
         404 => code::MISSING,
         _ => code::FAILED,
     };
-    Failure::new(code, plain(&format!("{address} answers {status}: {text}")))
+    Failure::new(code, plain(&format!("{address} returned {status}: {text}")))
 }
 
-/// Repeats `look` until it breaks. It continues with the reason for the wait. Its failures count as
-/// such reasons, because an election causes them.
+/// Polls `look` until it returns `Break`. `Continue` carries the reason for the wait. Errors are
+/// treated as reasons too, because an election can cause them.
 pub fn until<T>(
     session: &mut Session<'_, '_>,
     end: Moment,
@@ -184,10 +186,7 @@ pub fn until<T>(
             Err(failure) => failure.message,
         };
         if session.now() >= end {
-            let text = format!(
-                "the time of --timeout is over: {}",
-                why.trim_end_matches('.')
-            );
+            let text = format!("--timeout expired: {}", why.trim_end_matches('.'));
             return Err(Failure::new(code::TIMEOUT, text));
         }
         if why != shown && session.now().since(shown_at) >= QUIET {
@@ -210,7 +209,8 @@ pub fn advised(failure: &Failure, advice: &str) -> Failure {
     Failure::new(failure.code, message)
 }
 
-/// Shows a change in a dry run, or else asks the user. Returns whether to make it.
+/// Prints the preview in a dry run, or else prompts for confirmation. Returns whether to apply the
+/// change.
 pub fn consents(
     session: &mut Session<'_, '_>,
     preview: &Preview,

@@ -1,4 +1,5 @@
-//! `tepui audit`. Each server has the lines of the requests that it has answered.
+//! `tepui audit`. Each server logs only the requests that it handled, so the command merges their
+//! logs.
 
 use super::{Asking, masters};
 use crate::act::agents::named;
@@ -25,22 +26,23 @@ Examples:
   tepui audit --refused /shop/cart
   tepui audit --agent 10.0.0.7")]
 pub struct Flags {
-    /// Only lines with all of these words in their action, object, request or address.
+    /// Only show entries with all of these words in their action, object, request or address.
     words: Vec<String>,
-    /// Only what this principal has done.
+    /// Only show entries of this principal.
     #[arg(long, value_name = "NAME")]
     principal: Option<String>,
-    /// Only lines since then, as in 1h or 2026-12-17T14:05Z.
+    /// Only show entries since this time, such as 1h or 2026-12-17T14:05Z.
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
-    /// Only refusals.
-    #[arg(long)]
+    /// Only show refused requests.
+    #[arg(long, visible_alias = "denied")]
     refused: bool,
-    /// Ask this agent, instead of the masters and schedulers. It has the lines of `tepui exec`.
+    /// Read this agent's log instead of those of the masters and schedulers. Agents log `tepui
+    /// exec`.
     #[arg(long, value_name = "AGENT")]
     agent: Option<String>,
-    /// Show at most this many, the newest. Without it: 50, or all since --since. A server sends
-    /// at most 10,000.
+    /// Show at most this many of the newest entries [default: 50, or all with --since]. Each server
+    /// returns at most 10,000.
     #[arg(short = 'n', long, value_name = "COUNT")]
     limit: Option<usize>,
     #[command(flatten)]
@@ -127,9 +129,10 @@ impl Flags {
         }
         let principal = self.principal.as_deref().map(encoded);
         query.extend(principal.map(|name| format!("principal={name}")));
-        // The other filters are applied here, after the server's limit.
-        let limit = limit.filter(|_| self.words.is_empty() && !self.refused);
-        query.extend(limit.map(|limit| format!("limit={limit}")));
+        // Words and --refused are filtered in the client, so the server must not limit first.
+        if self.words.is_empty() && !self.refused {
+            query.extend(limit.map(|limit| format!("limit={limit}")));
+        }
         Ok(format!("{AUDIT}?{}", query.join("&")))
     }
 
@@ -185,13 +188,14 @@ fn schedulers(session: &mut Session<'_, '_>) -> Vec<String> {
 }
 
 async fn read(expect: &Expect, server: &str, path: &str) -> Result<Vec<Line>, Failure> {
-    let failed = |text| Failure::new(code::FAILED, text);
-    let answer = expect.get(server, path).await.map_err(failed)?;
+    let failed = |text: String| Failure::new(code::FAILED, text);
+    let answer = expect.get(server, path).await;
+    let answer = answer.map_err(|error| failed(error.to_string()))?;
     if let Some(refused) = refusal(server, answer.status.as_u16(), &answer.body) {
         return Err(Failure::new(refused.code, refused.message));
     }
     let lines = serde_json::from_slice::<Vec<AuditLine>>(&answer.body)
-        .map_err(|_| failed(format!("{server} answers {}", answer.status)))?;
+        .map_err(|_| failed(format!("{server} returned {}", answer.status)))?;
     let with_server = |line| Line {
         server: server.to_owned(),
         line,

@@ -38,37 +38,37 @@ pub struct Security {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Step {
-    /// Give the cluster an authority, and store the token of its first administrator. Callers
-    /// without a name keep all rights until `enforce`.
+    /// Create the cluster's CA and store the first administrator's token. Unauthenticated callers
+    /// keep all permissions until `enforce`.
     Enable(Own),
-    /// Give the agent of this host its identity, while it runs.
+    /// Give this host's running agent a certificate.
     Join(Join),
-    /// Refuse all callers without a name, forever.
+    /// Require authentication for all callers. This cannot be undone.
     Enforce {
-        /// Go on although some nodes have no identity. They are refused from then on.
+        /// Continue even if some nodes have no certificate. They are refused from then on.
         #[arg(long)]
         force: bool,
     },
-    /// Set the networks from which principals may call without TLS. Others there can read their
-    /// secrets.
+    /// Set the networks from which principals may connect without TLS. Others on those networks can
+    /// read their credentials.
     #[command(after_help = "Example:\n  tepui security plain 10.0.3.0/24 127.0.0.1")]
     Plain {
-        /// ADDRESS or ADDRESS/BITS. These replace the former ones.
+        /// The networks, each as ADDRESS or ADDRESS/BITS. They replace the current list.
         #[arg(required_unless_present = "none", value_delimiter = ',')]
         networks: Vec<String>,
-        /// Allow no network.
+        /// Require TLS on all networks.
         #[arg(long, conflicts_with = "networks")]
         none: bool,
     },
 }
 
-/// An authority of the operator's own.
+/// Flags for a CA that the operator provides.
 #[derive(Clone, Debug, Args)]
 struct Own {
-    /// Your own authority's certificate in PEM. Without it, the leader makes an authority.
+    /// Your own CA certificate, in PEM format. By default, the leader generates a CA.
     #[arg(long = "ca_file", value_name = "PATH", requires = "ca_key_file")]
     ca_file: Option<PathBuf>,
-    /// Its private key in PEM.
+    /// The CA's private key, in PEM format.
     #[arg(long = "ca_key_file", value_name = "PATH", requires = "ca_file")]
     ca_key_file: Option<PathBuf>,
 }
@@ -99,10 +99,10 @@ struct Join {
     /// The agent's --security_dir, which by default is the directory `security` in its --work_dir.
     #[arg(long = "security_dir", value_name = "DIR")]
     security_dir: PathBuf,
-    /// The address at which others reach this host.
+    /// The IP address that other hosts use to connect to this host.
     #[arg(long)]
     ip: IpAddr,
-    /// A DNS name for its certificate.
+    /// A DNS name to include in the host's certificate.
     #[arg(long)]
     hostname: Option<String>,
 }
@@ -131,7 +131,7 @@ impl Join {
 impl Security {
     pub(super) fn to(&self) -> To {
         match &self.step {
-            // It names its masters itself, so no others are probed.
+            // `join` takes the masters as an argument, so no others are probed.
             Some(Step::Join(join)) => To {
                 master: Some(join.masters.clone()),
                 ..To::default()
@@ -150,12 +150,18 @@ impl Security {
                 return how.asking.done(session, "This host has its identity.");
             }
             Some(Step::Enforce { force }) => {
-                how.confirm(session, "Refuse callers without a name, forever?".into())?;
+                how.confirm(
+                    session,
+                    "Permanently refuse unauthenticated callers?".into(),
+                )?;
                 send(session, api::ENFORCE, &Force { force: *force })?;
                 return how.asking.done(session, "The cluster is secure.");
             }
             Some(Step::Plain { networks, .. }) => {
-                how.protect(session, "Replace the networks that need no TLS?".into())?;
+                how.protect(
+                    session,
+                    "Replace the networks that may connect without TLS?".into(),
+                )?;
                 let networks = networks.clone();
                 send(session, api::PLAIN_NETWORKS, &api::Networks { networks })?;
             }
@@ -166,7 +172,7 @@ impl Security {
     }
 
     fn enable(&self, session: &mut Session<'_, '_>, new: &NewAuthority) -> Result<(), Failure> {
-        let question = "Begin to secure the cluster? Earlier releases cannot run it afterwards.";
+        let question = "Start securing the cluster? Earlier releases cannot run it afterwards.";
         self.how.confirm(session, question.into())?;
         let issued: Issued = session.call(api::ENABLE, Some(new))?;
         let token = credentials::parse(&issued.token, "the leader's token")?;
@@ -175,12 +181,13 @@ impl Security {
         let saved = save_in(settings, &token, &target.masters, target.name.as_deref());
         let kept = match &saved {
             Ok(context) => format!("It is stored with the context {context}"),
-            // It cannot be requested again.
+            // Print the token, because it cannot be requested again.
             Err(why) => format!("It cannot be stored ({}): {}", why.message, issued.token),
         };
         let text = format!(
-            "The cluster has an authority, and you have the token of the principal {}. {kept}\n\
-             Callers without a name still may do everything. `tepui security` shows what is left.",
+            "The cluster now has a CA, and you have the token of the principal {}. \
+             {kept}\nUnauthenticated callers can still do everything. `tepui security` shows the \
+             remaining steps.",
             api::OPERATOR
         );
         let json = json!({ "token": issued.token, "context": saved.ok() });
@@ -190,9 +197,12 @@ impl Security {
 
 fn describe(status: &Status, session: &Session<'_, '_>) -> String {
     let (mode, next) = match status.mode {
-        Mode::Open => ("open: anybody may do everything", "tepui security enable"),
+        Mode::Open => (
+            "open: insecure, anyone can do everything",
+            "tepui security enable",
+        ),
         Mode::Securing => (
-            "securing: callers without a name still may do everything",
+            "securing: unauthenticated callers can still do everything",
             match status.without_identity.is_empty() {
                 true => "give your scripts tokens, then: tepui security enforce",
                 false => "on these hosts: tepui security join --help",
@@ -246,18 +256,18 @@ pub struct Authority {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Rotation {
-    /// Replace the authority, and wait until all hosts have renewed. Tokens stay valid.
+    /// Replace the CA, and wait until all hosts have renewed their certificates. Tokens stay valid.
     Rotate {
         #[command(flatten)]
         own: Own,
-        /// Stop waiting after this time, with exit code 124. The rotation goes on.
+        /// Stop waiting after this time and exit with code 124. The rotation continues.
         #[arg(long, value_name = "TIME", value_parser = span, default_value = "10m")]
         timeout: Duration,
     },
-    /// Stop trusting the former authorities now. That happens by itself when all hosts have
-    /// renewed.
+    /// Stop trusting the previous CAs now. This happens automatically once all hosts have renewed
+    /// their certificates.
     Retire {
-        /// Go on although some hosts have not renewed.
+        /// Continue even if some hosts have not renewed their certificates.
         #[arg(long)]
         force: bool,
     },
@@ -275,17 +285,17 @@ impl Authority {
             }
             Some(Rotation::Rotate { own, timeout }) => {
                 let new = own.read()?;
-                how.confirm(session, "Replace the cluster's authority?".into())?;
+                how.confirm(session, "Replace the cluster's CA?".into())?;
                 send(session, api::ROTATE, &new)?;
                 let status = rotated(session, *timeout)?;
-                let text = "All hosts have certificates of the new authority. `tepui authority` \
-                            prints it for other programs.";
+                let text = "All hosts have certificates from the new CA. `tepui ca` prints its \
+                         certificate for other programs.";
                 how.asking.show(session, &status, text)
             }
             Some(Rotation::Retire { force }) => {
-                how.confirm(session, "Stop trusting the former authorities?".into())?;
+                how.confirm(session, "Stop trusting the previous CAs?".into())?;
                 send(session, api::RETIRE, &Force { force: *force })?;
-                (how.asking).done(session, "Only the newest authority is trusted.")
+                (how.asking).done(session, "Only the newest CA is trusted.")
             }
         }
     }
@@ -309,8 +319,8 @@ fn rotated(session: &mut Session<'_, '_>, timeout: Duration) -> Result<Status, F
         }
         session.around.world.sleep(Duration::from_millis(500));
     }
-    let text = "the rotation goes on: `tepui security` shows it. Revoke the hosts that never \
-                return with `tepui hosts revoke`";
+    let text = "the rotation continues: `tepui security` shows its progress. Revoke hosts that \
+                will not return with `tepui hosts revoke`";
     Err(Failure::new(code::TIMEOUT, text))
 }
 
@@ -325,9 +335,9 @@ pub struct Hosts {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Revocation {
-    /// Refuse a host's certificate forever, and cut its connections.
+    /// Permanently revoke a host's certificate and close its connections.
     Revoke {
-        /// Its id, or an address or a name that only this host has.
+        /// The host's ID, or an address or name that is unique to it.
         host: String,
     },
 }

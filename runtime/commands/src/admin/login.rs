@@ -7,7 +7,7 @@ use crate::contexts::Target;
 use crate::credentials::{self, file::save_in};
 use crate::failure::{Failure, code};
 use crate::session::{Session, TIMEOUT};
-use crate::world::Surroundings;
+use crate::world::Environment;
 use clap::Args;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -24,22 +24,22 @@ Examples:
   tepui login 10.0.0.1:5050 --name prod <prod.token
   tepui login --link")]
 pub struct Flags {
-    /// The cluster's masters. The token is read from standard input, unless --token_file is given.
-    /// It replaces the one that is stored for this cluster, and commands use the cluster from now
-    /// on.
+    /// The cluster's masters. The token is read from standard input or --token_file. It replaces
+    /// any token stored for this cluster, which becomes the current context.
     #[arg(required_unless_present = "link", conflicts_with = "link")]
     masters: Option<String>,
     /// The name of the cluster's context [default: the address of the first master].
     #[arg(long, conflicts_with = "link")]
     name: Option<String>,
-    /// If all tokens are lost: on a master's host, make a new one with that host's identity in this
-    /// directory.
+    /// Recover from lost tokens: on a master's host, create a new token with the host's certificate
+    /// in this directory.
     #[arg(long = "security_dir", value_name = "DIR", conflicts_with = "link")]
     security_dir: Option<PathBuf>,
-    /// Store nothing, and print a link that logs in to the page once.
+    /// Print a one-time login link for the web UI instead of storing a token.
     #[arg(long)]
     link: bool,
-    /// Whom the link or --security_dir logs in [default: you; with --security_dir: operator].
+    /// The principal to log in as with --link or --security_dir [default: you; with --security_dir:
+    /// operator].
     #[arg(long, value_name = "NAME")]
     principal: Option<String>,
     /// How long the link is valid [default: 10m].
@@ -49,7 +49,7 @@ pub struct Flags {
     asking: Asking,
 }
 
-pub fn run(around: &mut Surroundings<'_>, flags: &Flags) -> Result<(), Failure> {
+pub fn run(around: &mut Environment<'_>, flags: &Flags) -> Result<(), Failure> {
     let Some(masters) = &flags.masters else {
         return with(around, &flags.asking.to, |at| flags.link(at));
     };
@@ -106,7 +106,10 @@ impl Flags {
             .install()
             .map_err(Failure::usage)?;
         if !identity.is_some_and(|own| matches!(own.name(), Ok(Name::Master { .. }))) {
-            let text = format!("{} has no master's identity", directory.display());
+            let text = format!(
+                "{} does not contain a master's identity",
+                directory.display()
+            );
             return Err(Failure::new(code::REFUSED, text));
         }
         let request = NewToken {
@@ -120,7 +123,8 @@ impl Flags {
     }
 
     fn link(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
-        // Browsers accept only the addresses in the certificate, which the user's may not be.
+        // Browsers accept only addresses in the certificate, and the address that the user gave may
+        // not be among them.
         let masters = super::masters(session).ok();
         let master = masters.and_then(|all| all.into_iter().next());
         let given = session.target.masters.split(',').next().unwrap_or_default();
@@ -130,7 +134,9 @@ impl Flags {
             ttl_seconds: self.ttl,
         };
         let issued: Issued = session.call(api::LOGIN, Some(&request))?;
-        if let Some(end) = issued.expires.filter(|_| !self.asking.json) {
+        if !self.asking.json
+            && let Some(end) = issued.expires
+        {
             let end = time(end, session.now());
             session.hint(format_args!("This link works once, until {end} UTC:"));
         }

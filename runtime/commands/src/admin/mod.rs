@@ -13,7 +13,7 @@ use crate::failure::Failure;
 use crate::session::Session;
 use crate::table::{Cell, Head, Table};
 use crate::text::{clock, json_line, plain};
-use crate::world::Surroundings;
+use crate::world::Environment;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -22,30 +22,31 @@ use tepui_page::time::Moment;
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum Command {
-    /// Store your token for a secure cluster, or print a link that logs in to its page.
+    /// Log in to a secure cluster. Stores your token, or prints a login link for the web UI.
     Login(Box<login::Flags>),
-    /// Show your name and your rights.
+    /// Show your identity and permissions.
     Whoami(Box<Asking>),
-    /// List the principals that may do an action.
+    /// List the principals that are permitted an action.
     WhoCan(Box<principals::WhoCan>),
-    /// Add, change and list the people and programs that may use the cluster.
+    /// Manage principals (users and service accounts).
     #[command(alias = "principals")]
     Principal(Box<principals::Flags>),
-    /// Create, list and delete the tokens of principals, and those with which hosts join.
+    /// Manage access tokens and join tokens.
     #[command(alias = "tokens")]
     Token(Box<tokens::Flags>),
-    /// List the hosts that have joined; or revoke one.
+    /// List or revoke the hosts that have joined.
     Hosts(Box<cluster::Hosts>),
-    /// Print the certificate of the cluster's authority; or replace the authority.
+    /// Print or rotate the cluster's CA certificate.
+    #[command(visible_alias = "ca")]
     Authority(Box<cluster::Authority>),
-    /// Show whether the cluster is secure; or secure it while it runs.
+    /// Show the security status, or secure a running cluster.
     Security(Box<cluster::Security>),
-    /// Show who has changed what, and who was refused. Times are in UTC.
+    /// Show the audit log. It lists changes and refused requests, with times in UTC.
     Audit(Box<audit::Flags>),
 }
 
 impl Command {
-    pub fn run(&self, around: &mut Surroundings<'_>) -> Result<(), Failure> {
+    pub fn run(&self, around: &mut Environment<'_>) -> Result<(), Failure> {
         use Command as C;
         match self {
             C::Login(flags) => login::run(around, flags),
@@ -61,20 +62,20 @@ impl Command {
     }
 }
 
-/// Flags of all these commands.
+/// Flags shared by all administration commands.
 #[derive(Clone, Debug, Args)]
 pub struct Asking {
-    /// Write one JSON object a line, and nothing else.
+    /// Print one JSON object per line.
     #[arg(long, global = true)]
     json: bool,
     #[command(flatten)]
     to: To,
 }
 
-/// Flags of those that can change something.
+/// Flags of the administration commands that make changes.
 #[derive(Clone, Debug, Args)]
 struct Changing {
-    /// Do not ask. In a protected context, --context must name the cluster as well.
+    /// Skip the confirmation prompt. A protected context also requires --context.
     #[arg(short, long, global = true)]
     yes: bool,
     #[command(flatten)]
@@ -122,12 +123,12 @@ impl Asking {
 }
 
 impl Changing {
-    /// Asks before a change that is hard to take back.
+    /// Prompts before a change that is hard to undo.
     fn confirm(&self, session: &mut Session<'_, '_>, question: String) -> Result<(), Failure> {
         confirm(session, question, self.yes)
     }
 
-    /// Asks only in a protected context.
+    /// Prompts for confirmation, but only in a protected context.
     fn protect(&self, session: &mut Session<'_, '_>, question: String) -> Result<(), Failure> {
         let is_free = !session.target.is_protected;
         confirm(session, question, self.yes || is_free)
@@ -142,12 +143,12 @@ fn send(session: &mut Session<'_, '_>, path: &str, body: &impl Serialize) -> Res
     session.call::<IgnoredAny>(path, Some(body)).map(drop)
 }
 
-/// A time of the API, which is in seconds.
+/// Formats an API timestamp, which is in seconds.
 fn time(seconds: u64, now: Moment) -> String {
     clock(Moment(seconds.saturating_mul(1_000)), now)
 }
 
-/// One line for each fact that has a text.
+/// Formats labelled values, one per line, skipping empty ones.
 fn facts<const N: usize>(all: [(&str, String); N]) -> String {
     let all = all.into_iter().filter(|(_, text)| !text.is_empty());
     all.map(|(name, text)| [&format!("{name:<12}"), &*plain(&text), "\n"].concat())

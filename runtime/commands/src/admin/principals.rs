@@ -35,10 +35,10 @@ pub struct Flags {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Verb {
-    /// Add a principal, and print its first token.
+    /// Add a principal and print its first token.
     ///
-    /// Without --roles, --apps and --jobs, it covers all of them. With one of these flags, it
-    /// covers only what they name. A final % in a name stands for any text.
+    /// By default, its permissions cover all roles, apps and jobs. With any of --roles, --apps and
+    /// --jobs, they cover only what you list. A trailing % in a name is a wildcard.
     #[command(after_help = EXAMPLES, mut_arg("may", |flag| flag.required(true)))]
     Add {
         #[command(flatten)]
@@ -48,30 +48,32 @@ enum Verb {
         #[arg(conflicts_with = "password_file")]
         ttl: Option<u64>,
     },
-    /// Change a principal. Each flag replaces its list, and '' empties it. The others stay.
+    /// Change a principal. Each flag replaces one list, and '' empties it. Other lists are
+    /// unchanged.
     Set {
         #[command(flatten)]
         wanted: Wanted,
-        /// Remove its imported ACLs, so that --may decides everything.
+        /// Remove the principal's imported ACLs, so that only --may applies.
         #[arg(long = "no_acls")]
         no_acls: bool,
     },
     /// List the principals.
     List,
-    /// Show all rights of a principal.
+    /// Show a principal's permissions.
     Show { name: String },
     /// Delete a principal and its tokens. Its tasks keep running.
     Delete { name: String },
-    /// Add or update principals from Mesos' files. Administrators are left as they are.
+    /// Add or update principals from Mesos' credentials and ACL files. Administrators are not
+    /// changed.
     #[command(group = ArgGroup::new("files").required(true).multiple(true))]
     Import {
         /// The principals and their secrets: JSON, or PRINCIPAL SECRET on each line.
         #[arg(long, group = "files", value_name = "PATH")]
         credentials: Option<String>,
-        /// The ACLs. Without them, new principals may do every action of Mesos, as there.
+        /// The ACLs. Without them, new principals may perform every Mesos action, as in Mesos.
         #[arg(long, group = "files", value_name = "PATH|JSON")]
         acls: Option<String>,
-        /// Only show what would happen.
+        /// Show what would happen, without changing anything.
         #[arg(long = "dry-run")]
         dry_run: bool,
     },
@@ -81,18 +83,24 @@ enum Verb {
 #[command(rename_all = "snake_case")]
 struct Wanted {
     name: String,
-    /// The verbs. run and operate include view, which includes metrics. admin allows everything.
-    #[arg(long, value_delimiter = ',', value_name = "VERBS")]
+    /// The permissions to grant. run and operate include view, which includes metrics. admin allows
+    /// everything.
+    #[arg(
+        long,
+        visible_alias = "permissions",
+        value_delimiter = ',',
+        value_name = "VERBS"
+    )]
     #[arg(value_parser = PossibleValuesParser::new(access::Verb::ALL.iter().map(|one| one.name()))
         .try_map(|name| name.parse::<access::Verb>().map_err(|error| error.to_string())))]
     may: Option<Vec<access::Verb>>,
-    /// The roles of its frameworks, as in eng,eng/%.
+    /// The roles that its frameworks may use, such as eng,eng/%.
     #[arg(long, value_delimiter = ',')]
     roles: Option<Vec<String>>,
-    /// Its apps, as in /shop/%.
+    /// The apps that its permissions cover, such as /shop/%.
     #[arg(long, value_delimiter = ',')]
     apps: Option<Vec<String>>,
-    /// Its jobs, as in backup-%.
+    /// The jobs that its permissions cover, such as backup-%.
     #[arg(long, value_delimiter = ',')]
     jobs: Option<Vec<String>>,
     /// The users that its tasks may run as. % does not cover root.
@@ -104,13 +112,13 @@ struct Wanted {
     /// The replicated schedulers whose instances it may run, as in service/shop.
     #[arg(long, value_delimiter = ',')]
     schedulers: Option<Vec<String>>,
-    /// The directories of hosts that its tasks may use: PATH or PATH:ro.
+    /// The host directories that its tasks may use: PATH or PATH:ro.
     #[arg(long, value_delimiter = ',', value_name = "PATHS")]
     host_paths: Option<Vec<String>>,
-    /// Whether its tasks may have what amounts to root on their host.
+    /// Whether its tasks may have privileges equivalent to root on their host.
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     privileged: Option<bool>,
-    /// A file with a password, in place of a token. An empty file removes the password.
+    /// A file with a password to use instead of a token. An empty file removes the password.
     #[arg(long, value_name = "PATH")]
     password_file: Option<PathBuf>,
 }
@@ -132,7 +140,7 @@ impl Wanted {
             let Some(given) = given else { continue };
             let is_pattern = |one: &&String| one.len() > 1 && one.ends_with('*');
             if let Some(wrong) = given.iter().find(is_pattern) {
-                let text = format!("{}: write % for any text, not *", plain(wrong));
+                let text = format!("{}: the wildcard is %, not *", plain(wrong));
                 return Err(Failure::usage(text));
             }
             *list = Vec::from_iter(given.iter().filter(|one| !one.is_empty()).cloned());
@@ -282,7 +290,8 @@ fn verbs(rights: &Rights) -> String {
     Vec::from_iter(verbs.chain(rights.acls.as_ref().map(|_| "by ACLs"))).join(",")
 }
 
-/// The lists that limit the verbs. They do not limit an administrator.
+/// Formats the lists that restrict a principal's permissions. They do not apply to an
+/// administrator.
 fn limits(rights: &Rights) -> [String; 4] {
     let lists = [&rights.roles, &rights.apps, &rights.jobs, &rights.users];
     lists.map(|list| match list.join(",") {
@@ -340,7 +349,7 @@ pub(super) fn whoami(session: &mut Session<'_, '_>, asking: &Asking) -> Result<(
     let me: Whoami = get(session, api::WHOAMI)?;
     let token = facts([("token", me.token.clone().unwrap_or_default())]);
     let text = match &*me.name {
-        "" => String::from("This cluster asks for no name, and allows everything."),
+        "" => String::from("This cluster does not require authentication, and allows everything."),
         name => describe(name, &me.rights) + &token,
     };
     asking.show(session, &me, &text)
@@ -353,23 +362,23 @@ Examples:
   tepui who-can run_tasks --user root
   tepui who-can use_secrets --secret shop/db")]
 pub struct WhoCan {
-    /// The action. Without a flag for its object, any object counts.
+    /// The action. Unless a flag specifies its object, permission on any object counts.
     #[arg(value_parser = PossibleValuesParser::new(Action::ALL.iter().map(|one| one.name()))
         .try_map(|name| name.parse::<Action>().map_err(|error| error.to_string())))]
     action: Action,
-    /// In this role.
+    /// Check the action in this role.
     #[arg(long, value_name = "ROLE", group = "object")]
     role: Option<String>,
-    /// On this app.
+    /// Check the action on this app.
     #[arg(long, group = "object")]
     app: Option<String>,
-    /// On this job.
+    /// Check the action on this job.
     #[arg(long, group = "object")]
     job: Option<String>,
-    /// On this secret.
+    /// Check the action on this secret.
     #[arg(long, group = "object")]
     secret: Option<String>,
-    /// With tasks that run as this user.
+    /// Check the action for tasks that run as this user.
     #[arg(long)]
     user: Option<String>,
     #[command(flatten)]

@@ -27,13 +27,14 @@ pub struct Flags {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Verb {
-    /// Create a token and print it, or the command that joins with it. It is shown only once.
+    /// Create a token. Prints the token, or the join command that contains it, only once.
     Create(New),
     /// List the tokens, without their secrets.
     List,
-    /// Delete a token, and the logins that were made with it. Hosts that have joined stay.
+    /// Delete a token and the login sessions created with it. Hosts that joined with it are not
+    /// affected.
     Delete {
-        /// As `tepui token list` shows it.
+        /// The token's ID, as listed by `tepui token list`.
         id: String,
     },
 }
@@ -41,20 +42,20 @@ enum Verb {
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES, group = ArgGroup::new("purpose").required(true))]
 struct New {
-    /// A token with which hosts join in this role.
+    /// Create a join token for hosts of this kind.
     #[arg(long, group = "purpose", value_parser = ["agent", "master"], value_name = "AS")]
     join: Option<String>,
-    /// A token that has the name and the rights of this principal.
+    /// Create a token that authenticates as this principal.
     #[arg(long, group = "purpose", value_name = "NAME")]
     principal: Option<String>,
-    /// How long it is valid [default: 1d for joins, forever for principals].
+    /// How long the token is valid [default: 1d for join tokens, forever for principals].
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     ttl: Option<u64>,
     /// How many hosts may join with it [default: one master, or any number of agents].
     #[arg(long, conflicts_with = "principal", value_name = "COUNT")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     uses: Option<u32>,
-    /// What it is for. The list shows this.
+    /// A description, shown by `tepui token list`.
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
 }
@@ -62,7 +63,7 @@ struct New {
 /// Reads a lifetime.
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
     match span(text).as_ref().map(Duration::as_secs)? {
-        0 => Err(String::from("the least is 1s")),
+        0 => Err(String::from("the minimum is 1s")),
         seconds => Ok(seconds),
     }
 }
@@ -130,7 +131,7 @@ pub(super) fn create(
     how: &Changing,
     request: &NewToken,
 ) -> Result<(), Failure> {
-    // This comes first, so that no failure loses a token that was made.
+    // Look up the leader first, so that a failure cannot lose a token that was already created.
     let leader = match request.purpose {
         Purpose::Principal => None,
         _ => masters(session)?.into_iter().next(),

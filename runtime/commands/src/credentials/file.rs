@@ -1,4 +1,4 @@
-//! `credentials.toml`: one token for each secure cluster, by the pin of its authority.
+//! `credentials.toml`: one token for each secure cluster, keyed by the pin of its CA.
 
 use crate::contexts::{Context, Contexts};
 use crate::failure::{Failure, code};
@@ -51,13 +51,14 @@ impl Stored {
         };
         // The parser's message would quote the line, and with it a token.
         toml::from_str(&text).map_err(|_| {
-            let cure = "the file is damaged: remove it, and run `tepui login` again";
-            wrong(&path, &cure)
+            let advice = "the file is damaged: remove it, and run `tepui login` again";
+            wrong(&path, &advice)
         })
     }
 
-    /// The pin and the credential for a context's masters. The earliest address decides: the later
-    /// ones were learned, and another cluster may have the same ones in its own network.
+    /// Returns the pin and credential for a context's masters. The first matching address wins:
+    /// later addresses were discovered, and another cluster may use the same ones in its own
+    /// network.
     pub(crate) fn of(&self, masters: &str) -> Option<(&String, &Credential)> {
         let of = |master| self.clusters.iter().find(|(_, one)| one.is_for(master));
         masters.split(',').find_map(of)
@@ -65,7 +66,7 @@ impl Stored {
 
     pub(crate) fn write(&self, directory: &Path) -> Result<(), Failure> {
         let path = directory.join(FILE);
-        let text = toml::to_string(self).expect("a map of texts is valid TOML");
+        let text = toml::to_string(self).expect("a map of strings is valid TOML");
         fs::create_dir_all(directory).map_err(|error| wrong(&path, &error))?;
         replaced::write(&path, text.as_bytes()).map_err(|error| wrong(&path, &error))
     }
@@ -75,8 +76,8 @@ fn wrong(path: &Path, error: &dyn Display) -> Failure {
     Failure::new(code::FAILED, format!("{}: {error}", path.display()))
 }
 
-/// Stores a token, with a context for `masters` that commands use from now on. Returns the
-/// context's name: `name`, or the one that these masters have already, or the first one's address.
+/// Stores a token, and makes a context for `masters` the current one. Returns the context's name:
+/// `name`, or else the name of an existing context for these masters, or else the first address.
 pub(crate) fn save_in(
     settings: Option<&Path>,
     token: &Token,
@@ -89,7 +90,7 @@ pub(crate) fn save_in(
     let mut stored = Stored::read(settings)?;
     let mut file = Contexts::read(settings)?;
     let former = stored.clusters.remove(&token.pin.to_string());
-    // A cluster that was founded again at the same address has another pin.
+    // A cluster that was recreated at the same address has a different pin.
     stored.clusters.retain(|_, old| !old.is_for(masters));
     let credential = Credential {
         token: token.reveal(),

@@ -11,7 +11,7 @@ use tepui_node::http::client;
 use tepui_node::net::address;
 
 /// How long a command may be delayed by [`learn`].
-const PATIENCE: Duration = Duration::from_secs(2);
+const LEARN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The part of the leader's answer to `/masters` that is used.
 #[derive(serde::Deserialize)]
@@ -19,7 +19,7 @@ struct Listed {
     flag: String,
 }
 
-/// A context's `masters`, and then those that have joined its cluster since.
+/// Returns a context's `masters`, followed by the masters that joined its cluster later.
 pub(crate) fn with(settings: Option<&Path>, masters: &str) -> String {
     // A damaged file is reported when the token is chosen.
     let stored = Stored::read(settings).unwrap_or_default();
@@ -51,7 +51,7 @@ pub(crate) fn learn(settings: Option<&Path>, masters: &str) -> Option<()> {
         }
         None
     };
-    let listed = super::wait(async { tokio::time::timeout(PATIENCE, asked).await.ok()? });
+    let listed = super::wait(async { tokio::time::timeout(LEARN_TIMEOUT, asked).await.ok()? });
     let list = listed.ok()??.flag.replace("--masters=", "");
     if fs::read_to_string(&path).is_ok_and(|known| known == list) {
         return Some(());
@@ -59,20 +59,23 @@ pub(crate) fn learn(settings: Option<&Path>, masters: &str) -> Option<()> {
     replaced::write(&path, list.as_bytes()).ok()
 }
 
-/// The credential for `masters`, and the file of [`learn`]. That is not `credentials.toml`, where
-/// a command could overwrite the token of a login that runs at the same time.
+/// Returns the credential for `masters` and the file that [`learn`] writes. It is separate from
+/// `credentials.toml`, so that it cannot overwrite the token of a concurrent login.
 fn find<'s>(
     stored: &'s Stored,
     settings: Option<&Path>,
     masters: &str,
 ) -> Option<(&'s Credential, PathBuf)> {
     // ZooKeeper and a file are lists of their own, to which no address can be added.
-    let is_list = !masters.starts_with("zk://") && !masters.starts_with("file://");
-    let (pin, own) = stored.of(masters).filter(|_| is_list)?;
+    if masters.starts_with("zk://") || masters.starts_with("file://") {
+        return None;
+    }
+    let (pin, own) = stored.of(masters)?;
     Some((own, settings?.join(format!("masters-{pin}"))))
 }
 
-/// The list on the host of `tepui init`. It is missing after that host was removed.
+/// Reads the agent's list of masters on the host where `tepui init` ran. The file is missing if
+/// that host was removed.
 fn of_agent(own: &Credential) -> Option<String> {
     fs::read_to_string(own.masters_file.as_ref()?).ok()
 }

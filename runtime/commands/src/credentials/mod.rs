@@ -1,7 +1,7 @@
-//! The token with which a command asks a secure cluster.
+//! Selects the token that a command sends to a secure cluster.
 //!
-//! A token has the pin of its cluster's authority, and is sent only to a master that has proved
-//! itself against that pin. Other servers receive a ticket.
+//! A token contains the pin of its cluster's CA, and is sent only to a master whose certificate
+//! matches that pin. Other servers receive a ticket.
 
 pub(crate) mod file;
 pub(crate) mod later;
@@ -27,11 +27,11 @@ use tepui_security::api::{self, Purpose};
 use tepui_security::token::Token;
 use tickets::Tickets;
 
-/// The variable with a token.
+/// The environment variable that holds a token.
 pub const VARIABLE: &str = "TEPUI_TOKEN";
 
-/// How long a command waits to learn which cluster it asks.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+/// The timeout for identifying the cluster at an address.
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// At most this much of a file with a token or a password is read.
 const SECRET_BYTES_MAX: u64 = 1024;
@@ -60,7 +60,7 @@ pub(crate) fn choose(
     target: &Target,
     token_file: Option<&Path>,
     settings: Option<&Path>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), Failure> {
     if let Some(token) = given(token_file)? {
         return install(token, &target.masters);
@@ -71,23 +71,25 @@ pub(crate) fn choose(
         stored => stored?,
     };
     // No probe: an impostor could answer as an insecure cluster, and then receive secrets.
-    if let Some((_, own)) = stored.of(&target.masters).filter(|_| target.name.is_some()) {
+    if target.name.is_some()
+        && let Some((_, own)) = stored.of(&target.masters)
+    {
         install(parse(&own.token, "the stored token")?, &target.masters)?;
         // The shell's completion has no time for this.
-        if patience >= PATIENCE {
+        if timeout >= PROBE_TIMEOUT {
             later::learn(settings, &target.masters);
         }
         return Ok(());
     }
-    let token = probe(&stored, &target.masters, patience)?;
+    let token = probe(&stored, &target.masters, timeout)?;
     token.map_or(Ok(()), |token| install(token, &target.masters))
 }
 
-/// The stored token of the cluster that answers at `servers`. `None` if that is open.
+/// Returns the stored token for the cluster at `servers`, or `None` if that cluster is insecure.
 pub(crate) fn probe(
     stored: &Stored,
     servers: &str,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Option<Token>, Failure> {
     let all = stored.clusters.values();
     let tokens: Vec<Token> = all.filter_map(|one| one.token.parse().ok()).collect();
@@ -95,7 +97,7 @@ pub(crate) fn probe(
     let (false, Ok(servers)) = (tokens.is_empty(), servers.parse()) else {
         return Ok(None);
     };
-    let found = wait(async { tokio::time::timeout(patience, fitting(tokens, &servers)).await });
+    let found = wait(async { tokio::time::timeout(timeout, fitting(tokens, &servers)).await });
     Ok(found?.ok().flatten())
 }
 
@@ -111,7 +113,7 @@ async fn fitting(mut tokens: Vec<Token>, masters: &Masters) -> Option<Token> {
             return Some(tokens.swap_remove(at));
         }
     }
-    // After a rotation, the token has the pin of a former authority.
+    // After a rotation, the token has the pin of a previous CA.
     for token in tokens {
         let context = Context::new(setup(&token)).ok()?;
         if context.connect(&address, &Expect::Scheduler).await.is_ok() {
@@ -149,12 +151,14 @@ pub(crate) fn first_line(
 /// Reads a principal's token. `origin` is for messages.
 pub(crate) fn parse(text: &str, origin: &str) -> Result<Token, Failure> {
     let wrong = |why: &str| Failure::usage(format!("{origin}: {why}"));
-    let token: Token = text.parse().map_err(|why: String| wrong(&why))?;
+    let token = text
+        .parse::<Token>()
+        .map_err(|why| wrong(&why.to_string()))?;
     match token.purpose {
         Purpose::Principal => Ok(token),
         _ => Err(wrong(
-            "this token is for `tepui join` or for the page. Commands need one from `tepui token \
-             create --principal NAME`",
+            "this token is for `tepui join` or the web UI. Commands need a token from `tepui \
+             token create --principal NAME`",
         )),
     }
 }
@@ -188,7 +192,7 @@ pub(crate) async fn admit_plain_agents(address: &str) -> Option<()> {
     secure::install(setup).ok()
 }
 
-/// The cause and the cure of an answer with the status 401 or 403. `None` for any other one.
+/// Explains a 401 or 403 response and how to fix it. Returns `None` for any other status.
 #[must_use]
 pub fn refusal(address: &str, status: u16, body: &[u8]) -> Option<cli::Failure> {
     let text = String::from_utf8_lossy(body);
@@ -204,14 +208,15 @@ pub fn refusal(address: &str, status: u16, body: &[u8]) -> Option<cli::Failure> 
             "{address} is a secure cluster, and you have no token for it. Get one from an \
              administrator (`tepui token create`). Then set {VARIABLE}, or run: {login}"
         ),
-        401 | 403 => format!("{address} answered {status}: {text}"),
+        401 | 403 => format!("{address} returned {status}: {text}"),
         _ => return None,
     };
     let code = code::REFUSED;
     Some(cli::Failure { message, code })
 }
 
-/// Fails if the first of `masters` refuses this process' name. A scheduler would try forever.
+/// Fails if the first of `masters` rejects this process's credentials. Without this check, a
+/// scheduler would retry forever.
 pub(crate) async fn checked(masters: Masters) -> Result<Masters, cli::Failure> {
     let asked = async {
         let first = masters.target(masters.addresses().first()?.clone());

@@ -1,5 +1,5 @@
-//! What each kind of server receives. An agent or a scheduler's task may be stolen, so it gets a
-//! short ticket that no other server accepts.
+//! Chooses the credential for each kind of server. An agent or a scheduler's task may be
+//! compromised, so it gets a short-lived ticket that no other server accepts.
 
 use super::refusal;
 use crate::answering;
@@ -12,14 +12,15 @@ use tepui_security::api::{self, Issued};
 use tepui_security::token::Token;
 use tokio::sync::Mutex;
 
-/// How long a ticket is used. Its own end is by the masters' clock, which may differ from ours.
+/// How long a ticket is cached. Its expiry time is not used, because the masters' clock may differ
+/// from the local one.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
 pub(super) struct Tickets {
     token: Token,
     /// The value of `--master`.
     masters: String,
-    /// By the server's name.
+    /// Cached tickets, by server name.
     kept: Mutex<HashMap<String, (Instant, String)>>,
 }
 
@@ -48,16 +49,21 @@ impl Tickets {
     }
 
     async fn request(&self, server: String) -> Result<String, String> {
-        let masters = answering::ordered(&self.masters.parse::<Masters>()?).await;
+        let masters = self
+            .masters
+            .parse::<Masters>()
+            .map_err(|error| error.to_string())?;
+        let masters = answering::ordered(&masters).await;
         let first = masters.target(masters.addresses()[0].clone());
         let address = first.find().await.map_err(|error| error.to_string())?;
         let json = serde_json::to_vec(&api::Ticket { server }).expect("plain data");
-        let answer = client::post(&address, api::TICKET, &json).await?;
+        let answer = client::post(&address, api::TICKET, &json).await;
+        let answer = answer.map_err(|error| error.to_string())?;
         if let Some(refused) = refusal(&address, answer.status.as_u16(), &answer.body) {
             return Err(refused.message);
         }
         let issued = serde_json::from_slice(&answer.body).map(|issued: Issued| issued.token);
-        issued.map_err(|_| format!("{address} answers {}: {}", answer.status, answer.excerpt()))
+        issued.map_err(|_| format!("{address} returned {}: {}", answer.status, answer.excerpt()))
     }
 }
 
@@ -79,10 +85,10 @@ fn only_masters_receive_the_token() {
     let tickets = Tickets::new(text.parse().unwrap(), String::from("no address"));
     let sent_to = |name| super::wait(tickets.authorization(&name)).unwrap();
     let master = sent_to(Name::Master { host: 1, id: 1 });
-    assert_eq!(master, Ok(Some(format!("Bearer {text}"))));
+    assert_eq!(master.unwrap(), Some(format!("Bearer {text}")));
     let token = 1;
     let scheduler = String::from("service/shop");
     for other in [Name::Agent { host: 2 }, Name::Instance { token, scheduler }] {
-        assert!(sent_to(other).unwrap_err().contains("ticket"));
+        assert!(sent_to(other).unwrap_err().to_string().contains("ticket"));
     }
 }

@@ -14,7 +14,7 @@ use tepui_mesos::v1::agent::call::{self, Type};
 use tepui_mesos::v1::agent::{Call, Response as Answer};
 use tepui_node::http::client;
 use tepui_node::http::records::Records;
-use tepui_node::net::socket::Patience;
+use tepui_node::net::socket::TcpTimeouts;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -79,7 +79,7 @@ impl Agent {
         let ended = answer
             .wait_nested_container
             .and_then(|ended| ended.exit_status);
-        ended.ok_or_else(|| format!("{} does not know how the program ended", self.0))
+        ended.ok_or_else(|| format!("{} does not report the program's exit status", self.0))
     }
 
     /// Signals the program of a container.
@@ -134,7 +134,7 @@ impl Agent {
         let stream = tepui_http::secure::connect(&self.0, &client::Expect::Agent).await;
         let stream = stream.map_err(|error| self.failed(&error))?;
         // Without this setting, a lost host is only noticed later.
-        let _ = Patience::HTTP.apply(stream.tcp());
+        let _ = TcpTimeouts::HTTP.apply(stream.tcp());
         let link = Link::over(stream, &self.0).await;
         let link = link.map_err(|error| self.failed(&error))?;
         let request = Request::post("/api/v1")
@@ -161,7 +161,7 @@ impl Agent {
         let reason = reason.map(Collected::to_bytes).unwrap_or_default();
         let reason = String::from_utf8_lossy(&reason);
         match reason.trim() {
-            "" => Err(format!("agent {} answers {status}", self.0)),
+            "" => Err(format!("agent {} returned {status}", self.0)),
             reason => Err(reason.to_owned()),
         }
     }

@@ -91,10 +91,10 @@ impl Task {
     }
 }
 
-/// Asks the leader for the task whose id is `wanted` or contains it, or whose app is `wanted`.
+/// Queries the leader for the task whose id is or contains `wanted`, or whose app is `wanted`.
 ///
 /// # Errors
-/// When there is no such task, when it has ended, or when there are several. Says which.
+/// If no task matches, the task has finished, or several tasks match.
 pub(super) async fn find(
     masters: &Masters,
     wanted: &str,
@@ -113,14 +113,16 @@ pub(super) async fn find(
 }
 
 async fn ask(masters: &Masters, path: &str) -> Result<Vec<Task>, String> {
-    let body = leader_page(masters, path).await?;
+    let body = leader_page(masters, path)
+        .await
+        .map_err(|error| error.to_string())?;
     let page: Result<Page, _> = serde_json::from_slice(&body);
     let page = page.map_err(|error| format!("cannot read {path} of the leader: {error}"))?;
     Ok(page.tasks)
 }
 
-/// The only living task that fits. A task that has this very id fits better than others, even if it
-/// has ended.
+/// Returns the only active task that matches. An exact id match wins, even if that task has
+/// finished.
 fn choose<'a>(tasks: &'a [Task], wanted: &str) -> Result<&'a Task, String> {
     let exact = tasks.iter().filter(|task| task.id == wanted);
     let mut found: Vec<&Task> = exact.collect();
@@ -157,7 +159,7 @@ fn choose<'a>(tasks: &'a [Task], wanted: &str) -> Result<&'a Task, String> {
             }
             let count = several.len();
             Err(format!(
-                "'{wanted}' fits {count} tasks; name one of them, or its --framework:{list}"
+                "'{wanted}' matches {count} tasks; specify one of them, or its --framework:{list}"
             ))
         }
     }

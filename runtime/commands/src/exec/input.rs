@@ -48,7 +48,7 @@ pub(super) async fn send(
         process_io: None,
     };
     let feeding = async {
-        // An error means that the request has ended. Then there is an answer.
+        // Sending fails only if the request has finished, in which case its response explains why.
         if records.send(record(begin)).await.is_ok() {
             feed(&records, has_terminal).await;
         }
@@ -67,7 +67,9 @@ async fn feed(records: &mpsc::Sender<Bytes>, has_terminal: bool) {
     let mut heartbeat = interval(HEARTBEAT);
     // Without this signal, the program only sees the first size.
     let mut resized = signal(SignalKind::window_change()).ok();
-    resized = resized.filter(|_| has_terminal);
+    if !has_terminal {
+        resized = None;
+    }
     // A program at a terminal gets the end of its input only at the beginning of a line.
     let mut is_line_over = true;
     loop {

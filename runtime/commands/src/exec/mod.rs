@@ -36,8 +36,8 @@ use tepui_node::node::fresh_rng;
 use terminal::Raw;
 use tokio::time::timeout;
 
-/// The exit code if the program was not started, or if its end is unknown. Other tools that run
-/// programs in containers have the same.
+/// The exit code if the program did not start, or its exit status is unknown. Other container tools
+/// use the same code.
 const FAILED: u8 = 125;
 
 /// The exit code that shells report for a command that wrote to a closed pipe.
@@ -53,13 +53,13 @@ const LAST_OUTPUT: Duration = Duration::from_secs(5);
 /// The longest record of output that is read.
 const RECORD_BYTES_MAX: usize = 64 << 20;
 
-/// Changes the directory and then becomes the program in the other arguments.
+/// A shell script that changes directory and then executes its remaining arguments.
 const IN_DIRECTORY: &str = "cd -- \"$0\" && exec \"$@\"";
 
 /// Flags of `tepui exec`.
 #[derive(Clone, Debug, Args)]
 pub struct Flags {
-    /// The task's id, a part of it that no other running task has, or an app with one task.
+    /// A task ID, a unique part of a running task's ID, or an app with one task.
     task: String,
     /// The program and its arguments.
     #[arg(required = true, trailing_var_arg = true)]
@@ -69,23 +69,23 @@ pub struct Flags {
     /// Only consider tasks of the framework with this id.
     #[arg(long, env = "TEPUI_FRAMEWORK")]
     framework: Option<String>,
-    /// Accepted for habit: the program always gets the standard input.
+    /// Accepted for compatibility, and ignored: the program always receives standard input.
     #[arg(short, long)]
     interactive: bool,
-    /// Give the program a terminal. This is the default if both the standard input and the standard
-    /// output are terminals.
+    /// Allocate a terminal. This is the default if standard input and standard output are both
+    /// terminals.
     #[arg(short, long, conflicts_with = "no_tty")]
     tty: bool,
-    /// Give the program no terminal.
+    /// Do not allocate a terminal.
     #[arg(short = 'T', long = "no-tty", alias = "no_tty")]
     no_tty: bool,
-    /// The program's user [default: the task's].
+    /// The user to run the program as [default: the task's user].
     #[arg(short, long)]
     user: Option<String>,
     /// An environment variable, NAME=VALUE, in addition to the task's. May be repeated.
     #[arg(short, long, value_parser = variable)]
     env: Vec<(String, String)>,
-    /// The directory in which the program starts. The container must have /bin/sh.
+    /// The program's working directory. Requires /bin/sh in the container.
     #[arg(short, long)]
     workdir: Option<String>,
 }
@@ -124,18 +124,18 @@ async fn serve(flags: &Flags, masters: &Masters) -> Result<ExitCode, Failure> {
     };
     let (agent, container_id, output) = tokio::select! {
         started = starting => started.map_err(failed)?,
-        // The agent ends a program whose client leaves.
+        // The agent kills a program when its client disconnects.
         signal = signals.next() => return Ok(exit_code(signal)),
     };
     // Without a terminal of its own, this process still passes on what it reads.
     let raw = has_terminal.then(Raw::begin).and_then(Result::ok);
-    let shown = follow(&agent, &container_id, output, (has_terminal, signals)).await;
+    let shown = follow(&agent, &container_id, output, has_terminal, signals).await;
     drop(raw);
     let status = match shown? {
         Shown::Interrupted(signal) => return Ok(exit_code(signal)),
         Shown::All => agent.wait(&container_id).await.map_err(failed)?,
     };
-    // What is left is removed with the task.
+    // If this fails, the container is removed together with the task.
     let _ = agent.remove(&container_id).await;
     Ok(exit_code(status))
 }
@@ -189,9 +189,9 @@ impl Flags {
 
 /// How the output ended.
 enum Shown {
-    /// All of it was shown.
+    /// The output was copied completely.
     All,
-    /// The user ended it by this signal.
+    /// The user interrupted the command with this signal.
     Interrupted(i32),
 }
 
@@ -200,7 +200,8 @@ async fn follow(
     agent: &Agent,
     container_id: &ContainerId,
     output: Incoming,
-    (has_terminal, mut signals): (bool, EndSignals),
+    has_terminal: bool,
+    mut signals: EndSignals,
 ) -> Result<Shown, Failure> {
     let mut output = std::pin::pin!(copy(output));
     let sending = input::send(agent.clone(), container_id.clone(), has_terminal);
@@ -240,7 +241,7 @@ async fn copy(mut output: Incoming) -> Result<(), Failure> {
     let mut decoder = Decoder::new(RECORD_BYTES_MAX);
     loop {
         let frame = timeout(SILENCE_MAX, output.frame()).await;
-        let frame = frame.map_err(|_| lost(&"the agent does not answer any more"))?;
+        let frame = frame.map_err(|_| lost(&"the agent stopped responding"))?;
         let Some(frame) = frame else {
             return Ok(());
         };

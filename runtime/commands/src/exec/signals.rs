@@ -7,7 +7,7 @@ use tokio::signal::unix::SignalKind;
 /// The number of the signal for a terminal that was closed.
 pub(super) const HANGUP: i32 = 1;
 
-/// All of them.
+/// Listeners for all termination signals.
 #[derive(Debug)]
 pub(crate) struct EndSignals {
     hangup: UnlessIgnored,
@@ -30,7 +30,7 @@ impl EndSignals {
         })
     }
 
-    /// Waits for the next one, and returns its number.
+    /// Waits for the next signal, and returns its number.
     pub(crate) async fn next(&mut self) -> i32 {
         let kind = tokio::select! {
             () = self.hangup.next() => SignalKind::hangup(),

@@ -38,10 +38,10 @@ pub(super) fn size() -> Option<WindowSize> {
 pub(crate) struct Raw(Termios);
 
 impl Raw {
-    /// Changes the terminal of the standard input.
+    /// Puts the terminal on standard input into raw mode.
     ///
     /// # Errors
-    /// When the input is no terminal.
+    /// If standard input is not a terminal.
     pub(crate) fn begin() -> io::Result<Raw> {
         let before = tcgetattr(stdin())?;
         let mut raw = before.clone();

@@ -18,7 +18,7 @@ use tepui_node::cli::Failure;
 pub enum Containerizer {
     /// Docker Engine.
     Docker,
-    /// The agent itself.
+    /// The agent's built-in containerizer.
     Mesos,
 }
 
@@ -28,14 +28,14 @@ pub struct ContainerFlags {
     /// The image to run the command in, for example alpine:3.20.
     #[arg(long = "docker_image", env = "TEPUI_DOCKER_IMAGE")]
     pub docker_image: Option<String>,
-    /// What runs the container.
+    /// The containerizer that runs the container.
     #[arg(long, env = "TEPUI_CONTAINERIZER", default_value = "mesos")]
     pub containerizer: Containerizer,
     /// The networks to join, for example bridge [default: the host's own network].
     #[arg(long, env = "TEPUI_NETWORKS", value_delimiter = ',')]
     pub networks: Vec<String>,
-    /// Ports of the agent's host that lead to the container, HOST:CONTAINER or HOST:CONTAINER/udp.
-    /// May be repeated. Needs a network, which is bridge unless --networks names another.
+    /// Publish a container port on the agent's host, as HOST:CONTAINER or HOST:CONTAINER/udp. May
+    /// be repeated. Uses the bridge network unless --networks specifies another.
     #[arg(long, value_parser = published)]
     pub publish: Vec<PortMapping>,
     /// Volumes: HOST:CONTAINER or HOST:CONTAINER:ro, separated by commas, or a JSON list of Mesos'
@@ -45,10 +45,11 @@ pub struct ContainerFlags {
 }
 
 impl ContainerFlags {
-    /// The task's description in Mesos' format; empty if the flags ask for no container.
+    /// Builds the task's description in Mesos' format. It is empty if the flags request no
+    /// container.
     ///
     /// # Errors
-    /// When the volumes cannot be read, or an image is missing.
+    /// If the volumes are invalid, or an image is missing.
     pub fn describe(&self, command: &CommandInfo) -> Result<Arc<[u8]>, Failure> {
         let is_docker = self.containerizer == Containerizer::Docker;
         if self.docker_image.is_none() && is_docker {

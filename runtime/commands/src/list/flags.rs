@@ -4,37 +4,37 @@ use std::time::Duration;
 use tepui_page::time::parse_span;
 
 /// Reads a length of time, as in `90s`, `30m`, `2h`.
-pub fn span(text: &str) -> Result<Duration, String> {
+pub(crate) fn span(text: &str) -> Result<Duration, String> {
     match parse_span(text) {
         Some(millis) => Ok(Duration::from_millis(millis)),
         None => Err("write a time as 90s, 30m or 2h".to_string()),
     }
 }
 
-/// In which form results are written.
+/// The output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Format {
     #[default]
     Table,
     /// A table with more columns.
     Wide,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
-    /// Names alone, for xargs.
+    /// Only names, for xargs.
     Name,
 }
 
-/// Flags of everything that shows something.
+/// Flags that select the output format.
 #[derive(Clone, Copy, Debug, Default, Args)]
 #[command(next_help_heading = "Output")]
 pub struct Output {
-    /// Write one JSON object a line, and nothing else.
+    /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
     /// Show more columns.
     #[arg(long)]
     wide: bool,
-    /// Choose the form by its name.
+    /// The output format.
     #[arg(short = 'o', long = "output", value_name = "FORM", conflicts_with_all = ["json", "wide"])]
     form: Option<Format>,
 }
@@ -61,22 +61,23 @@ impl Output {
 #[command(next_help_heading = "List")]
 #[command(rename_all = "snake_case")]
 pub struct Listing {
-    /// A filter in the language of the web interface, as in 'state:failed cpus>4 -role:web'.
+    /// A filter, with the same syntax as in the web UI, such as 'state:failed cpus>4 -role:web'.
     #[arg(short, long, value_name = "FILTER", allow_hyphen_values = true)]
     pub query: Option<String>,
-    /// Order by this field, with - before it for the largest first, as in --sort=-cpus.
+    /// Sort by this field. Prefix it with - for descending order, as in --sort=-cpus.
     #[arg(long, value_name = "FIELD", allow_hyphen_values = true)]
     pub sort: Option<String>,
-    /// Show at most this many. Without it, a terminal shows 100, and a pipe receives all.
+    /// Show at most this many rows [default: 100 on a terminal, all in a pipe].
     #[arg(long, value_name = "COUNT")]
     pub limit: Option<usize>,
-    /// Show the list again whenever it changes. In a pipe, write only what has changed.
+    /// Refresh the list whenever it changes. In a pipe, print only the changed rows.
     #[arg(short, long)]
     pub watch: bool,
-    /// Wait until this holds, as in 'state:running count>=3'. Without a count, one is enough.
+    /// Wait until this condition is met, such as 'state:running count>=3'. Without a count, one
+    /// match is enough.
     #[arg(long, value_name = "CONDITION", conflicts_with = "watch")]
     pub until: Option<String>,
-    /// Stop waiting or watching after this time, with exit code 124.
+    /// Stop waiting or watching after this time and exit with code 124.
     #[arg(long, value_name = "TIME", value_parser = span)]
     pub timeout: Option<Duration>,
     #[command(flatten)]
@@ -88,7 +89,7 @@ pub struct Listing {
 pub struct Terms(String);
 
 impl Terms {
-    /// Begins with what the user wrote in the language of filters.
+    /// Starts with the filter terms from the command line.
     pub fn of(words: &[String], listing: &Listing) -> Terms {
         let mut terms = Terms(words.join(" "));
         if let Some(query) = &listing.query {
@@ -104,8 +105,8 @@ impl Terms {
         self.0.push_str(term);
     }
 
-    /// Adds a term for a flag that was given. `sign` is `:` for texts that contain the value, or
-    /// `=` for texts that equal it.
+    /// Adds a term for a flag, if it was given. `sign` is `:` for a substring match, or `=` for an
+    /// exact match.
     pub fn with(mut self, field: &str, sign: char, value: Option<&String>) -> Terms {
         if let Some(value) = value {
             // Only quotes can keep spaces together. Commas separate several values.
@@ -130,7 +131,7 @@ pub fn term(field: &str, sign: char, value: &str) -> String {
     format!("{field}{sign}\"{}\"", value.replace('"', ""))
 }
 
-/// How many must match before a wait ends.
+/// The number of matches that a wait requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Count {
     sign: Sign,
@@ -211,7 +212,7 @@ mod tests {
         assert!(parsed("count=0").1.holds(0));
         assert!(parsed("count<2").1.holds(1));
         assert!(condition("count>many").is_err());
-        // A label can begin like the word.
+        // A label can start with `count`.
         assert_eq!(parsed("country").0, "country");
     }
 

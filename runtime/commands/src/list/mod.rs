@@ -1,5 +1,4 @@
-//! Lists of things: filtered and sorted by the master, shown as a table or as JSON, once or
-//! whenever they change.
+//! Lists that the master filters and sorts, printed as a table or JSON, once or on every change.
 
 mod flags;
 mod watch;
@@ -34,7 +33,7 @@ pub struct Column<R: 'static> {
     pub cell: fn(&R, Moment) -> Cell,
 }
 
-// Deriving these would ask the same of the rows.
+// Deriving `Clone` and `Copy` would require them of the row type too.
 impl<R> Clone for Column<R> {
     fn clone(&self) -> Column<R> {
         *self
@@ -69,12 +68,12 @@ pub const fn wide<R>(column: Column<R>) -> Column<R> {
     }
 }
 
-/// A list of the API.
+/// Describes one list of the API.
 #[derive(Clone, Copy)]
 pub struct Kind<R: 'static> {
-    /// Below [`crate::session::API`].
+    /// The path, relative to [`crate::session::API`].
     pub path: &'static str,
-    /// As in `No tasks`.
+    /// The plural noun for messages, as in `No tasks`.
     pub things: &'static str,
     pub columns: &'static [Column<R>],
     /// What other commands take as the row's name.
@@ -94,19 +93,19 @@ pub struct Page<'a> {
     pub at: Option<String>,
 }
 
-/// What to ask of a list.
+/// The filter, order and page to request from a list.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Asked<'a> {
+pub struct ListRequest<'a> {
     pub filter: &'a str,
     pub sort: Option<&'a str>,
     pub limit: usize,
     pub after: Option<&'a str>,
 }
 
-impl<'a> Asked<'a> {
+impl<'a> ListRequest<'a> {
     /// The first rows that match, in the list's own order.
-    pub fn first(filter: &'a str, limit: usize) -> Asked<'a> {
-        Asked {
+    pub fn first(filter: &'a str, limit: usize) -> ListRequest<'a> {
+        ListRequest {
             filter,
             limit,
             sort: None,
@@ -114,9 +113,9 @@ impl<'a> Asked<'a> {
         }
     }
 
-    /// The same in the order of this field.
-    pub fn by(self, field: &'a str) -> Asked<'a> {
-        Asked {
+    /// Sorts the result by this field.
+    pub fn by(self, field: &'a str) -> ListRequest<'a> {
+        ListRequest {
             sort: Some(field),
             ..self
         }
@@ -124,7 +123,7 @@ impl<'a> Asked<'a> {
 }
 
 /// The path of a list with its query.
-pub fn path(list: &str, asked: &Asked<'_>) -> String {
+pub fn path(list: &str, asked: &ListRequest<'_>) -> String {
     let mut path = format!("{list}?limit={}", asked.limit);
     let fields = [
         ("q", Some(asked.filter)),
@@ -143,7 +142,7 @@ pub fn path(list: &str, asked: &Asked<'_>) -> String {
 pub fn first<R: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     list: &str,
-    asked: &Asked<'_>,
+    asked: &ListRequest<'_>,
 ) -> Result<(Vec<R>, usize), Failure> {
     let body = session.get(&path(list, asked))?;
     let page: Page<'_> = session.parsed(&body)?;
@@ -156,7 +155,7 @@ pub fn first<R: DeserializeOwned>(
     Ok((rows, total))
 }
 
-/// Writes rows in one of the forms.
+/// Writes rows in the selected output format.
 struct Writer<'k, R: 'static> {
     kind: &'k Kind<R>,
     format: Format,
@@ -201,7 +200,7 @@ impl<'k, R: DeserializeOwned> Writer<'k, R> {
 
     fn write_rows(&mut self, session: &mut Session<'_, '_>, rows: &[R]) -> Result<(), Failure> {
         if self.format == Format::Name {
-            // Whole names for scripts. On a terminal, a hostile one must not hide the others.
+            // Scripts get full names. On a terminal, an overlong name must not hide the others.
             let longest = session.around.screen.map_or(usize::MAX, |_| NAME_MAX);
             return rows.iter().try_for_each(|row| {
                 let name = cut((self.kind.name)(row), longest);
@@ -261,7 +260,7 @@ fn once<R: DeserializeOwned>(
     loop {
         let limit = left.min(LIMIT_MAX);
         let sort = listing.sort.as_deref();
-        let asked = Asked {
+        let asked = ListRequest {
             filter,
             sort,
             limit,
@@ -324,7 +323,7 @@ fn explain_none<R>(
     Ok(())
 }
 
-/// Waits for changes as the flags of a list ask.
+/// Creates a change watcher with the list's `--timeout`.
 fn changes(session: &Session<'_, '_>, listing: &Listing) -> Changes {
     Changes::new(session, listing.timeout)
 }

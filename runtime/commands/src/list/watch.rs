@@ -1,7 +1,7 @@
 //! Lists that are shown again when they change, and waits for a condition.
 
 use super::flags::condition;
-use super::{Asked, Format, Kind, Listing, Page, ROWS, Writer, changes, path};
+use super::{Format, Kind, ListRequest, Listing, Page, ROWS, Writer, changes, path};
 use crate::changes::CLEAR;
 use crate::failure::{Failure, code};
 use crate::session::Session;
@@ -25,7 +25,7 @@ pub fn wait<R: DeserializeOwned>(
     let mut changes = changes(session, listing);
     let mut newest = None;
     loop {
-        let asked = Asked::first(filter.trim(), 1);
+        let asked = ListRequest::first(filter.trim(), 1);
         match session.get(&path(kind.path, &asked)) {
             Ok(body) => {
                 let page: Page<'_> = session.parsed(&body)?;
@@ -61,20 +61,24 @@ pub fn watch<R: DeserializeOwned>(
     filter: &str,
 ) -> Result<(), Failure> {
     let format = listing.output.format();
-    let screen = session.around.screen.filter(|_| format != Format::Json);
+    let screen = if format == Format::Json {
+        None
+    } else {
+        session.around.screen
+    };
     let limit = match screen {
-        // Titles, and the line with the cursor.
+        // Leave space for the header and the cursor line.
         Some(screen) => screen.rows.saturating_sub(2).clamp(1, ROWS),
         None => LIMIT_MAX,
     };
     let limit = listing.limit.unwrap_or(limit);
     let mut changes = changes(session, listing);
     let mut writer = Writer::new(kind, format, session);
-    let mut known = Known::default();
+    let mut printed = PrintedRows::default();
     let mut has_begun = false;
     loop {
         let sort = listing.sort.as_deref();
-        let asked = Asked {
+        let asked = ListRequest {
             filter,
             sort,
             limit,
@@ -89,7 +93,7 @@ pub fn watch<R: DeserializeOwned>(
                     write!(session.around.out, "{CLEAR}")?;
                     writer = Writer::new(kind, format, session);
                 } else {
-                    known.keep_new(&mut page.items);
+                    printed.keep_new(&mut page.items);
                 }
                 writer.write(session, &page.items)?;
                 session.around.out.flush()?;
@@ -101,11 +105,11 @@ pub fn watch<R: DeserializeOwned>(
     }
 }
 
-/// Which rows were written, by a number made of their whole content.
+/// The hashes of the rows that were already printed.
 #[derive(Default)]
-struct Known(HashSet<u64>);
+struct PrintedRows(HashSet<u64>);
 
-impl Known {
+impl PrintedRows {
     /// Keeps the rows that were not there before, or have changed.
     fn keep_new(&mut self, items: &mut Vec<&RawValue>) {
         let number = |item: &RawValue| {

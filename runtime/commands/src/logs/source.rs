@@ -20,7 +20,7 @@ const LINE_END: usize = 8 * 1024;
 pub struct Source {
     pub task: TaskRow,
     pub file: String,
-    /// The path of its file, without the part.
+    /// The API path of the task's file, without offset and length.
     path: String,
     /// Where the next part begins.
     offset: u64,
@@ -64,7 +64,7 @@ impl Source {
         let mut begin = end.offset;
         let mut text = end.text;
         self.offset = end.offset + end.length;
-        // One more end of a line shows that the first of the wanted lines is complete.
+        // One extra newline proves that the first requested line is complete.
         while text.matches('\n').count() <= lines
             && begin > self.missed
             && self.offset - begin < END
@@ -117,7 +117,7 @@ impl Source {
         Ok(self.lines(text))
     }
 
-    /// Complete lines. The rest is kept, unless it is longer than a part.
+    /// Returns the complete lines. Buffers the remainder, unless it is longer than a chunk.
     fn lines(&mut self, text: &str) -> Vec<String> {
         self.rest.push_str(text);
         let end = match self.rest.rfind('\n') {
@@ -131,7 +131,7 @@ impl Source {
     }
 }
 
-/// The end of a text, at most so many bytes long.
+/// Returns the last `bytes` bytes of `text`, or fewer to keep characters whole.
 fn end_of(text: &str, bytes: usize) -> &str {
     let mut from = text.len().saturating_sub(bytes);
     while !text.is_char_boundary(from) {

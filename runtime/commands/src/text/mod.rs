@@ -1,5 +1,4 @@
-//! Texts of tasks and frameworks on a terminal. They may be hostile: control characters are shown,
-//! not obeyed.
+//! Prints untrusted text from tasks and frameworks on a terminal, with control characters escaped.
 
 mod amounts;
 mod time;
@@ -13,11 +12,11 @@ use std::fmt::Write;
 use tepui_page::text::{is_plain, symbol};
 use unicode_width::UnicodeWidthChar;
 
-/// The sign at the end of a text that was cut.
+/// The ellipsis that ends a truncated string.
 const CUT: char = '\u{2026}';
 
-/// A `tepui` command that can be pasted into a shell. All commands in texts are made here: names
-/// come from frameworks, and without quotes a hostile one would run as a command of its own.
+/// Formats a `tepui` command that is safe to paste into a shell. Use this for every suggested
+/// command: names come from frameworks, and an unquoted name could inject a command.
 pub fn command(words: &[impl AsRef<str>]) -> String {
     tepui_page::text::command(words.iter().map(|word| plain(word.as_ref())))
 }
@@ -32,8 +31,8 @@ pub fn plain_line(line: &str) -> Cow<'_, str> {
     Cow::Owned(line.chars().map(|c| shown(c).unwrap_or(c)).collect())
 }
 
-/// JSON of a master as one line without control characters. Within texts of JSON, such characters
-/// have an equal form in ASCII; elsewhere only ends of lines and tabs can stand.
+/// Formats a master's JSON as one line without control characters. Inside strings they are replaced
+/// by ASCII escapes. Outside strings, only newlines and tabs can occur.
 pub fn json_line(json: &str) -> Cow<'_, str> {
     if is_plain(json) {
         return Cow::Borrowed(json);
@@ -58,9 +57,9 @@ pub fn width(text: &str) -> usize {
     text.chars().map(|c| c.width().unwrap_or(0)).sum()
 }
 
-/// The beginning of a text that needs at most `columns`, with a sign if something is missing.
+/// Truncates `text` to `columns`, with an ellipsis if anything was removed.
 pub fn cut(text: &str, columns: usize) -> Cow<'_, str> {
-    // Most texts have at most as many bytes as there are columns.
+    // Fast path: a string is never wider than its length in bytes.
     if text.len() <= columns {
         return Cow::Borrowed(text);
     }
@@ -72,11 +71,11 @@ pub fn cut(text: &str, columns: usize) -> Cow<'_, str> {
             return Cow::Owned(format!("{}{CUT}", &text[..end]));
         }
         used += wide;
-        // The sign itself needs a column.
+        // The ellipsis needs a column too.
         if used < columns {
             end = at + c.len_utf8();
         }
-        // Marks without width can follow one another without end.
+        // Limit the length too, since zero-width characters can repeat indefinitely.
         if at > columns * 16 {
             return Cow::Owned(format!("{}{CUT}", &text[..end]));
         }
@@ -84,13 +83,13 @@ pub fn cut(text: &str, columns: usize) -> Cow<'_, str> {
     Cow::Borrowed(text)
 }
 
-/// The first line of a text, for lists. Messages of tasks can have many lines.
+/// The first line of `text`, for lists. Messages of tasks can have many lines.
 pub fn first_line(text: &str, columns: usize) -> Cow<'_, str> {
     let line = text.trim_start().lines().next().unwrap_or_default();
     cut(line.trim_end(), columns)
 }
 
-/// Lines of a text, the longest at most `columns` wide, broken between words.
+/// Wraps `text` at word boundaries into lines of at most `columns`.
 pub fn wrapped(text: &str, columns: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split(' ') {
@@ -107,7 +106,7 @@ pub fn wrapped(text: &str, columns: usize) -> Vec<String> {
     lines
 }
 
-/// What a text means to a reader, as a colour.
+/// The meaning of a piece of output, which determines its colour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Tone {
     #[default]
@@ -115,11 +114,11 @@ pub enum Tone {
     /// Needs an operator.
     Bad,
     Warning,
-    /// On its way.
+    /// In progress.
     Coming,
-    /// Out of sight.
+    /// Unreachable, or in an unknown state.
     Unseen,
-    /// Over, or less important.
+    /// Finished, or less important.
     Quiet,
     Strong,
 }

@@ -12,15 +12,15 @@ use tepui_page::view::{AgentDetail, AgentRow};
 /// Flags of `tepui agents`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// One agent, or anything else to look for: a host, an id, an address, an attribute, a part of
-    /// one, or terms such as free-cpus>4.
+    /// An agent to show in detail, or search terms: a full or partial host, ID, address or
+    /// attribute, or a filter such as free-cpus>4.
     #[arg(value_name = "AGENT")]
     words: Vec<String>,
-    /// Only agents in this state, as in unreachable, draining, up or away. Several are separated by
-    /// commas.
+    /// Only list agents in these states, separated by commas, such as unreachable, draining, up or
+    /// away.
     #[arg(long)]
     state: Option<String>,
-    /// Only agents with this attribute.
+    /// Only list agents with this attribute.
     #[arg(short = 'l', long, value_name = "KEY=VALUE")]
     attribute: Option<String>,
     #[command(flatten)]
@@ -120,7 +120,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     list(session, KIND, &flags.listing, &terms)
 }
 
-/// Writes everything about one.
+/// Prints the details of one agent.
 pub fn show(session: &mut Session<'_, '_>, agent: &AgentRow, is_json: bool) -> Result<(), Failure> {
     let body = session.get(&format!("agents/{}", encoded(&agent.agent_id)))?;
     if is_json {

@@ -16,14 +16,14 @@ use tepui_page::view::{FrameworkDetail, FrameworkRow};
 /// Flags of `tepui frameworks`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// One framework, or anything else to look for: a name, an id, a role, a host, a part of one,
-    /// or terms such as tasks>100.
+    /// A framework to show in detail, or search terms: a full or partial name, ID, role or host, or
+    /// a filter such as tasks>100.
     #[arg(value_name = "FRAMEWORK")]
     words: Vec<String>,
-    /// Only frameworks in this state, as in connected, away, live or ended.
+    /// Only list frameworks in this state, such as connected, away, live or ended.
     #[arg(long)]
     state: Option<String>,
-    /// Only frameworks in this role.
+    /// Only list frameworks in this role.
     #[arg(long)]
     role: Option<String>,
     #[command(flatten)]
@@ -100,15 +100,13 @@ fn state(state: FrameworkState) -> Cell {
     Cell::new(state.names()[0], tone)
 }
 
-/// What an operator must not overlook.
+/// A warning about the framework for the list, or an empty string.
 fn note(framework: &FrameworkRow, now: Moment) -> String {
     match framework.ends_at {
-        Some(at) if framework.tasks > 0 => format!("its tasks end {}", clock(at, now)),
+        Some(at) if framework.tasks > 0 => format!("its tasks are killed {}", clock(at, now)),
         _ if framework.suppressed.is_empty() => String::new(),
-        _ if framework.suppressed.len() == framework.roles.len() => {
-            "asks for no offers".to_string()
-        }
-        _ => format!("asks for no offers in {}", framework.suppressed.join(", ")),
+        _ if framework.suppressed.len() == framework.roles.len() => "suppresses offers".to_string(),
+        _ => format!("suppresses offers in {}", framework.suppressed.join(", ")),
     }
 }
 
@@ -126,7 +124,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     list(session, KIND, &flags.listing, &terms)
 }
 
-/// Writes everything about one.
+/// Prints the details of one framework.
 pub fn show(
     session: &mut Session<'_, '_>,
     found: &FrameworkRow,
@@ -147,7 +145,7 @@ pub fn show(
     facts.add("note", note(row, now));
     facts.add("roles", row.roles.join(", "));
     facts.add("scheduler", &*detail.hostname);
-    facts.add("its page", &*detail.webui_url);
+    facts.add("web UI", &*detail.webui_url);
     facts.add("user", &*detail.user);
     let states = detail
         .states
@@ -163,7 +161,7 @@ pub fn show(
     let refused = count(detail.offers.refused);
     facts.add(
         "offers",
-        format!("holds {}, used {used}, refused {refused}", row.offers_held),
+        format!("holds {}, used {used}, declined {refused}", row.offers_held),
     );
     for offer in detail.offers.newest.iter().rev().take(5) {
         let what = format!(

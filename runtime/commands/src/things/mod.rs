@@ -1,4 +1,4 @@
-//! Lists of the cluster's things, and everything about one of them.
+//! List and detail views of the cluster's tasks, agents and other objects.
 
 pub mod agents;
 pub mod frameworks;
@@ -9,21 +9,21 @@ pub mod schedulers;
 pub mod tasks;
 
 use crate::failure::Failure;
-use crate::find::{Finder, Found, find, nothing};
-use crate::list::{Asked, Format, Listing, first, term};
+use crate::find::{Finder, Lookup, find, nothing};
+use crate::list::{Format, ListRequest, Listing, first, term};
 use crate::session::Session;
 use crate::table::Cell;
 use crate::text::{Tone, cut, json_line, plain, toned, wrapped};
 use serde::de::DeserializeOwned;
 use tepui_page::model::AgentState;
 
-/// The longest text of a detail. Longer ones are in the JSON.
+/// The maximum length of a value in a detail view. The JSON has the full value.
 const TEXT_MAX: usize = 2000;
 
-/// The most lines of such a text.
+/// The maximum number of lines of one value.
 const LINES_MAX: usize = 100;
 
-/// Whether the user asks for one thing, not for a list.
+/// Returns the name if the arguments select a single object rather than a list.
 fn asks_for_one<'a>(words: &'a [String], listing: &Listing) -> Option<&'a str> {
     let is_list = listing.watch || listing.until.is_some() || listing.sort.is_some();
     let is_list = is_list || listing.output.format() == Format::Name;
@@ -43,9 +43,9 @@ fn named<R: DeserializeOwned>(
     word: &str,
 ) -> Result<Option<R>, Failure> {
     match find(session, finder, word)? {
-        Found::One(row) => return Ok(Some(row)),
-        Found::Several(..) => return Ok(None),
-        Found::Nothing => {}
+        Lookup::One(row) => return Ok(Some(row)),
+        Lookup::Several(..) => return Ok(None),
+        Lookup::Nothing => {}
     }
     if is_name(word) && count(session, finder, word)? == 0 {
         return Err(nothing(finder.thing, finder.kind.path, word));
@@ -58,8 +58,8 @@ fn is_name(word: &str) -> bool {
     !word.contains([':', '=', '<', '>', ' ', '"', ',']) && !word.starts_with('-')
 }
 
-/// The filter for the words of a command. Several names mean all that they name: `cart.1 cart.2`.
-/// If they do not name things of one kind, each narrows the list: `marathon agent-0007`.
+/// Builds the filter for a command's arguments. Names of the same kind select all of them: `cart.1
+/// cart.2`. Otherwise each argument narrows the list: `marathon agent-0007`.
 fn words<R: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     finder: &Finder<R>,
@@ -71,8 +71,8 @@ fn words<R: DeserializeOwned>(
     let mut ids = Vec::new();
     for word in words {
         match find(session, finder, word)? {
-            Found::One(row) => ids.push((finder.names)(&row)[0].to_string()),
-            Found::Several(..) | Found::Nothing => break,
+            Lookup::One(row) => ids.push((finder.names)(&row)[0].to_string()),
+            Lookup::Several(..) | Lookup::Nothing => break,
         }
     }
     if ids.len() == words.len() {
@@ -100,18 +100,18 @@ fn count<R: DeserializeOwned>(
     finder: &Finder<R>,
     filter: &str,
 ) -> Result<usize, Failure> {
-    let asked = Asked::first(filter, 1);
+    let asked = ListRequest::first(filter, 1);
     Ok(first::<R>(session, finder.kind.path, &asked)?.1)
 }
 
-/// Everything about one thing: a title, and a line for each fact.
+/// The detail view of one object: a title and labelled lines.
 struct Facts {
     title: String,
     facts: Vec<(&'static str, String)>,
 }
 
 impl Facts {
-    /// `title` is complete: texts of tasks in it are plain already.
+    /// `title` is printed as it is, so untrusted text in it must already be escaped.
     fn new(title: String) -> Facts {
         Facts {
             title,
@@ -119,7 +119,7 @@ impl Facts {
         }
     }
 
-    /// Adds a fact, if there is something to say.
+    /// Adds a labelled line, unless `text` is empty.
     fn add(&mut self, name: &'static str, text: impl Into<String>) {
         let text = text.into();
         if !text.is_empty() {

@@ -9,12 +9,12 @@ use tepui_page::view::OfferRow;
 /// Flags of `tepui offers`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// What to look for: a framework, an agent, an offer's id, or terms such as cpus>4.
+    /// Search terms: a framework, an agent, an offer ID, or a filter such as cpus>4.
     words: Vec<String>,
-    /// Only offers to frameworks with this in their name.
+    /// Only list offers to frameworks whose name contains this.
     #[arg(long)]
     framework: Option<String>,
-    /// Only offers of agents with this in their name.
+    /// Only list offers from agents whose name contains this.
     #[arg(long)]
     agent: Option<String>,
     #[command(flatten)]

@@ -14,7 +14,7 @@ use tepui_page::view::{RoleDetail, RoleRow};
 /// Flags of `tepui roles`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// One role.
+    /// A role to show in detail.
     role: Option<String>,
     #[command(flatten)]
     pub short: Short,
@@ -26,7 +26,7 @@ pub const COLUMNS: &[Column<RoleRow>] = &[
     text("ROLE", |row, _| (&*row.role.name).into()),
     number("WEIGHT", |row, _| row.role.weight.to_string().into()),
     number("SHARE", |row, _| percent(row.share, 1.0).into()),
-    text("SURE OF", |row, _| sure(&row.role.guarantee).into()),
+    text("SURE OF", |row, _| sure(&row.role.guarantee).into()), // words: allow
     number("HAS", |row, _| has(row)),
     text("AT MOST", |row, _| most(&row.role.limit).into()),
     wide(number("MEM", |row, _| mib(row.role.consumed.mem).into())),
@@ -90,7 +90,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     show(session, name, flags.short.output.is_json())
 }
 
-/// Writes everything about one.
+/// Prints the details of one role.
 pub fn show(session: &mut Session<'_, '_>, name: &str, is_json: bool) -> Result<(), Failure> {
     let body = session.get(&format!("roles/{}", encoded(name)))?;
     if is_json {
@@ -107,8 +107,8 @@ pub fn show(session: &mut Session<'_, '_>, name: &str, is_json: bool) -> Result<
             percent(detail.row.share, 1.0)
         ),
     );
-    facts.add("sure of", sure(&role.guarantee));
-    facts.add("at most", most(&role.limit));
+    facts.add("guarantee", sure(&role.guarantee));
+    facts.add("limit", most(&role.limit));
     facts.add("weight", role.weight.to_string());
     facts.add(
         "turn",
@@ -120,6 +120,6 @@ pub fn show(session: &mut Session<'_, '_>, name: &str, is_json: bool) -> Result<
         .map(|framework| short(&framework.name));
     facts.add("frameworks", frameworks.collect::<Vec<_>>().join(", "));
     let below = detail.children.iter().map(|row| short(&row.role.name));
-    facts.add("below it", below.collect::<Vec<_>>().join(", "));
+    facts.add("child roles", below.collect::<Vec<_>>().join(", "));
     facts.write(session)
 }

@@ -18,16 +18,16 @@ use tepui_page::time::Moment;
 /// How many rows are read at a time.
 const PAGE: usize = 1000;
 
-/// A list ends after this many rows, also if the scheduler reports more.
+/// A list ends after this many rows, even if the scheduler reports more.
 const ROWS_MAX: usize = 1_000_000;
 
-/// How many instances, versions or runs the facts of one app or job name.
+/// The maximum number of instances, versions or runs in a detail view.
 const SHOWN: usize = 10;
 
-/// Which scheduler to ask.
+/// Flags that select a scheduler.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Scheduler {
-    /// The scheduler's framework, if the cluster has several: its name or id.
+    /// The scheduler's framework name or ID, if the cluster has several schedulers.
     #[arg(long, value_name = "FRAMEWORK", help_heading = "Cluster")]
     pub framework: Option<String>,
     #[command(flatten)]
@@ -35,7 +35,7 @@ pub struct Scheduler {
 }
 
 impl Scheduler {
-    /// The parameter that selects it.
+    /// The query parameter that selects the scheduler.
     pub fn query(&self) -> String {
         let name = self.framework.as_deref().unwrap_or_default();
         format!("framework={}", encoded(name))
@@ -56,16 +56,16 @@ impl Scheduler {
 /// Flags of `tepui apps`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Apps {
-    /// An app's id shows everything about it. A part of an id lists the apps that have it.
+    /// An app's ID, to show it in detail. Part of an ID lists the matching apps.
     name: Option<String>,
-    /// Only apps in this state.
+    /// Only list apps in this state.
     #[arg(long, value_parser = ["running", "deploying", "waiting", "delayed", "degraded",
                                 "suspended"])]
     state: Option<String>,
-    /// Only apps with these labels, as in team==shop.
+    /// Only list apps with these labels, such as team==shop.
     #[arg(long, value_name = "SELECTOR")]
     label: Option<String>,
-    /// Write one JSON object a line, and nothing else.
+    /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -75,12 +75,12 @@ pub struct Apps {
 /// Flags of `tepui jobs`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Jobs {
-    /// A job's name shows everything about it. A part of a name lists the jobs that have it.
+    /// A job's name, to show it in detail. Part of a name lists the matching jobs.
     name: Option<String>,
-    /// Only jobs whose last run failed or was missed.
+    /// Only list jobs whose last run failed or was missed.
     #[arg(long)]
     failed: bool,
-    /// Write one JSON object a line, and nothing else.
+    /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -88,7 +88,7 @@ pub struct Jobs {
 }
 
 /// What to show of apps or of jobs.
-struct Asked<'a> {
+struct Selection<'a> {
     list: &'static str,
     name: &'a str,
     /// Further parameters of the list.
@@ -99,7 +99,7 @@ struct Asked<'a> {
 
 pub fn apps(session: &mut Session<'_, '_>, flags: &Apps) -> Result<(), Failure> {
     let given = |flag: &Option<String>| encoded(flag.as_deref().unwrap_or_default());
-    let asked = Asked {
+    let asked = Selection {
         list: "apps",
         name: flags.name.as_deref().unwrap_or_default(),
         filter: format!(
@@ -115,7 +115,7 @@ pub fn apps(session: &mut Session<'_, '_>, flags: &Apps) -> Result<(), Failure> 
 }
 
 pub fn jobs(session: &mut Session<'_, '_>, flags: &Jobs) -> Result<(), Failure> {
-    let asked = Asked {
+    let asked = Selection {
         list: "jobs",
         name: flags.name.as_deref().unwrap_or_default(),
         filter: format!("status={}", if flags.failed { TROUBLED_JOBS } else { "" }),
@@ -130,7 +130,7 @@ type Columns<'a, R> = (&'a [&'static str], fn(&R, Moment) -> Vec<Cell>);
 
 fn show<R: Serialize + DeserializeOwned, D: DeserializeOwned>(
     session: &mut Session<'_, '_>,
-    asked: &Asked<'_>,
+    asked: &Selection<'_>,
     (titles, row): Columns<'_, R>,
     facts: fn(&Session<'_, '_>, &D) -> Facts,
 ) -> Result<(), Failure> {
@@ -185,7 +185,7 @@ fn show<R: Serialize + DeserializeOwned, D: DeserializeOwned>(
 }
 
 /// Tells the user that other schedulers have apps or jobs too.
-fn name_others(session: &mut Session<'_, '_>, asked: &Asked<'_>, others: &[(String, String)]) {
+fn name_others(session: &mut Session<'_, '_>, asked: &Selection<'_>, others: &[(String, String)]) {
     if asked.of.framework.is_none() && !asked.json {
         for (_, name) in others {
             let other = session.shown(&command(&[asked.list, "--framework", name]));
@@ -259,7 +259,11 @@ fn time(text: &str, now: Moment) -> String {
 }
 
 fn job_row(job: &Job, now: Moment) -> Vec<Cell> {
-    let next = job.next_run.as_deref().filter(|_| !job.disabled);
+    let next = if job.disabled {
+        None
+    } else {
+        job.next_run.as_deref()
+    };
     let last = job.last_run.as_ref();
     let why = job.obstacle().map(str::to_string).or(last.map(Run::note));
     vec![
@@ -273,7 +277,7 @@ fn job_row(job: &Job, now: Moment) -> Vec<Cell> {
     ]
 }
 
-/// The first few texts, one a line.
+/// Joins the first few strings, one per line.
 fn lines(texts: impl Iterator<Item = String>) -> String {
     texts.take(SHOWN).collect::<Vec<_>>().join("\n")
 }
@@ -334,14 +338,14 @@ fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
         .iter()
         .map(|one| joined(&[&one.id, &one.state, &one.text()]));
     facts.add("data", lines(volumes));
-    if let Some(last) = &progress.setback {
+    if let Some(last) = &progress.failed_deployment {
         let at = day_clock(last.at, now);
         let version = &last.version;
         let mut last = last.clone();
         let why = progress.why.as_deref().unwrap_or_default();
         last.reason.take_if(|reason| why.contains(reason.as_str()));
         facts.add(
-            "last setback",
+            "failed deployment",
             format!("{at}, version {version} {}", last.text()),
         );
     }
@@ -370,8 +374,9 @@ fn job_facts(session: &Session<'_, '_>, view: &JobDetail) -> Facts {
         facts.add(name, text);
     }
     facts.add("runs", job.trigger());
-    let next = view.next_runs.iter().filter(|_| !job.disabled);
-    facts.add("next", lines(next.map(|at| time(at, now))));
+    if !job.disabled {
+        facts.add("next", lines(view.next_runs.iter().map(|at| time(at, now))));
+    }
     facts.add("children", view.children.join(", "));
     let runs = view.runs.iter().chain(&view.history);
     let each = runs.clone().map(|run| {
@@ -413,15 +418,16 @@ pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool
         sentences.extend(app.progress.why);
         let rollout = app.progress.rollout;
         let load = app.progress.autoscale;
-        sentences.extend(rollout.map(|one| format!("Upgrade: {}.", one.text())));
-        sentences.extend(load.map(|one| format!("It scales by load: {}", one.text())));
-        // The scheduler's own sentence is about the setback, unless the app has another problem.
+        sentences.extend(rollout.map(|one| format!("Rolling update: {}.", one.text())));
+        sentences.extend(load.map(|one| format!("Autoscaling: {}", one.text())));
+        // The scheduler's own reason already describes the failed deployment, unless the app has
+        // another problem.
         let is_said = |reason: &String| sentences.iter().any(|one| one.contains(reason.as_str()));
-        let setback = app
+        let failed_deployment = app
             .progress
-            .setback
+            .failed_deployment
             .filter(|last| last.is_current && !last.reason.iter().any(is_said));
-        sentences.extend(setback.map(|last| {
+        sentences.extend(failed_deployment.map(|last| {
             let at = day_clock(last.at, now);
             format!("At {at} UTC, its last deployment {}", last.text())
         }));

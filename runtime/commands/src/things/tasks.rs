@@ -1,8 +1,10 @@
 use super::{Facts, asks_for_one, named, words, write_json};
 use crate::contexts::To;
 use crate::failure::{Failure, code};
-use crate::find::{Finder, Found, exact, find, find_among, nothing, only_similar, several, short};
-use crate::list::{Asked, Column, Kind, Listing, Terms, first, list, number, term, text, wide};
+use crate::find::{Finder, Lookup, exact, find, find_among, nothing, only_similar, several, short};
+use crate::list::{
+    Column, Kind, ListRequest, Listing, Terms, first, list, number, term, text, wide,
+};
 use crate::recall;
 use crate::session::{Session, encoded};
 use crate::table::Cell;
@@ -14,27 +16,26 @@ use tepui_page::view::{FrameworkRow, TaskDetail, TaskRow};
 /// Flags of `tepui tasks`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// One task, an application, or anything else to look for: a name, an id, a host, a port, a
-    /// part of one, or terms such as cpus>4.
+    /// A task to show in detail, an app, or search terms: a full or partial name, ID, host or port,
+    /// or a filter such as cpus>4.
     #[arg(value_name = "TASK")]
     words: Vec<String>,
-    /// Only tasks in this state, as in failed, running, live or bad. Several are separated by
-    /// commas.
+    /// Only list tasks in these states, separated by commas, such as failed, running, live or bad.
     #[arg(long)]
     state: Option<String>,
-    /// Only tasks of frameworks with this in their name.
+    /// Only list tasks of frameworks whose name contains this.
     #[arg(long)]
     framework: Option<String>,
-    /// Only tasks in this role.
+    /// Only list tasks in this role.
     #[arg(long)]
     role: Option<String>,
-    /// Only tasks on agents with this in their name.
+    /// Only list tasks on agents whose name contains this.
     #[arg(long)]
     agent: Option<String>,
-    /// Only tasks that changed since then, as in 1h or 14:05 (UTC).
+    /// Only list tasks that changed since this time, such as 1h or 14:05 (UTC).
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
-    /// Only tasks with this label.
+    /// Only list tasks with this label.
     #[arg(short, long, value_name = "KEY=VALUE")]
     label: Option<String>,
     #[command(flatten)]
@@ -111,7 +112,7 @@ pub fn state(state: TaskState) -> Cell {
     Cell::new(state.names()[0], tone)
 }
 
-/// Why the task is not well. Running tasks need no reason.
+/// The reason for the task's state. Healthy running tasks have none.
 fn reason(task: &TaskRow) -> &str {
     match task.healthy {
         Some(false) if task.state == TaskState::Running => "not healthy",
@@ -167,8 +168,8 @@ pub fn is_of(task: &TaskRow, framework: &str) -> bool {
         || id.is_some_and(|rest| rest.is_empty() || rest.ends_with('-'))
 }
 
-/// The task that a user wants to read about: of several with the same id, the newest. A framework
-/// tells them apart: one that is given beside the name, or before it, as in `FRAMEWORK/TASK`.
+/// Resolves a task name for a read-only command. If several tasks have the same id, picks the
+/// newest, unless `--framework` or `FRAMEWORK/TASK` selects one.
 pub fn one(
     session: &mut Session<'_, '_>,
     name: &str,
@@ -185,22 +186,22 @@ pub fn one(
     // `cart.10` must not stand in for a `cart.1` that only its agent still has.
     let is_whole = |task: &TaskRow| (FINDER.names)(task).contains(&name);
     let is_sure = match &found {
-        Found::Nothing => false,
-        Found::One(task) => is_whole(task),
-        Found::Several(tasks, _) => tasks.iter().any(is_whole),
+        Lookup::Nothing => false,
+        Lookup::One(task) => is_whole(task),
+        Lookup::Several(tasks, _) => tasks.iter().any(is_whole),
     };
     if !is_sure && recall::tasks(session, name) {
         found = search(session)?;
     }
     let (rows, total) = match (found, framework) {
-        (Found::One(task), _) => return Ok(task),
-        (Found::Several(rows, total), _) => (rows, total),
-        (Found::Nothing, Some(framework)) => {
+        (Lookup::One(task), _) => return Ok(task),
+        (Lookup::Several(rows, total), _) => (rows, total),
+        (Lookup::Nothing, Some(framework)) => {
             let text = format!("there is no task {} of {}", short(name), short(framework));
             return Err(Failure::missing(text + ": see `tepui tasks`"));
         }
         // Ids of tasks can contain slashes, names of frameworks rarely do.
-        (Found::Nothing, None) => {
+        (Lookup::Nothing, None) => {
             return match name.split_once('/') {
                 Some(("", _)) => Err(nothing("task of an app", "apps", name)),
                 Some((framework, task)) => one(session, task, Some(framework)),
@@ -226,7 +227,7 @@ pub fn exactly_one(
         Some(framework) => {
             // The name of one framework can be the id of another.
             let filter = term("id", '=', framework);
-            let asked = Asked::first(&filter, 1);
+            let asked = ListRequest::first(&filter, 1);
             let (with_id, _) = first::<FrameworkRow>(session, "frameworks", &asked)?;
             let is_id = with_id.iter().any(|row| *row.framework_id == *framework);
             let test = |task: &TaskRow| match is_id {
@@ -237,12 +238,12 @@ pub fn exactly_one(
         }
     };
     match (found, framework, name.split_once('/')) {
-        (Found::One(task), ..) => Ok(task),
-        (Found::Several(rows, total), ..) => Err(ambiguous(session, name, (&rows, total))),
-        (Found::Nothing, None, Some((framework, task))) => {
+        (Lookup::One(task), ..) => Ok(task),
+        (Lookup::Several(rows, total), ..) => Err(ambiguous(session, name, (&rows, total))),
+        (Lookup::Nothing, None, Some((framework, task))) => {
             exactly_one(session, task, Some(framework))
         }
-        (Found::Nothing, ..) => Err(only_similar(session, FINDER, name)?),
+        (Lookup::Nothing, ..) => Err(only_similar(session, FINDER, name)?),
     }
 }
 
@@ -270,23 +271,23 @@ pub fn newest(
     let mut newest = tasks.iter().max_by_key(|task| task.changed_at).cloned();
     if total > tasks.len() {
         let filter = term("task", '=', &tasks[0].task_id);
-        let asked = Asked::first(&filter, 1).by("-changed");
+        let asked = ListRequest::first(&filter, 1).by("-changed");
         let (mut rows, same) = first(session, KIND.path, &asked)?;
-        newest = rows.pop().filter(|_| same >= total);
+        newest = if same >= total { rows.pop() } else { None };
     }
     if let Some(task) = &newest {
         let id = short(&task.task_id);
         let framework = short(&task.framework_id);
         let list = command(&["tasks", &id, "--wide"]);
         session.hint(format_args!(
-            "The newest of {total} tasks {id}, of framework {framework}. For another, add \
-             --framework ID: `{list}` lists them."
+            "Showing the newest of {total} tasks with the ID {id}, from framework {framework}. \
+             For another, add --framework ID: `{list}` lists them."
         ));
     }
     Ok(newest)
 }
 
-/// The path of everything about a task.
+/// The API path of a task's details.
 pub fn path(task: &TaskRow) -> String {
     format!(
         "tasks/{}/{}",
@@ -295,7 +296,7 @@ pub fn path(task: &TaskRow) -> String {
     )
 }
 
-/// Writes everything about one.
+/// Prints the details of one task.
 pub fn show(session: &mut Session<'_, '_>, task: &TaskRow, is_json: bool) -> Result<(), Failure> {
     let body = session.get(&path(task))?;
     if is_json {

@@ -1,4 +1,4 @@
-//! `tepui top`: the cluster on the whole terminal, with the keys of the web interface.
+//! `tepui top`: an interactive terminal UI with the same keys as the web UI.
 
 mod keys;
 mod pane;
@@ -19,7 +19,7 @@ use tepui_page::view::Overview;
 /// How often the cluster is asked whether something has changed.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// A second screen of the terminal, without a cursor. What was there before comes back at the end.
+/// Switches to the alternate screen and hides the cursor. The original screen is restored on exit.
 const ENTER: &str = "\x1b[?1049h\x1b[?25l";
 const LEAVE: &str = "\x1b[?25h\x1b[?1049l";
 
@@ -46,9 +46,9 @@ struct Top {
     at: usize,
     /// The first row that is shown.
     from: usize,
-    /// A text that covers the list, and its first line.
+    /// The lines of a detail view that covers the list, and its scroll position.
     page: Option<(Vec<String>, usize)>,
-    /// Whether the next letter chooses a list.
+    /// Whether `g` was pressed, so that the next key selects a list.
     goes: bool,
     head: Vec<String>,
     /// The position of the cluster's history that the list shows.
@@ -103,7 +103,7 @@ impl Top {
             let is_due = asked_at.is_none_or(|at| now.since(at) >= PAUSE.as_millis() as u64);
             if is_due || self.shown.is_none() {
                 match self.load(session) {
-                    // The first failure ends the command: nothing is there to look at.
+                    // Exit if the first request fails, since there is nothing to show.
                     Err(failure) if asked_at.is_none() => return Err(failure),
                     Err(failure) => self.message = failure.message,
                     Ok(()) => {}
@@ -200,7 +200,7 @@ impl Top {
         Ok(session.around.out.flush()?)
     }
 
-    /// Does what a key asks for. Returns false at the end.
+    /// Handles a key press. Returns false to quit.
     fn press(&mut self, session: &mut Session<'_, '_>, key: Key) -> Result<bool, Failure> {
         if key == Key::Interrupt {
             return Err(Failure::new(code::INTERRUPTED, ""));
@@ -242,7 +242,7 @@ impl Top {
         Ok(true)
     }
 
-    /// Shows another list, without the filter: its fields are others.
+    /// Switches to another list and clears the filter, since each list has different fields.
     fn show(&mut self, pane: usize) {
         if pane != self.pane {
             self.filter.clear();
@@ -280,7 +280,7 @@ impl Top {
         }
     }
 
-    /// Covers the list with a text, from its beginning or its end.
+    /// Shows lines in place of the list, scrolled to their start or end.
     fn cover(&mut self, lines: Result<Vec<String>, Failure>, at_end: bool) {
         match lines {
             Err(failure) => self.message = failure.message,

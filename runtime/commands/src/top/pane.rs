@@ -1,18 +1,18 @@
 //! The lists that `tepui top` shows.
 
 use crate::failure::Failure;
-use crate::list::{Asked, Format, Kind, first, write_rows};
+use crate::list::{Format, Kind, ListRequest, first, write_rows};
 use crate::logs;
 use crate::session::Session;
 use crate::things::{agents, frameworks, offers, roles, tasks};
-use crate::world::Surroundings;
+use crate::world::Environment;
 use serde::de::DeserializeOwned;
 use tepui_page::view::TaskRow;
 
 /// How many rows are read. More are found with a filter.
 const ROWS: usize = 500;
 
-/// Writes everything about a row.
+/// Prints the details of a row.
 type Open<R> = fn(&mut Session<'_, '_>, &R) -> Result<(), Failure>;
 
 /// A list that can be moved through.
@@ -22,7 +22,7 @@ pub trait Pane {
     /// Reads the rows again.
     fn load(&mut self, session: &mut Session<'_, '_>, filter: &str) -> Result<(), Failure>;
 
-    /// How many rows there are here, and in the cluster.
+    /// The number of rows loaded, and the total in the cluster.
     fn counts(&self) -> (usize, usize);
 
     /// The titles, and a line for each row from `from` on.
@@ -33,7 +33,7 @@ pub trait Pane {
         count: usize,
     ) -> Result<Vec<String>, Failure>;
 
-    /// Everything about a row.
+    /// Returns the details of a row.
     fn open(&self, session: &mut Session<'_, '_>, at: usize) -> Result<Vec<String>, Failure>;
 
     /// The output of a row, if it has any.
@@ -55,7 +55,7 @@ fn captured(
 ) -> Result<Vec<String>, Failure> {
     let mut out = Vec::new();
     let around = &mut *session.around;
-    let mut inner = Surroundings {
+    let mut inner = Environment {
         world: &mut *around.world,
         out: &mut out,
         errors: &mut std::io::sink(),
@@ -80,7 +80,7 @@ impl<R: DeserializeOwned + Clone> Pane for Rows<R> {
     }
 
     fn load(&mut self, session: &mut Session<'_, '_>, filter: &str) -> Result<(), Failure> {
-        let asked = Asked::first(filter, ROWS);
+        let asked = ListRequest::first(filter, ROWS);
         (self.rows, self.total) = first(session, self.kind.path, &asked)?;
         Ok(())
     }
@@ -134,7 +134,7 @@ fn output(session: &mut Session<'_, '_>, task: &TaskRow) -> Result<(), Failure> 
     logs::last(session, task, file, ROWS)
 }
 
-/// All lists, with the key that leads to each.
+/// All lists, each with its shortcut key.
 pub fn all() -> [(char, Box<dyn Pane>); 5] {
     let tasks = Rows {
         output,

@@ -97,10 +97,14 @@ fn an_id_wins_over_the_same_name_of_another() {
     let ran = place.run(&["teardown", "d3f1-0000", "--yes"]);
     assert_eq!(ran.code, 0, "{}", ran.errors);
     assert!(place.fake.acts[0].contains("\"framework\":\"d3f1-0000\""));
-    assert!(ran.errors.contains("is meant: marathon"), "{}", ran.errors);
+    assert!(
+        ran.errors.contains("with this id: marathon"),
+        "{}",
+        ran.errors
+    );
     let shown = place.run(&["frameworks", "d3f1-0000"]);
     assert!(shown.out.starts_with("marathon: "), "{}", shown.out);
-    // The name counts as little once the framework with the id has ended.
+    // The name still does not match after the framework with that id has finished.
     let mut ended = place
         .fake
         .cluster

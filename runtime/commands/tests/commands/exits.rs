@@ -112,7 +112,7 @@ fn no_master_is_exit_code_4() {
 
 #[test]
 fn what_is_not_allowed_is_exit_code_5() {
-    // Mesos' own endpoints have rights of their own.
+    // Mesos' own endpoints have separate permissions.
     let ours = ALL
         .iter()
         .filter(|words| !["metrics", "api"].contains(&words[0]));
@@ -171,7 +171,7 @@ fn monitoring_tools_read_standard_output() {
     place.fake.silent = 0;
     place.deny();
     assert_eq!(place.run(&["check"]).code, 3);
-    // The made-up schedulers have an app and a job in trouble.
+    // The sample schedulers have a failing app and a failing job.
     let ran = Place::new(Size::Well).run(&["check", "--ignore", "below_guarantee"]);
     assert_eq!(ran.code, 1, "{}", ran.out);
     let ran = Place::new(Size::Well).run(&["check", OTHERS]);
@@ -204,7 +204,7 @@ fn nodes_without_authentication_change_the_exit_code_only_on_request() {
     }
 }
 
-/// A cluster in which no master leads, and two of three are silent.
+/// A cluster without a leader, where two of three masters are unresponsive.
 fn leaderless(size: Size) -> Place {
     let mut place = Place::new(size);
     place.fake.dead = &["10.0.0.1:5050", "10.0.0.2:5050"];
@@ -218,9 +218,9 @@ fn leaderless(size: Size) -> Place {
 }
 
 #[test]
-fn without_a_leader_commands_say_who_is_silent() {
-    let text =
-        "no master leads: 1 of 3 answers, 2 are needed. Silent: 10.0.0.1:5050, 10.0.0.2:5050";
+fn without_a_leader_commands_say_who_is_unresponsive() {
+    let text = "there is no leader: 1 of 3 answers, 2 are needed. Unresponsive: 10.0.0.1:5050, \
+                10.0.0.2:5050";
     for words in [
         &["status"][..],
         &["status", "--json"],
@@ -255,7 +255,8 @@ fn commands_do_not_wait_for_an_election_that_cannot_take_place() {
     }
     place.fake.on_sleep = Some(|_, _| panic!("the command waits"));
     let ran = place.run(&["status"]);
-    let text = "1 of 3 answers, and a new cluster needs all 3 to begin (then any 2). Silent: ";
+    let text =
+        "1 of 3 answers, and a new cluster needs all 3 to start (then any 2). Unresponsive: ";
     assert!(ran.code == 4 && ran.errors.contains(text), "{}", ran.errors);
 }
 

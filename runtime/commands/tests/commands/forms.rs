@@ -41,7 +41,7 @@ fn names_cannot_control_the_terminal() {
         assert_eq!(text.chars().find(|c| is_harmful(*c)), None, "{words:?}");
         assert!(text.len() < most, "{words:?}: {} bytes", text.len());
     };
-    // A pipe receives whole texts, which take long to check.
+    // A pipe receives untruncated values, which take long to check.
     check(&mut place, &["tasks", "--limit", "20"], usize::MAX);
     place.screen = Some(Screen {
         columns: 100,

@@ -32,7 +32,7 @@ fn frameworks_tell_apart_tasks_with_the_same_id() {
     let ran = place.run(&["kill", "cart.206", "--yes"]);
     assert_eq!(ran.code, 3);
     assert!(
-        ran.errors.contains("cart.206 can be one of 2 tasks"),
+        ran.errors.contains("cart.206 matches 2 tasks"),
         "{}",
         ran.errors
     );
@@ -76,7 +76,7 @@ fn of_tasks_with_the_same_id_the_newest_is_read_and_the_live_one_killed() {
     let ran = place.run(&["cat", "cart.206:stdout"]);
     assert_eq!(ran.code, 0, "{}", ran.errors);
     assert!(
-        ran.errors.contains("of framework d3f1-0001"),
+        ran.errors.contains("from framework d3f1-0001"),
         "{}",
         ran.errors
     );

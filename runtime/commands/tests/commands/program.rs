@@ -87,7 +87,7 @@ fn a_protected_cluster_is_named_before_each_change() {
     place.fake.answers.push_back("prod".to_string());
     assert_eq!(place.run(&kill).code, 0);
     assert!(
-        place.fake.asked.ends_with("Type prod to go on: prod\n"),
+        place.fake.asked.ends_with("Type prod to continue: prod\n"),
         "{}",
         place.fake.asked
     );

@@ -6,14 +6,18 @@ use serde_json::json;
 use tepui_page::sample::Size;
 use tepui_page::schedulers::{Call, Reply};
 
-/// `/shop/web` with a setback of the deployment that each change starts.
+/// `/shop/web`, where every deployment fails with `outcome`.
 fn ended(call: &Call, outcome: &str, successor: &str) -> Reply {
-    let setback = json!({
+    let failed_deployment = json!({
         "deploymentId": "d-2", "outcome": outcome, "reason": "no progress", "isCurrent": true,
         "revertedTo": (outcome == "reverted").then_some("V1"), "successorId": successor,
     });
     let status = r#""status":"running""#;
-    edited(call, status, &format!(r#""setback":{setback},{status}"#))
+    edited(
+        call,
+        status,
+        &format!(r#""setback":{failed_deployment},{status}"#),
+    )
 }
 
 #[test]
@@ -23,13 +27,13 @@ fn the_exit_code_is_the_outcome() {
         (
             |call| ended(call, "reverted", "d-3"),
             6,
-            "reverted to version V1: no progress.",
+            "rolled back to version V1: no progress.",
         ),
         // The deployment `d-1` never ends.
         (
             |call| ended(call, "reverted", "d-1"),
             124,
-            "is being reverted",
+            "is being rolled back",
         ),
         (|call| ended(call, "failed", ""), 1, "failed: no progress."),
         (|call| ended(call, "cancelled", ""), 1, "was cancelled."),

@@ -112,7 +112,7 @@ fn a_scheduler_cannot_control_the_terminal() {
     }
 }
 
-/// The made-up answer, but the version before the current one has never served.
+/// The sample response, except that the previous version never became ready.
 fn with_broken_version(call: &Call, rollback_to: &str) -> Reply {
     let versions = r#""2026-12-09T09:30:00.000Z"]"#;
     let history = format!(r#"{{"neverServed":[{versions},"rollbackTo":{rollback_to}}}"#);
@@ -120,14 +120,14 @@ fn with_broken_version(call: &Call, rollback_to: &str) -> Reply {
 }
 
 #[test]
-fn a_rollback_skips_a_version_that_never_served() {
+fn a_rollback_skips_a_version_that_never_became_ready() {
     // The deployment of `/shop/search` is under way.
     for (app, force) in [("/shop/web", false), ("/shop/search", true)] {
         let mut place = Place::new(Size::Small);
         place.fake.scheduler = |call| with_broken_version(call, r#""2026-12-01T00:00:00.000Z""#);
-        assert!(place.run(&["apps", app]).out.contains("never served"));
+        assert!(place.run(&["apps", app]).out.contains("never ready"));
         let ran = place.run(&["rollback", app, "--yes", "--no-wait"]);
-        assert!(ran.errors.contains("is skipped"), "{}", ran.errors);
+        assert!(ran.errors.contains("Skipping version"), "{}", ran.errors);
         let sent = format!(r#"{app}?force={force} {{"version":"2026-12-01T"#);
         assert!(place.fake.acts.concat().contains(&sent));
 

@@ -238,7 +238,7 @@ fn events_of_today_can_end_in_the_future() {
     assert_eq!(ran.errors, "No events match: no-such-event\n");
 }
 
-/// A pipe whose reader leaves after a text.
+/// A pipe whose reader closes it after a given string.
 struct Until(&'static str, Vec<u8>);
 
 impl std::io::Write for Until {

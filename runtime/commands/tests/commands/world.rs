@@ -6,8 +6,7 @@ use std::io::{self, Cursor, ErrorKind, Read};
 use std::path::PathBuf;
 use std::time::Duration;
 use tepui_commands::{
-    Command, EXIT_CODES, MastersFlags, Reply, Request, Screen, Surroundings, Unreachable, World,
-    run,
+    Command, EXIT_CODES, Environment, MastersFlags, Reply, Request, Screen, Unreachable, World, run,
 };
 use tepui_page::model::Cluster;
 use tepui_page::rights::{AllowAll, Caller, DenyAll, Policy};
@@ -44,7 +43,7 @@ struct Masters {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Ask every master by itself.
+    /// Query each master directly.
     List {
         #[arg(
             long,
@@ -77,7 +76,7 @@ pub struct Fake {
     pub silent: usize,
     /// Masters that never answer.
     pub dead: &'static [&'static str],
-    /// After how many requests the masters fall silent, and for how many.
+    /// After how many requests the masters stop responding, and for how many requests.
     pub silent_after: Option<(usize, usize)>,
     /// The output of every task.
     pub output: String,
@@ -390,7 +389,7 @@ impl Place {
         let mut errors = Vec::new();
         let code = run(
             &command,
-            &mut Surroundings {
+            &mut Environment {
                 world: &mut self.fake,
                 out,
                 errors: &mut errors,

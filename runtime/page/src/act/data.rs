@@ -1,5 +1,5 @@
-//! What marking agents gone does to the apps that have volumes there. The masters may not have the
-//! tasks of a lost agent, so the schedulers are asked.
+//! Previews how marking agents gone affects the apps with volumes on them. It queries the
+//! schedulers, because the masters may have no record of a lost agent's tasks.
 
 use super::{Act, Preview};
 use crate::answer::Context;
@@ -7,13 +7,14 @@ use crate::query::start;
 use crate::schedulers::volumes::{Volume, Volumes};
 use crate::schedulers::{Api, Calls, Connection, Stop};
 
-/// At most this many volumes of one scheduler are named.
+/// The maximum number of volumes listed for one scheduler.
 const NAMED: usize = 10;
 
-/// A handler can ask three times.
+/// The maximum number of schedulers queried, since a handler gets only three rounds of calls.
 const SCHEDULERS_MAX: usize = 3;
 
-/// Adds sentences about volumes to a preview. Fails with the calls that it needs.
+/// Adds the effects on volumes to a preview. Returns `Err` with the scheduler calls that must be
+/// made first.
 pub(crate) fn add_effects(
     context: &Context<'_>,
     act: &Act,
@@ -50,7 +51,7 @@ pub(crate) fn add_effects(
             Some(volumes) => preview.effects.extend(effects(&volumes, agents)),
             None => preview.effects.push(format!(
                 "Warning: the scheduler {} has not listed its volumes. If it runs without \
-                 --keep_volumes, an instance with a volume there starts anew, on an empty volume.",
+                 --keep_volumes, an instance with a volume there restarts on an empty volume.",
                 start(&to.scheduler().name, 80)
             )),
         }
@@ -76,7 +77,7 @@ fn effects(all: &Volumes, agents: &[String]) -> Vec<String> {
         let app = start(&volume.app, 100);
         effects.push(if all.keep_seconds == 0.0 && volume.state == "used" {
             format!(
-                "Warning: {app} starts anew on an EMPTY volume, because its scheduler runs without \
+                "Warning: {app} restarts on an EMPTY volume, because its scheduler runs without \
                  --keep_volumes."
             )
         } else {
@@ -104,7 +105,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn only_a_running_instance_without_keep_volumes_starts_anew() {
+    fn only_a_running_instance_without_keep_volumes_starts_empty() {
         let first_effect = |keep: u32, state: &str| {
             let volume = json!({ "appId": "/db", "agentId": "S1", "state": state });
             let all = json!({ "keepSeconds": keep, "reclaimsEarly": false, "volumes": [volume] });
@@ -112,7 +113,7 @@ mod tests {
             assert_eq!(effects(&all, &["S2".to_string()]), [""; 0]);
             effects(&all, &["S1".to_string()]).remove(0)
         };
-        assert!(first_effect(0, "used").contains("/db starts anew on an EMPTY volume"));
+        assert!(first_effect(0, "used").contains("/db restarts on an EMPTY volume"));
         assert!(first_effect(0, "idle").contains("waits until the host returns"));
         assert!(first_effect(60, "used").contains("waits until the host returns"));
     }

@@ -1,5 +1,6 @@
-//! The sentence of a preview about room. The server takes an export for the caller, so the sentence
-//! has nothing that the caller may not see. `tepui rehearse` also simulates the time.
+//! The capacity verdict of a preview. The server takes an export filtered for the caller, so the
+//! verdict reveals nothing that the caller may not see. Unlike `tepui rehearse`, it does not
+//! simulate time.
 
 use super::Preview;
 use crate::answer::{Answer, Context, Need};
@@ -12,10 +13,11 @@ use tepui_export::{Export, Gap, Jobs};
 use tepui_jobs::Job;
 use tepui_services::{AppChange, Change, Mode, PathId};
 
-/// A request waits for the answer, so this is far less than the default.
+/// The planner's step limit. It is far below the default, because a request is waiting for the
+/// result.
 const STEPS_MAX: u64 = 10_000_000;
 
-/// What a preview asks about room.
+/// The capacity check that a preview needs.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RoomQuestion {
     /// A change of one app or pod.
@@ -34,7 +36,7 @@ pub enum RoomQuestion {
     Run { framework_id: String, job: Value },
     /// The tasks of the agents with these ids.
     Drain(Vec<String>),
-    /// A question about the time when these definitions have been deployed.
+    /// Another check, to be made as if these definitions were already deployed.
     After(Vec<Value>, Box<RoomQuestion>),
 }
 
@@ -43,13 +45,13 @@ pub enum RoomQuestion {
 pub enum AppQuestion {
     Scale(u32),
     Restart,
-    /// It is created, or its instances are replaced.
+    /// The app is created, or its instances are replaced.
     Define(Value),
-    /// It gets this definition, and keeps its instances.
+    /// The app gets this definition but keeps its instances.
     Adjust(Value),
 }
 
-/// The default says nothing.
+/// The result of a capacity check. The default adds nothing to the preview.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RoomAnswer {
     /// `None` without a verdict.
@@ -58,7 +60,7 @@ pub struct RoomAnswer {
 }
 
 impl RoomAnswer {
-    /// The answer if there is no verdict. `why` has whole sentences.
+    /// A result without a verdict. `why` consists of complete sentences.
     #[must_use]
     pub fn cannot_tell(why: &str) -> RoomAnswer {
         RoomAnswer {
@@ -71,7 +73,7 @@ impl RoomAnswer {
         let (fits, sentence) = match verdict {
             Verdict::Fits => (true, fits.to_owned()),
             Verdict::DoesNotFit(shortfalls) => (false, otherwise(&shortfalls)),
-            Verdict::CannotTell(doubt) => return RoomAnswer::cannot_tell(&doubt.to_string()),
+            Verdict::CannotTell(reason) => return RoomAnswer::cannot_tell(&reason.to_string()),
         };
         RoomAnswer {
             fits: Some(fits),
@@ -81,19 +83,20 @@ impl RoomAnswer {
 }
 
 impl Preview {
-    /// The answer will follow the effects that it has now.
+    /// Requests a capacity check. Its result will be inserted after the effects added so far.
     pub(crate) fn ask_for_room(&mut self, question: RoomQuestion) {
         self.room = Some((self.effects.len(), question));
     }
 
-    /// Lets the definitions that precede this one in a file take their room first.
+    /// Makes the capacity check account for the earlier definitions in the same file.
     pub(crate) fn ask_after(&mut self, earlier: Vec<Value>) {
         if let Some((place, question)) = self.room.take() {
             self.room = Some((place, RoomQuestion::After(earlier, Box::new(question))));
         }
     }
 
-    /// Call this before the preview is shown. Returns what the server must do first.
+    /// Inserts the result of the capacity check. Call this before showing the preview. Returns a
+    /// need if the server must run the check first.
     pub(crate) fn add_room(&mut self, context: &Context<'_>) -> Option<Answer> {
         let (place, question) = self.room.take()?;
         let Some(answer) = context.request.room else {
@@ -109,7 +112,7 @@ impl Preview {
 type Failure = Box<dyn std::error::Error>;
 
 impl RoomQuestion {
-    /// Takes a bounded time beyond that for reading the export.
+    /// Runs the check. Apart from reading the export, its running time is bounded.
     #[must_use]
     pub fn answer(&self, export: &Export) -> RoomAnswer {
         self.try_answer(export).unwrap_or_else(|why| {
@@ -169,7 +172,7 @@ impl RoomQuestion {
                     let scheduler = question.scheduler(export, is_job)?;
                     if !is_job {
                         let mut change = read_change(definition)?;
-                        // Only the room that it takes in the end matters.
+                        // Only the capacity that the earlier definition finally uses matters.
                         capacity.keep_programs(&scheduler, &mut change, &[]);
                         capacity.assume(&scheduler, &change)?;
                     } else if let Some(job) = read_job(export, &scheduler, definition) {
@@ -233,7 +236,7 @@ fn of_run(
     definition: &Value,
     earlier: &[Job],
 ) -> Result<RoomAnswer, Failure> {
-    // The scheduler refuses it with a better message.
+    // The scheduler rejects an invalid job with a better message.
     let Some(job) = read_job(export, scheduler, definition) else {
         return Ok(RoomAnswer::default());
     };
@@ -247,7 +250,7 @@ fn of_run(
         });
     }
     let waits = |all: &[Shortfall]| format!("Does not fit now: a run would wait. {}", all[0].why);
-    let fits = "Fits: there is room for a run now.";
+    let fits = "Fits: there is capacity for a run now.";
     Ok(RoomAnswer::of(capacity.run(scheduler, &job)?, fits, waits))
 }
 
@@ -302,7 +305,7 @@ fn of_change(
             return Ok(RoomAnswer {
                 fits: Some(false),
                 sentence: Some(format!(
-                    "Does not fit now: the scheduler allows {} at once. Wait until one ends.",
+                    "Does not fit now: the scheduler allows {} at once. Wait until one finishes.",
                     counted(most, "deployment")
                 )),
             });
@@ -313,7 +316,7 @@ fn of_change(
         return Ok(RoomAnswer::default());
     }
     let all = counted(prediction.instances, "instance");
-    let fits = format!("Fits: there is room for {all}.");
+    let fits = format!("Fits: there is capacity for {all}.");
     Ok(RoomAnswer::of(prediction.verdict, &fits, otherwise))
 }
 
@@ -332,17 +335,17 @@ fn lacks_room(shortfalls: &[Shortfall]) -> String {
         ..
     } = &shortfalls[0];
     if *cause == Cause::Blocked {
-        return format!("Does not fit: no new instance would serve. {why}");
+        return format!("Does not fit: no new instance would become ready. {why}");
     }
     if *old > 0 && missing == wanted {
         return format!(
-            "Does not fit: no old instance may end before a new one serves, and no new one can \
-             start. {why}"
+            "Does not fit: no old instance may stop before a new one is ready, and no new one \
+             can start. {why}"
         );
     }
     let all = counted(*wanted, "instance");
     let room = wanted - missing;
-    format!("Does not fit: there is room for {room} of {all}. {why}")
+    format!("Does not fit: there is capacity for {room} of {all}. {why}")
 }
 
 fn of_drain(
@@ -357,15 +360,16 @@ fn of_drain(
     let others = export.frameworks.iter().filter(|one| one.apps().is_none());
     let mut tasks = others.flat_map(|one| &one.tasks);
     let fits = if tasks.any(|task| agents.contains(&task.agent_id)) {
-        "Fits by size: each task has room elsewhere. Only the constraints of apps are checked."
+        "Fits by size: other agents have capacity for every task. Only the constraints of apps \
+         are checked."
     } else {
-        "Fits: each instance of an app has room elsewhere."
+        "Fits: other agents have capacity for every app instance."
     };
     let waits = |all: &[Shortfall]| {
         let missing = counted(all.iter().map(|one| one.missing).sum::<usize>(), "task");
         let name = &all[0].name;
         let why = &all[0].why;
-        format!("Does not fit: no place was found for {missing}, such as {name}. {why}")
+        format!("Does not fit: {missing} could not be placed, such as {name}. {why}")
     };
     let verdict = capacity.outage_of_all_tasks(&agents, Outage::Drain);
     Ok(RoomAnswer::of(verdict, fits, waits))

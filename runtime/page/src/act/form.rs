@@ -1,22 +1,22 @@
-//! Reads changes from forms. Each field is a text; what is left empty is not given.
+//! Parses changes from HTML forms. Every field is a string, and an empty field counts as absent.
 
 use super::{Act, MachineName, Planned, TaskName};
 use crate::answer::Parameters;
 use crate::model::{Amounts, Cluster, Limit};
 use crate::time::{Moment, SECOND, parse_span};
 
-/// The change that a form describes.
+/// Parses the change that a form describes.
 ///
 /// # Errors
-/// If a field is missing or not valid; the text says which, and what would be valid.
-pub fn read(form: &Parameters, cluster: &Cluster) -> Result<Act, String> {
+/// If a field is missing or invalid. The message identifies the field and the valid values.
+pub(crate) fn read(form: &Parameters, cluster: &Cluster) -> Result<Act, String> {
     let all = |name| form.all(name).map(str::to_string).collect::<Vec<_>>();
     let one = |name: &str| match form.get(name) {
         "" => Err(format!("The field {name} is empty.")),
         value => Ok(value.to_string()),
     };
     let agents = || match all("agent") {
-        agents if agents.is_empty() => Err("No agent is chosen.".to_string()),
+        agents if agents.is_empty() => Err("No agent is selected.".to_string()),
         agents => Ok(agents),
     };
     Ok(match form.get("do") {
@@ -38,7 +38,7 @@ pub fn read(form: &Parameters, cluster: &Cluster) -> Result<Act, String> {
             framework: one("framework")?,
         },
         "rescind" => match all("offer") {
-            offers if offers.is_empty() => return Err("No offer is chosen.".to_string()),
+            offers if offers.is_empty() => return Err("No offer is selected.".to_string()),
             offers => Act::Rescind { offers },
         },
         "quota" => quota(form, one("role")?, cluster)?,
@@ -76,13 +76,13 @@ pub fn read(form: &Parameters, cluster: &Cluster) -> Result<Act, String> {
 }
 
 fn tasks(form: &Parameters) -> Result<Vec<TaskName>, String> {
-    // Ids of frameworks have no slash, ids of tasks may.
+    // Split at the first slash: task ids may contain slashes, but framework ids do not.
     let tasks = form
         .all("task")
         .map(|name| {
             let (framework, task) = name
                 .split_once('/')
-                .ok_or("A task is named FRAMEWORK/TASK.")?;
+                .ok_or("Specify a task as FRAMEWORK/TASK.")?;
             Ok(TaskName {
                 framework: framework.to_string(),
                 task: task.to_string(),
@@ -90,7 +90,7 @@ fn tasks(form: &Parameters) -> Result<Vec<TaskName>, String> {
         })
         .collect::<Result<Vec<_>, String>>()?;
     if tasks.is_empty() {
-        Err("No task is chosen.".to_string())
+        Err("No task is selected.".to_string())
     } else {
         Ok(tasks)
     }
@@ -158,13 +158,13 @@ fn machines(form: &Parameters) -> Result<Vec<MachineName>, String> {
         })
         .collect();
     if machines.is_empty() {
-        Err("No machine is named.".to_string())
+        Err("No machine is specified.".to_string())
     } else {
         Ok(machines)
     }
 }
 
-/// The schedule as it is. Mesos replaces all of it at once.
+/// Returns the current schedule. Mesos' API can only replace the whole schedule.
 fn planned(cluster: &Cluster) -> Vec<Planned> {
     let windows = cluster.maintenance.iter().map(|window| {
         let machines = window.machines.iter().map(|machine| MachineName {
@@ -180,7 +180,7 @@ fn planned(cluster: &Cluster) -> Vec<Planned> {
     windows.collect()
 }
 
-/// The schedule with one more window. Agents that the cluster has get their addresses.
+/// Returns the schedule with one window added. Fills in the addresses of known agents.
 fn schedule(form: &Parameters, cluster: &Cluster) -> Result<Act, String> {
     let mut machines = machines(form)?;
     for machine in machines.iter_mut().filter(|machine| machine.ip.is_empty()) {

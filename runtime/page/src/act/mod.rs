@@ -1,4 +1,4 @@
-//! What operators can change: the request to the leader, and what it will do.
+//! The changes that operators can make: the request to the leader, and its preview.
 
 mod data;
 mod fit;
@@ -8,37 +8,39 @@ mod room;
 
 pub(crate) use data::add_effects;
 pub use fit::{AppQuestion, RoomAnswer, RoomQuestion};
-pub use form::read;
-pub use preview::{Preview, preview};
+pub(crate) use form::read;
+pub use preview::Preview;
+pub(crate) use preview::preview;
 
 use crate::model::{Amounts, Limit};
 use crate::rights::{Object, Verb};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 
-/// A change that an operator asks for. In JSON, `{"do":"drain","agents":["d3f1-S7"]}`.
+/// A change that an operator requests. In JSON, `{"do":"drain","agents":["d3f1-S7"]}`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Act {
-    /// Kill tasks. Their schedulers are told, and may start others.
+    /// Kill tasks. Their schedulers are notified, and may start replacements.
     Kill {
         tasks: Vec<TaskName>,
     },
-    /// End the tasks of agents and send them no new ones.
+    /// Stop all tasks on agents and disable scheduling there.
     Drain {
         agents: Vec<String>,
-        /// How long tasks may take to end, in seconds; their own limit if absent.
+        /// How long tasks may take to stop, in seconds. If absent, each task's own grace period
+        /// applies.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         grace: Option<u64>,
         /// Whether the agents are marked gone once they are drained.
         #[serde(default)]
         mark_gone: bool,
     },
-    /// Send agents no new tasks.
+    /// Disable scheduling on agents.
     Deactivate {
         agents: Vec<String>,
     },
-    /// Use drained or deactivated agents again.
+    /// Enable scheduling on drained or deactivated agents.
     Reactivate {
         agents: Vec<String>,
     },
@@ -46,15 +48,15 @@ pub enum Act {
     MarkGone {
         agents: Vec<String>,
     },
-    /// End a framework and all of its tasks.
+    /// Remove a framework and kill all its tasks.
     Teardown {
         framework: String,
     },
-    /// Take back offers that a framework does not answer.
+    /// Rescind outstanding offers.
     Rescind {
         offers: Vec<String>,
     },
-    /// Forget which offers a framework does not want.
+    /// Clear the filters that a framework set when it declined offers.
     ForgetFilters {
         framework: String,
     },
@@ -78,11 +80,11 @@ pub enum Act {
     Schedule {
         windows: Vec<Planned>,
     },
-    /// Machines of the schedule go down now.
+    /// Take scheduled machines down now.
     Down {
         machines: Vec<MachineName>,
     },
-    /// Machines are back.
+    /// Bring machines back up after maintenance.
     Up {
         machines: Vec<MachineName>,
     },
@@ -112,7 +114,7 @@ pub struct Planned {
 }
 
 impl Act {
-    /// The right that the change needs.
+    /// The permission that the change requires.
     #[must_use]
     pub const fn verb(&self) -> Verb {
         match self {
@@ -133,7 +135,7 @@ impl Act {
         }
     }
 
-    /// What the change concerns. The right is needed for each.
+    /// The objects that the change affects. The caller needs the permission for each.
     #[must_use]
     pub fn objects(&self) -> Vec<Object> {
         let named = self.named();

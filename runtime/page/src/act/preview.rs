@@ -1,4 +1,4 @@
-//! What a change will do, before it is done.
+//! Previews the effects of a change.
 
 use super::RoomQuestion;
 use super::{Act, MachineName, TaskName};
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// At most this many things are named one by one.
+/// The maximum number of names listed in one sentence.
 const NAMED: usize = 10;
 
 /// What a change will do.
@@ -20,27 +20,28 @@ const NAMED: usize = 10;
 pub struct Preview {
     /// A question, as in `Drain agent-0007?`
     pub title: String,
-    /// The word on the button.
+    /// The label of the confirmation button.
     pub button: String,
     /// What will happen, one sentence each.
     pub effects: Vec<String>,
-    /// How many tasks end.
+    /// How many tasks the change stops.
     pub ends: usize,
-    /// What must be typed before a change that cannot be taken back.
+    /// What the user must type to confirm an irreversible change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub typed: Option<String>,
-    /// The page of what is changed.
+    /// The web UI page of the changed object.
     pub page: String,
-    /// Send this with the change: it is refused if its effects are no longer the same.
+    /// A fingerprint of the effects. If sent with the change, the change is refused when its
+    /// effects differ from this preview.
     pub expect: String,
-    /// Whether the tasks have room. Absent if that is not known.
+    /// Whether the cluster has capacity for the tasks. Absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fits: Option<bool>,
     /// The arguments of the `tepui` command that rehearses the change. `FILE` stands for a file
     /// with the definition.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rehearse: Vec<String>,
-    /// The open question about room, and the place of its answer among the effects.
+    /// The pending capacity check, and the index in `effects` where its result goes.
     #[serde(skip)]
     pub room: Option<(usize, RoomQuestion)>,
 }
@@ -61,7 +62,7 @@ impl Preview {
 ///
 /// # Errors
 /// If it names something that does not exist.
-pub fn preview(act: &Act, cluster: &Cluster) -> Result<Preview, String> {
+pub(crate) fn preview(act: &Act, cluster: &Cluster) -> Result<Preview, String> {
     let mut preview = match act {
         Act::Kill { tasks } => kill(tasks, cluster)?,
         Act::Drain {
@@ -70,7 +71,7 @@ pub fn preview(act: &Act, cluster: &Cluster) -> Result<Preview, String> {
             mark_gone,
         } => drain(agents, *grace, *mark_gone, cluster)?,
         Act::Deactivate { agents } => of_agents("Deactivate", agents, cluster, |_| {
-            vec!["No new tasks start there. Those that run go on.".to_string()]
+            vec!["No new tasks start there. Running tasks are not affected.".to_string()]
         })?,
         Act::Reactivate { agents } => of_agents("Reactivate", agents, cluster, |_| {
             vec!["Tasks can start there again.".to_string()]
@@ -80,19 +81,21 @@ pub fn preview(act: &Act, cluster: &Cluster) -> Result<Preview, String> {
         Act::ForgetFilters { framework } => {
             let name = cluster.framework_name(&framework_of(framework, cluster)?.id);
             Preview {
-                title: format!("Forget the filters of {}?", short(name)),
+                title: format!("Clear the offer filters of {}?", short(name)),
                 button: "Forget".to_string(),
-                effects: vec!["It is offered again what it refused before.".to_string()],
+                effects: vec![
+                    "The resources that it declined are offered to it again.".to_string(),
+                ],
                 page: link::framework(framework).0,
                 ..Preview::default()
             }
         }
         Act::ForgetScheduler { name } => forget_scheduler(name, cluster)?,
         Act::Rescind { offers } => Preview {
-            title: format!("Take back {}?", counted(offers.len(), "offer")),
-            button: "Take back".to_string(),
+            title: format!("Rescind {}?", counted(offers.len(), "offer")),
+            button: "Rescind".to_string(),
             effects: vec![
-                "All other offers of the same frameworks are taken back too.".to_string(),
+                "All other offers to the same frameworks are rescinded too.".to_string(),
                 "Other frameworks are offered these resources.".to_string(),
             ],
             page: link::to(&["offers"]).0,
@@ -102,8 +105,8 @@ pub fn preview(act: &Act, cluster: &Cluster) -> Result<Preview, String> {
         Act::Schedule { .. } | Act::Down { .. } | Act::Up { .. } => maintenance(act, cluster),
     };
     let mut hasher = DefaultHasher::new();
-    // In a busy cluster, numbers change all the time. The reader must look again if far more tasks
-    // end than before, not if one more does.
+    // In a busy cluster the count changes constantly. Require a new confirmation only if far more
+    // tasks would stop than the preview showed.
     let ends = preview.ends;
     let about = if ends <= 10 {
         ends as u32
@@ -144,7 +147,10 @@ fn kill(tasks: &[TaskName], cluster: &Cluster) -> Result<Preview, String> {
         title: format!("Kill {names}?"),
         button: "Kill".to_string(),
         effects: vec![
-            format!("{} may start others.", named(&schedulers, "schedulers")),
+            format!(
+                "{} may start replacements.",
+                named(&schedulers, "schedulers")
+            ),
             "Their output stays readable until the agent needs the space.".to_string(),
         ],
         page: link::to(&["tasks"]).0,
@@ -157,7 +163,7 @@ fn short(name: &str) -> &str {
     start(name, 80)
 }
 
-/// A few names one by one, or how many there are.
+/// Lists the names if there are few, or else counts them.
 fn named(names: &[&str], things: &str) -> String {
     match names {
         [one] => short(one).to_string(),
@@ -183,7 +189,7 @@ fn framework_of<'a>(id: &str, cluster: &'a Cluster) -> Result<&'a Framework, Str
     framework.ok_or_else(|| format!("There is no framework {}.", short(id)))
 }
 
-/// A change of agents.
+/// Builds the common part of a preview for a change to agents.
 fn of_agents(
     verb: &str,
     ids: &[String],
@@ -213,7 +219,7 @@ fn of_agents(
     })
 }
 
-/// How many tasks the agents have, of which frameworks, and what they use.
+/// Counts the agents' tasks, lists their frameworks, and sums their resources.
 fn load(agents: &[&Agent], cluster: &Cluster) -> (usize, String, Amounts) {
     let mut tasks = 0;
     let mut used = Amounts::ZERO;
@@ -265,9 +271,9 @@ fn drain(
             return vec!["No task runs there.".to_string()];
         }
         let end = if tasks == 1 {
-            "1 task ends".to_string()
+            "1 task is stopped".to_string()
         } else {
-            format!("{tasks} tasks end")
+            format!("{tasks} tasks are stopped")
         };
         let ends = format!("{end}: {of}. Their schedulers may start them elsewhere.");
         let bound = Vec::from_iter(bound(agents, cluster, |_| true));
@@ -283,7 +289,8 @@ fn drain(
         preview.ask_for_room(RoomQuestion::Drain(ids.to_vec()));
         let drains = agents.iter().map(|agent| {
             let host = host_alone(&agent.hostname);
-            // The name of a host stands for all its agents.
+            // Rehearse by host name only if that selects no other agents, since a host name means
+            // all its agents.
             let all = cluster.agents().values();
             let is_alone = all.filter(|one| host_alone(&one.hostname) == host).count() == 1;
             let name = if is_alone { host } else { &agent.id };
@@ -298,7 +305,7 @@ fn drain(
         let grace = span(grace.saturating_mul(1000));
         preview
             .effects
-            .push(format!("Each task has {grace} to end."));
+            .push(format!("Each task has {grace} to stop."));
     }
     if mark_gone {
         preview
@@ -308,7 +315,7 @@ fn drain(
     Ok(preview)
 }
 
-/// What a reader can type to name a thing.
+/// The name or id that the user must type to confirm.
 fn typed(name: &str, id: &str) -> Option<String> {
     let can_type = name.len() <= 60 && name.chars().all(|c| c.is_ascii_graphic());
     Some(
@@ -325,8 +332,7 @@ fn mark_gone(ids: &[String], cluster: &Cluster) -> Result<Preview, String> {
     let mut preview = of_agents("Mark gone", ids, cluster, |agents| {
         let (tasks, of, _) = load(agents, cluster);
         let mut effects = vec![
-            "This cannot be taken back. Its host can join again, but only as a new agent."
-                .to_string(),
+            "This cannot be undone. Its host can join again, but only as a new agent.".to_string(),
         ];
         if tasks > 0 {
             effects.push(format!(
@@ -335,7 +341,7 @@ fn mark_gone(ids: &[String], cluster: &Cluster) -> Result<Preview, String> {
             ));
             effects.push("If its machine still runs, they may run twice. Turn it off.".to_string());
         }
-        // The services scheduler is asked what it will do.
+        // Skip apps here: their scheduler is queried separately about their volumes.
         effects.extend(bound(agents, cluster, |one| one.api != Some(Api::Marathon)));
         effects
     })?;
@@ -352,15 +358,15 @@ fn teardown(framework: &Framework, cluster: &Cluster) -> Preview {
     let tasks = cluster.tally(&framework.id).live() as usize;
     let end = match tasks {
         0 => "It has no tasks.".to_string(),
-        1 => "Its task ends.".to_string(),
-        tasks => format!("Its {tasks} tasks end."),
+        1 => "Its task is killed.".to_string(),
+        tasks => format!("Its {tasks} tasks are killed."),
     };
     let mut effects = vec![
         end,
-        "This cannot be taken back: its id can never be used again.".to_string(),
+        "This cannot be undone: its id can never be used again.".to_string(),
     ];
     if framework.api == Some(Api::Marathon) {
-        effects.push("Its apps and volumes stay. It starts them again under a new id.".to_string());
+        effects.push("Its apps and volumes are kept. It restarts them under a new id.".to_string());
     }
     Preview {
         title: format!("Tear down {}?", short(name)),
@@ -387,7 +393,7 @@ fn forget_scheduler(name: &str, cluster: &Cluster) -> Result<Preview, String> {
         button: "Forget".to_string(),
         effects: vec![
             "All its apps or jobs are deleted, with their versions and history.".to_string(),
-            "This cannot be taken back.".to_string(),
+            "This cannot be undone.".to_string(),
         ],
         typed: typed(name, "forget"),
         page: link::to(&["frameworks"]).0,
@@ -407,19 +413,26 @@ fn of_role(act: &Act, role: &str, cluster: &Cluster) -> Preview {
             .map(|role| role.consumed)
             .unwrap_or_default();
         effects.push(format!(
-            "It has {} and {} now.",
+            "It currently uses {} and {}.",
             of_cpus(has.cpus).0,
             mib(has.mem).0
         ));
         if !guarantee.is_zero() {
-            effects
-                .push("What it is sure of is kept free for it, and not offered to others.".into());
+            effects.push(
+                "Its guaranteed resources are kept free for it, and not offered to \
+                         others."
+                    .into(),
+            );
         }
         if limit
             .cpus
             .is_some_and(|most| most * 1000.0 < has.cpus as f64)
         {
-            effects.push("It has more than that. Its tasks go on, but no new ones start.".into());
+            effects.push(
+                "It already uses more than that. Its tasks keep running, but no new ones \
+                     start."
+                    .into(),
+            );
         }
         "quota"
     } else {
@@ -454,10 +467,10 @@ fn maintenance(act: &Act, cluster: &Cluster) -> Preview {
         Act::Down { machines } => (
             format!("Take down {}?", hosts(machines)),
             "Take down",
-            "The master removes the agents there until you say that the machines are back.",
+            "The master removes the agents there until you bring the machines up again.",
         ),
         Act::Up { machines } => (
-            format!("Is {} back?", hosts(machines)),
+            format!("Bring up {}?", hosts(machines)),
             "Bring up",
             "Agents there can register again.",
         ),
@@ -480,8 +493,8 @@ fn maintenance(act: &Act, cluster: &Cluster) -> Preview {
         ends = tasks;
         let text = match tasks {
             0 => "No task runs there.".to_string(),
-            1 => format!("1 task ends: {of}."),
-            tasks => format!("{tasks} tasks end: {of}."),
+            1 => format!("1 task is stopped: {of}."),
+            tasks => format!("{tasks} tasks are stopped: {of}."),
         };
         effects.insert(0, text);
         effects.extend(bound(&agents_on(machines, cluster), cluster, |_| true));

@@ -1,10 +1,11 @@
-//! The sums of what the tasks of drained agents use, and of what is free on the others.
+//! Compares the resources that tasks use on drained agents with the free resources on other agents.
 
 use crate::html::{mib, of_cpus};
 use crate::model::{Agent, AgentState, Amounts, Cluster};
 use std::collections::{BTreeSet, HashMap};
 
-/// Compares `used`, the resources of the tasks on `drained`, with the room on other agents.
+/// Compares `used`, the resources of the tasks on `drained`, with the free capacity of other
+/// agents.
 pub(super) fn elsewhere(drained: &[&Agent], used: Amounts, cluster: &Cluster) -> Vec<String> {
     let room = room(drained, cluster);
     vec![format!(

@@ -2,36 +2,36 @@ use super::{Answer, Parameters, Request, Response};
 use crate::html::link;
 use crate::model::Cluster;
 use crate::pages::{Frame, Message};
-use crate::query::{Asked, Problem};
+use crate::query::{ListRequest, Problem};
 use crate::rights::{Object, Verb};
 use crate::routes::Method;
 use askama::Template;
 use serde::Serialize;
 
-/// Why a request is not answered with what it asked for.
+/// Why a request failed.
 #[derive(Clone, Debug)]
 pub enum Refusal {
-    /// There is no such thing. The second text says what to do next.
+    /// The object does not exist. Holds the message, and advice on what to do next.
     NotFound(String, String),
-    /// A list's filter, order or place is not understood.
+    /// A list's filter, sort order or cursor is invalid.
     Filter(Problem),
     /// A form or its JSON is not valid.
     Invalid(String),
-    /// What an agent answered.
+    /// An error from an agent or scheduler.
     Failed(String),
     /// Why the leader did not carry out a change.
     Rejected(String),
     /// A scheduler requires its user name and password.
     Unauthenticated,
-    /// The caller lacks this right.
+    /// The caller lacks this permission.
     Denied(Verb, Object),
 }
 
-/// A request at its route, with everything that an answer needs.
+/// A routed request, with everything that its handler needs.
 pub struct Context<'a> {
     pub cluster: &'a Cluster,
     pub request: &'a Request<'a>,
-    /// Of the query, followed by those of a form.
+    /// The query parameters, followed by the form fields.
     pub parameters: Parameters,
     /// The variable parts of the path, decoded.
     names: Vec<String>,
@@ -57,7 +57,7 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// With the variable parts of the path.
+    /// Sets the path parameters.
     #[must_use]
     pub fn named(mut self, names: Vec<String>) -> Context<'a> {
         self.names = names;
@@ -75,10 +75,10 @@ impl<'a> Context<'a> {
         self.request.policy.may(self.request.caller, verb, object)
     }
 
-    /// What the request asks of a list.
+    /// The filter, sort order and page that the request specifies.
     #[must_use]
-    pub fn asked(&self) -> Asked<'_> {
-        Asked {
+    pub fn asked(&self) -> ListRequest<'_> {
+        ListRequest {
             filter: self.parameters.get("q"),
             sort: self.parameters.get("sort"),
             limit: self.parameters.get("limit").parse().unwrap_or(0),
@@ -86,16 +86,16 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// What all pages have in common.
+    /// Builds the layout data shared by all pages.
     #[must_use]
     pub fn frame(&self, section: &'static str, title: impl Into<String>) -> Frame<'_> {
         Frame::new(self, section, title.into())
     }
 
-    /// Answers with the data as JSON, or with the page that shows it.
+    /// Responds with the data as JSON, or with the page that shows it.
     ///
     /// # Errors
-    /// Never; handlers return what this function returns.
+    /// Never. It returns a `Result` so that handlers can return it directly.
     pub fn show<V: Serialize, T: Template>(
         &self,
         view: &V,
@@ -111,22 +111,22 @@ impl<'a> Context<'a> {
 
     pub(super) fn unknown_path(&self, methods: &[Method]) -> Response {
         if methods.is_empty() {
-            let next = "Look at the overview, or search.".to_string();
+            let next = "Go to the overview, or use the search.".to_string();
             return self.refused(&Refusal::NotFound(
                 "There is no such page.".to_string(),
                 next,
             ));
         }
         let allowed: Vec<&str> = methods.iter().map(|method| method.name()).collect();
-        let text = format!("This address answers {} only.", allowed.join(" and "));
+        let text = format!("This URL supports only {}.", allowed.join(" and "));
         self.message(405, &text, "")
             .with("allow", allowed.join(", "))
     }
 
     pub(super) fn without_leader(&self) -> Response {
         let masters = crate::view::masters(self.cluster).absence();
-        let next = format!("{masters}. Tasks go on, but nothing can be shown or changed.");
-        let message = self.message(503, "No master leads.", &next);
+        let next = format!("{masters}. Tasks keep running, but nothing can be shown or changed.");
+        let message = self.message(503, "There is no leader.", &next);
         match self.request.method {
             Method::Get => message.until_a_master_leads(),
             Method::Post => message,
@@ -141,20 +141,20 @@ impl<'a> Context<'a> {
             .as_deref()
             .unwrap_or("Without an account, you");
         let text = format!("{name} may not do this.");
-        let next = format!("Needed is the right {} for {object}.", verb.name());
+        let next = format!("This requires the permission {} on {object}.", verb.name());
         self.message(403, &text, &next)
     }
 
     pub(super) fn refused(&self, refusal: &Refusal) -> Response {
         match refusal {
             Refusal::NotFound(text, next) => self.message(404, text, next),
-            Refusal::Invalid(text) => self.message(400, text, "Go back, and change it."),
+            Refusal::Invalid(text) => self.message(400, text, "Go back and correct it."),
             Refusal::Failed(text) => self.message(502, text, ""),
             Refusal::Rejected(text) => self.message(409, text, ""),
             Refusal::Unauthenticated => {
                 let text = "The scheduler requires the password of its --http_credentials.";
-                let next = "A browser asks for it. Commands read USER:PASSWORD from the variable \
-                            TEPUI_HTTP_CREDENTIALS.";
+                let next = "Browsers prompt for it. Commands read USER:PASSWORD from the variable \
+                         TEPUI_HTTP_CREDENTIALS.";
                 let challenge = String::from("Basic realm=\"scheduler\"");
                 self.message(401, text, next)
                     .with("www-authenticate", challenge)
@@ -186,7 +186,7 @@ impl<'a> Context<'a> {
 }
 
 pub fn json<V: Serialize>(status: u16, view: &V) -> Response {
-    // Views have no maps with keys other than texts, so writing them cannot fail.
+    // Serialization cannot fail, because all map keys in views are strings.
     let mut body = serde_json::to_vec(view).unwrap_or_default();
     body.push(b'\n');
     Response::new(status, "application/json", body).with("cache-control", "no-cache")
@@ -197,7 +197,7 @@ pub fn html<T: Template>(status: u16, page: &T) -> Response {
         Ok(text) => Response::new(status, "text/html; charset=utf-8", text.into_bytes())
             .with("cache-control", "no-cache"),
         Err(error) => {
-            let text = format!("The page could not be written: {error}.\n");
+            let text = format!("The page could not be rendered: {error}.\n");
             Response::new(500, "text/plain; charset=utf-8", text.into_bytes())
         }
     }

@@ -1,4 +1,4 @@
-//! From a request to its answer.
+//! Routes a request and produces its response.
 
 mod context;
 mod need;
@@ -6,7 +6,7 @@ mod parameters;
 mod response;
 
 pub use context::{Context, Refusal, html, json};
-pub use need::{Entry, Given, Need, Part, Place, Sought, Text};
+pub use need::{Entry, Given, Need, Part, Place, SandboxSearch, Text};
 pub use parameters::Parameters;
 pub use response::{POLICY, Response};
 
@@ -26,12 +26,12 @@ pub struct Request<'a> {
     pub query: &'a str,
     /// A form, or JSON below `/tepui/v1`.
     pub body: &'a str,
-    /// Whether the client wants JSON, also below `/ui`.
+    /// Whether the client wants JSON, even for a path under `/ui`.
     pub accept_json: bool,
     pub now: Moment,
     pub caller: &'a Caller,
     pub policy: &'a dyn Policy,
-    /// What the server did after the first call returned a [`Need`].
+    /// The result of the [`Need`] that the previous call returned.
     pub given: Option<&'a Given>,
     /// The result of [`Need::Room`]. It leaves `given` as it was.
     pub room: Option<&'a crate::act::RoomAnswer>,
@@ -40,9 +40,9 @@ pub struct Request<'a> {
 /// What the server does next.
 #[derive(Clone, Debug)]
 pub enum Answer {
-    /// Send this.
+    /// Send this response.
     Done(Response),
-    /// Do this, and call [`answer`] again with the same request and the result.
+    /// Perform this operation, then call [`answer`] again with the same request and the result.
     Needs(Need),
 }
 
@@ -52,7 +52,7 @@ impl From<Response> for Answer {
     }
 }
 
-/// Answers a request. Reads and writes nothing but its arguments.
+/// Handles a request. Does no IO.
 #[must_use]
 pub fn answer(cluster: &Cluster, request: &Request<'_>) -> Answer {
     if let Some(asset) = request.path.strip_prefix(assets::DIRECTORY) {
@@ -68,7 +68,7 @@ pub fn answer(cluster: &Cluster, request: &Request<'_>) -> Answer {
     if !context.may(route.verb, &object) {
         return context.denied(route.verb, &object).into();
     }
-    // An empty list would say that nothing runs.
+    // Without a leader, an empty list would wrongly suggest that nothing is running.
     if cluster.about.leader.is_none() && !route.is_known_without_leader() {
         return context.without_leader().into();
     }

@@ -3,7 +3,7 @@ use crate::schedulers::{Calls, Reply};
 use crate::view::{Fit, Shape, Why, WhyQuestion};
 use serde::{Deserialize, Serialize};
 
-/// What only the server can do.
+/// An operation that needs IO, which the server must perform for a handler.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Need {
     /// Send the stream of events. `after` is the last id that the client received. This is the
@@ -16,14 +16,14 @@ pub enum Need {
     /// Send a whole file as a download. This is the whole answer: there is no second call.
     Download(Place),
     /// Ask the agents for sandboxes, and add their tasks to the cluster: [`Given::Recalled`].
-    Sandboxes(Sought),
-    /// Let the leader do this: [`Given::Acted`].
+    Sandboxes(SandboxSearch),
+    /// Have the leader apply this change: [`Given::Acted`].
     Act(Act),
     /// Ask the leader's allocator why something waits: [`Given::Why`].
     Why(WhyQuestion),
     /// Ask the planner how many tasks of a shape fit: [`Given::Fit`].
     Fit(Shape),
-    /// Answer this from an export for the caller: [`super::Request::room`].
+    /// Run this capacity check on an export filtered for the caller: [`super::Request::room`].
     Room(RoomQuestion),
     /// Send requests to a scheduler: [`Given::Replies`]. Up to two more such needs can follow.
     Calls(Calls),
@@ -44,10 +44,10 @@ pub enum Given {
     Replies(Vec<Result<Reply, String>>),
 }
 
-/// Ended tasks that are searched on the agents.
+/// A search of the agents' sandboxes for finished tasks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sought {
-    /// With a framework, a whole id. Without one, a part of an id, or a name.
+pub struct SandboxSearch {
+    /// The full task id if a framework is given. Otherwise a name, or part of an id.
     pub name: String,
     pub framework_id: Option<String>,
 }
@@ -56,7 +56,7 @@ pub struct Sought {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     pub agent_id: String,
-    /// The id that the agent had when it ran the task, if that was another one.
+    /// The id that the agent had when it ran the task, if its id has changed since.
     pub former_agent_id: Option<String>,
     pub framework_id: String,
     pub executor_id: String,
@@ -92,7 +92,8 @@ pub struct Entry {
 /// A part of a file as text. Bytes that are not UTF-8 are replaced.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Text {
-    /// Where the part begins: after the requested offset if the output there is no longer kept.
+    /// The offset of the returned data. It is later than the requested offset if that output was
+    /// already deleted.
     pub offset: u64,
     /// How many bytes the part has.
     pub length: u64,

@@ -1,7 +1,7 @@
 use std::borrow::Cow;
 
-/// What browsers may load and send for our pages: only what this server sends, no scripts or styles
-/// within pages, and no frames.
+/// The Content Security Policy: resources only from this server, no inline scripts or styles, and
+/// no framing.
 pub const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; \
     frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types tepui";
@@ -15,7 +15,7 @@ pub struct Response {
 }
 
 impl Response {
-    /// An answer with the headers that every answer needs.
+    /// Creates a response with the standard headers.
     #[must_use]
     pub fn new(
         status: u16,
@@ -34,7 +34,7 @@ impl Response {
         }
     }
 
-    /// Leads the browser to another page.
+    /// Redirects the browser to another page.
     #[must_use]
     pub fn redirect(to: String) -> Response {
         let response = Response::new(303, "text/plain; charset=utf-8", Vec::new());
@@ -47,7 +47,7 @@ impl Response {
         self
     }
 
-    /// Browsers load the page again, until a master can answer.
+    /// Makes the browser reload the page periodically, until there is a leader.
     #[must_use]
     pub fn until_a_master_leads(self) -> Response {
         self.with("retry-after", "1").with("refresh", "2")

@@ -1,4 +1,4 @@
-//! Each condition as a function that finds what it holds for.
+//! The conditions that need an operator, each with a function that detects it.
 
 use super::{Condition, Finder, Severity, duplicates};
 use crate::html::{self as h, link};
@@ -11,16 +11,16 @@ use crate::text::{counted, shortened};
 use crate::time::{MINUTE, Moment, span};
 use askama::filters::Safe;
 
-/// A replica this many positions behind would need long to take over.
+/// The replica lag, in log positions, at which a master would be slow to take over.
 const POSITIONS_MAX: u64 = 10_000;
 
-/// Applications that failed this often within ten minutes are shown.
+/// The number of failures within ten minutes at which an app is reported.
 const FAILURES_MIN: usize = 3;
 
-/// At most this many faults of one condition are listed one by one.
+/// The maximum number of problems listed individually for one condition.
 pub(super) const LISTED: usize = 5;
 
-/// The most of a task's message in a fault.
+/// The maximum length of a task's message in a problem.
 const MESSAGE_BYTES_MAX: usize = 200;
 
 const FSYNC_MAX_MS: f64 = 100.0;
@@ -30,19 +30,19 @@ pub(super) const ALL: &[Condition] = &[
     Condition {
         id: "no_leader",
         severity: Severity::Critical,
-        meaning: "No master leads: nothing can be started or changed.",
+        meaning: "There is no leader: nothing can be started or changed.",
         find: no_leader,
     },
     Condition {
         id: "no_spare_master",
         severity: Severity::Critical,
-        meaning: "If one more master fails, no master can lead.",
+        meaning: "If one more master fails, no leader can be elected.",
         find: no_spare_master,
     },
     Condition {
         id: "replica_behind",
         severity: Severity::Warning,
-        meaning: "A master has not read the newest part of the replicated log.",
+        meaning: "A master is lagging behind the replicated log.",
         find: replica_behind,
     },
     Condition {
@@ -54,7 +54,8 @@ pub(super) const ALL: &[Condition] = &[
     Condition {
         id: "duplicate_host",
         severity: Severity::Critical,
-        meaning: "Two hosts have one identity, for example because one is a clone of the other.",
+        meaning: "Two hosts have the same identity, for example because one is a clone of the \
+                 other.",
         find: duplicates::find,
     },
     Condition {
@@ -66,13 +67,13 @@ pub(super) const ALL: &[Condition] = &[
     Condition {
         id: "framework_away",
         severity: Severity::Critical,
-        meaning: "A scheduler is disconnected. If it stays away, its tasks end.",
+        meaning: "A scheduler is disconnected. Unless it reconnects, its tasks are killed.",
         find: framework_away,
     },
     Condition {
         id: super::APP_FAILS,
         severity: Severity::Critical,
-        meaning: "An application failed at least 3 times within 10 minutes.",
+        meaning: "An app failed at least 3 times within 10 minutes.",
         find: app_fails,
     },
     Condition {
@@ -84,13 +85,14 @@ pub(super) const ALL: &[Condition] = &[
     Condition {
         id: "drain_late",
         severity: Severity::Warning,
-        meaning: "An agent is still being drained after the time that was set for it.",
+        meaning: "An agent is still draining after its deadline.",
         find: drain_late,
     },
     Condition {
         id: "offers_held",
         severity: Severity::Warning,
-        meaning: "A framework has not answered offers for over a minute; no other can use them.",
+        meaning: "A framework has held offers for over a minute, so no other framework can use \
+                 them.",
         find: offers_held,
     },
     Condition {
@@ -127,7 +129,7 @@ fn hosts<'a>(agents: impl Iterator<Item = &'a Agent>, count: usize) -> String {
 fn no_leader(cluster: &Cluster, _: Moment, found: &mut Finder) {
     if cluster.about.leader.is_none() {
         let text = format!(
-            "No master leads: {}",
+            "There is no leader: {}",
             crate::view::masters(cluster).absence()
         );
         found.add(1, None, text, (path(link::to(&["masters"])), &["masters"]));
@@ -138,10 +140,10 @@ fn no_spare_master(cluster: &Cluster, _: Moment, found: &mut Finder) {
     let voting = cluster.masters.iter().filter(|master| master.votes);
     let answering = voting.clone().filter(|master| master.answers).count();
     let silent = voting.count() - answering;
-    // A cluster of one master never has one to spare: its operator chose that.
+    // A single-master cluster never has a spare master, but that is the operator's choice.
     if silent > 0 && cluster.about.leader.is_some() && answering <= cluster.about.quorum as usize {
         let text = format!(
-            "{} silent: if one more fails, no master can lead",
+            "{} unresponsive: if one more fails, no leader can be elected",
             counted(silent, "master")
         );
         found.add(
@@ -221,14 +223,14 @@ fn agents_away(cluster: &Cluster, now: Moment, found: &mut Finder) {
             span(wait.until.since(now))
         );
         let page = path(link::list("agents", "state:away"));
-        // The agents are counted above.
+        // The count is 0 because these agents were already counted above.
         found.add(0, None, text, (page, &["agents", "--state", "away"]));
     }
 }
 
 fn no_agent_in_use(cluster: &Cluster, _: Moment, found: &mut Finder) {
     use AgentState::{Deactivated, Down, Drained, Draining, InUse, Unlisted};
-    // Agents that are away have their own condition, and a new cluster has none at all.
+    // Unreachable agents have their own condition, and a new cluster has no agents at all.
     let aside =
         cluster.count_agents(|state| matches!(state, Deactivated | Down | Drained | Draining));
     let unlisted = cluster.count_agents(|state| state == Unlisted);
@@ -257,10 +259,12 @@ fn framework_away(cluster: &Cluster, now: Moment, found: &mut Finder) {
     for framework in away.take(LISTED) {
         let name = cluster.framework_name(&framework.id);
         let tasks = cluster.tally(&framework.id).live() as usize;
-        let mut text = format!("The scheduler of {name} is away");
-        if let Some(end) = framework.ends_at.filter(|_| tasks > 0) {
+        let mut text = format!("The scheduler of {name} is disconnected");
+        if tasks > 0
+            && let Some(end) = framework.ends_at
+        {
             let left = span(end.since(now));
-            text += &format!("; if it stays away, {} in {left}", ends(tasks));
+            text += &format!("; unless it reconnects, {} in {left}", ends(tasks));
         }
         let at = (
             path(link::framework(&framework.id)),
@@ -272,9 +276,9 @@ fn framework_away(cluster: &Cluster, now: Moment, found: &mut Finder) {
 
 fn ends(tasks: usize) -> String {
     if tasks == 1 {
-        "its task ends".to_string()
+        "its task is killed".to_string()
     } else {
-        format!("its {} tasks end", h::count(tasks).0)
+        format!("its {} tasks are killed", h::count(tasks).0)
     }
 }
 
@@ -288,7 +292,7 @@ fn app_fails(cluster: &Cluster, now: Moment, found: &mut Finder) {
             let text = format!("{name} failed {} times in 10 min: {message}", app.count);
             text.trim_end_matches([':', ' ']).to_string()
         };
-        // Users named their apps and jobs, and not the tasks of these.
+        // Show the name of the app or job, which the user chose, rather than that of its tasks.
         let scheduled = cluster.framework(app.framework_id).and_then(|framework| {
             let (thing, name) = match framework.api? {
                 Api::Marathon => ("App", app_of(app.task_id)?),

@@ -1,4 +1,4 @@
-//! Two hosts with one identity.
+//! Detects two hosts with the same identity.
 
 use super::conditions::LISTED;
 use super::notes::UNVERIFIED_VOLUMES;
@@ -8,7 +8,7 @@ use crate::model::{Agent, AgentState, Cluster};
 use crate::time::Moment;
 use std::collections::HashMap;
 
-/// The copies that the leader refuses, and the keys that two hosts use.
+/// Reports cloned agents that the leader refuses, and host keys that two hosts share.
 pub(super) fn find(cluster: &Cluster, _: Moment, found: &mut Finder) {
     let all = cluster.duplicates.iter();
     let refused = all.filter(|copy| copy.accepted_with_data_of.is_none());

@@ -1,5 +1,6 @@
-//! The conditions that need an operator. The overview, `tepui status`, `tepui check`, the metrics
-//! and the alert rules all read this one table, so they cannot disagree.
+//! The conditions that need an operator. A condition that holds is a [`Fault`], which users see as
+//! a problem. The overview, `tepui status`, `tepui check`, the metrics and the alert rules all read
+//! this one table, so they cannot disagree.
 
 mod conditions;
 mod duplicates;
@@ -20,7 +21,7 @@ const TEXT_BYTES_MAX: usize = 290;
 
 pub const APP_FAILS: &str = "app_fails";
 pub const APP_SHORT: &str = "app_short";
-pub const APP_SETBACK: &str = "app_setback";
+pub const APP_DEPLOYMENT_FAILED: &str = "app_setback";
 pub const JOB_FAILED: &str = "job_failed";
 
 /// The id and the meaning of the conditions that only schedulers can report. The masters' metrics
@@ -28,7 +29,8 @@ pub const JOB_FAILED: &str = "job_failed";
 pub const SCHEDULED: [(&str, &str); 7] = [
     (
         DATA_UNAVAILABLE,
-        "An app waits for the host that has its volume, or for a choice among its volumes.",
+        "An app is waiting for the host that has its volume, or for you to choose among its \
+         volumes.",
     ),
     (
         DATA_CONFLICT,
@@ -44,16 +46,13 @@ pub const SCHEDULED: [(&str, &str); 7] = [
     ),
     (
         APP_SHORT,
-        "An app has too few instances that serve, or its deployment takes over 2 minutes.",
+        "An app has too few ready instances, or its deployment takes over 2 minutes.",
     ),
     (
-        APP_SETBACK,
-        "The last deployment of an app has failed, and the app was not changed since.",
+        APP_DEPLOYMENT_FAILED,
+        "An app's last deployment failed, and the app has not been changed since.",
     ),
-    (
-        JOB_FAILED,
-        "The last run of a job has failed, or was missed.",
-    ),
+    (JOB_FAILED, "A job's last run failed or was missed."),
 ];
 
 /// The id and the meaning of every condition.
@@ -62,11 +61,11 @@ pub fn meanings() -> impl Iterator<Item = (&'static str, &'static str)> {
     own.chain(SCHEDULED)
 }
 
-/// Follows the page of an app in faults about its volumes.
+/// The fragment appended to an app's page URL in problems about its volumes.
 pub(crate) const VOLUMES_ANCHOR: &str = "#volumes";
 
-/// Leaves one fault for each app or job that both a master and its scheduler report, and for each
-/// app that is short because it waits for its data.
+/// Removes duplicate problems: when both a master and a scheduler report an app or job, and when an
+/// app lacks instances because it is waiting for its data.
 pub fn merge(faults: &mut Vec<Fault>) {
     let waiting = faults
         .iter()
@@ -83,7 +82,7 @@ pub fn merge(faults: &mut Vec<Fault>) {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
-    /// Work suffers, or will after one more failure.
+    /// Workloads are affected, or will be after one more failure.
     Critical,
     Warning,
 }
@@ -91,7 +90,7 @@ pub enum Severity {
 /// A condition that may hold.
 #[derive(Clone, Copy)]
 pub struct Condition {
-    /// The same in JSON, metrics and alert rules.
+    /// The condition's id, which is the same in JSON, metrics and alert rules.
     pub id: &'static str,
     pub severity: Severity,
     /// What is wrong if the condition holds.
@@ -99,7 +98,7 @@ pub struct Condition {
     find: fn(&Cluster, Moment, &mut Finder),
 }
 
-/// A condition that holds.
+/// A problem: a condition that currently holds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Fault {
     /// The condition's id.
@@ -113,7 +112,7 @@ pub struct Fault {
     pub text: String,
     /// The page that shows what is affected.
     pub page: String,
-    /// The same as arguments for `tepui`.
+    /// The arguments of a `tepui` command that shows what is affected.
     pub command: Vec<String>,
 }
 
@@ -133,7 +132,7 @@ impl Fault {
         }
     }
 
-    /// The same, with the page and the command of an app or a job of the named scheduler.
+    /// Points the problem's page and command at an app or job of the given scheduler.
     pub(crate) fn about(self, api: Api, scheduler: &str, name: &str) -> Fault {
         let other = if scheduler == api.name() {
             ""
@@ -176,7 +175,7 @@ impl Finder {
     }
 }
 
-/// The table, worst first.
+/// All conditions, most severe first.
 pub const CONDITIONS: &[Condition] = conditions::ALL;
 
 /// The conditions that hold now, worst first.

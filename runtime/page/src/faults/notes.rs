@@ -1,4 +1,4 @@
-//! What an operator should know, although nothing is broken.
+//! Notes: things that an operator should know about, although nothing is broken.
 
 use super::{Fault, duplicates};
 use crate::html::link;
@@ -31,11 +31,11 @@ pub const NOTES: &[(&str, &str)] = &[
     (TASKS_FAILED, "Tasks failed in the last hour."),
     (
         UNCHECKED,
-        "A scheduler gave no list, so its apps or jobs were not checked.",
+        "A scheduler did not respond with a list, so its apps or jobs were not checked.",
     ),
     (
         LIBPROCESS_REFUSED,
-        "A scheduler with libmesos inside was refused in the last 2 minutes.",
+        "A scheduler that uses libmesos was refused in the last 2 minutes.",
     ),
     (
         UNVERIFIED_VOLUMES,
@@ -43,26 +43,26 @@ pub const NOTES: &[(&str, &str)] = &[
     ),
     (
         RESERVE_HOST,
-        "The loss of one host would leave apps without room.",
+        "Losing one host would leave apps without enough capacity.",
     ),
     (
         RESERVE_RACK,
-        "The loss of one rack would leave apps without room.",
+        "Losing one rack would leave apps without enough capacity.",
     ),
     (
         RESERVE_UPGRADE,
-        "The next upgrade of an app would find no room.",
+        "The next rolling update of an app would not fit.",
     ),
     (
         RESERVE_UNCHECKED,
-        "Room for losses and upgrades was not checked for all hosts, racks or apps.",
+        "Capacity for failover and rolling updates was not checked for all hosts, racks or apps.",
     ),
 ];
 
 /// The most schedulers that a note names.
 const NAMED: usize = 3;
 
-/// The notes for which the masters need no scheduler.
+/// Returns the notes that the masters can compute without querying a scheduler.
 #[must_use]
 pub fn find(cluster: &Cluster) -> Vec<Fault> {
     let refused = cluster.refused_drivers.iter().map(|text| Fault {
@@ -80,7 +80,8 @@ fn unauthenticated(cluster: &Cluster) -> Option<Fault> {
     if cluster.about.is_secure {
         return None;
     }
-    // Nodes of earlier releases do not report it, but their addresses mostly show it.
+    // Nodes of earlier releases do not report whether they are exposed, so infer it from their
+    // address.
     let is_exposed = |address: &str| {
         let reported = cluster
             .releases

@@ -15,7 +15,7 @@ fn texts(cluster: &crate::model::Cluster) -> Vec<String> {
 fn a_sound_cluster_has_no_faults() {
     for size in [Size::Empty, Size::One, Size::Well] {
         let mut cluster = sample::cluster(size);
-        // One role of the sample lacks what it is sure of.
+        // One sample role has less than its guarantee.
         cluster.set_roles([]);
         assert_eq!(texts(&cluster), Vec::<String>::new(), "{size:?}");
     }
@@ -26,9 +26,9 @@ fn faults_name_what_is_wrong() {
     let cluster = sample::cluster(Size::Small);
     let texts = texts(&cluster).join("\n");
     for expected in [
-        "1 master silent: if one more fails, no master can lead",
+        "1 master unresponsive: if one more fails, no leader can be elected",
         "3 agents unreachable, with ",
-        "The scheduler of spark is away; if it stays away, its ",
+        "The scheduler of spark is disconnected; unless it reconnects, its ",
         "Role db has less than its quota guarantees",
         "3 offers are not answered, the oldest by cassandra",
     ] {

@@ -14,7 +14,7 @@ pub fn count(number: impl ToString) -> Safe<String> {
     Safe(separated(&number.to_string()))
 }
 
-/// Thousandths as a number of at most one decimal place, or as many as it takes below one.
+/// Formats thousandths of a CPU with at most one decimal place, or as many as needed below 1.
 #[must_use]
 pub fn cpus(milli: impl Plain<i64>) -> Safe<String> {
     Safe(separated(&text::cpus(milli.plain())))
@@ -80,8 +80,8 @@ pub fn cell(state: &AgentState, given: &Amounts, total: &Amounts) -> &'static st
     }
 }
 
-/// A bar of parts, one after the other. Widths are attributes of SVG, because the security policy
-/// forbids styles within pages.
+/// A stacked bar. Widths are SVG attributes, because the Content Security Policy forbids inline
+/// styles.
 #[derive(Clone, Debug)]
 pub struct Bar {
     parts: Vec<(&'static str, f64)>,
@@ -108,7 +108,7 @@ impl fmt::Display for Bar {
         let mut x: f64 = 0.0;
         for (class, width) in &self.parts {
             if *width > 0.0 {
-                // A part that is there must be seen.
+                // Keep even a tiny part visible.
                 let width = width.max(0.5);
                 let x_shown = x.min(100.0 - width);
                 write!(

@@ -1,18 +1,18 @@
 use askama::filters::{Escaper, Safe};
 use std::fmt::{self, Write};
 
-/// A longer text is cut on pages, with a note of its length.
+/// Longer strings are truncated on pages, with a note of their full length.
 const CHARS_MAX: usize = 300;
 
-/// How texts become HTML. Names, labels and messages come from tasks and frameworks, which may be
-/// hostile: markup is escaped, control characters and marks that change the direction of text are
-/// shown as symbols, and endless texts are cut.
+/// The HTML escaper. Names, labels and messages come from untrusted tasks and frameworks, so it
+/// escapes markup, shows control and bidirectional characters as symbols, and truncates long
+/// strings.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Escape;
 
 impl Escaper for Escape {
     fn write_escaped_str<W: Write>(&self, mut dest: W, text: &str) -> fmt::Result {
-        // Bytes are at least as many as characters: most texts need no counting.
+        // Fast path: a string has no more characters than bytes.
         if text.len() <= CHARS_MAX {
             return escaped(&mut dest, text);
         }
@@ -50,7 +50,7 @@ fn escaped(dest: &mut impl Write, text: &str) -> fmt::Result {
     dest.write_str(&text[done..])
 }
 
-/// A text that is never cut, such as a filter in its field.
+/// A string that is never truncated, such as a filter in its field.
 #[derive(Clone, Copy, Debug)]
 pub struct Whole<'a>(&'a str);
 

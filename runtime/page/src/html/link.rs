@@ -1,9 +1,9 @@
-//! Addresses of pages. Names within them are encoded, so that they cannot lead elsewhere.
+//! URLs of pages. Names are percent-encoded, so that they cannot change the path.
 
 use crate::query::start;
 use askama::filters::Safe;
 
-/// Longer names are cut in addresses, which then lead nowhere. Mesos limits ids to 255 bytes.
+/// Longer names are truncated in URLs, which breaks the link. Mesos limits ids to 255 bytes.
 const BYTES_MAX: usize = 2000;
 
 /// Encodes a name, or the beginning of one that is too long for an address.
@@ -12,7 +12,7 @@ pub fn encoded(text: &str) -> String {
     crate::encoded(start(text, BYTES_MAX))
 }
 
-/// The page at the path that these parts make, below `/ui`.
+/// The URL of the page with these path segments, under `/ui`.
 #[must_use]
 pub fn to(parts: &[&str]) -> Safe<String> {
     let mut path = String::from("/ui");
@@ -43,7 +43,7 @@ pub fn role(name: &str) -> Safe<String> {
     to(&["roles", name])
 }
 
-/// A list with a filter.
+/// The URL of a filtered list.
 #[must_use]
 pub fn list(page: &str, filter: impl AsRef<str>) -> Safe<String> {
     let filter = filter.as_ref();
@@ -59,7 +59,7 @@ pub fn list(page: &str, filter: impl AsRef<str>) -> Safe<String> {
 #[must_use]
 pub fn term(field: &str, value: &str) -> String {
     let value = value.replace('"', "");
-    // A filter has a limit as well. The beginning of a text is enough to find it.
+    // Filters have a length limit too. A prefix is enough to find the value.
     if value.len() > 200 {
         return format!("{field}:\"{}\"", start(&value, 200));
     }
@@ -80,7 +80,7 @@ pub fn pair(field: &str, key: &str, value: &str) -> String {
     )
 }
 
-/// A port of an agent's host. A host whose name is not valid gets no address.
+/// A link to a port on an agent's host. A host with an invalid name gets no link.
 #[must_use]
 pub fn port(hostname: &str, number: u16) -> Safe<String> {
     // Agents without a name are shown with their own port.
@@ -95,7 +95,8 @@ pub fn port(hostname: &str, number: u16) -> Safe<String> {
     Safe(format!("http://{hostname}:{number}/"))
 }
 
-/// An address that a framework chose. `None` unless it is one of the web: others could run scripts.
+/// Validates a URL that a framework chose. Returns `None` unless it is HTTP or HTTPS, because other
+/// schemes could run scripts.
 #[must_use]
 pub fn outside(address: &str) -> Option<Safe<String>> {
     let lower = address.get(..8)?.to_ascii_lowercase();

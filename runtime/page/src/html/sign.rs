@@ -2,7 +2,7 @@ use crate::model::{AgentState, Family, FrameworkState, TaskState};
 use askama::filters::Safe;
 use std::fmt;
 
-/// A state as a drawn sign in the colour of its family, and a word. Colour is never alone.
+/// A state shown as a coloured icon and a label, so that colour is never the only cue.
 #[derive(Clone, Copy, Debug)]
 pub struct Sign {
     shape: &'static str,
@@ -33,7 +33,7 @@ impl Sign {
     }
 }
 
-/// What has a sign.
+/// A state that has an icon.
 pub trait Signed {
     fn sign(&self) -> Sign;
 }

@@ -1,10 +1,11 @@
-//! Signs for the words by which schedulers name the states of apps, instances, jobs and runs.
+//! Icons for the states that schedulers report for apps, instances, jobs and runs.
 
 use super::sign::Sign;
 use crate::model::Family;
 use askama::filters::Safe;
 
-/// A word that is not known is not shown, because a scheduler chose it.
+/// Returns the icon for a state. An unknown state is not displayed, because it is untrusted input
+/// from a scheduler.
 pub fn status(word: impl AsRef<str>) -> Safe<Sign> {
     let (shape, family, word) = match word.as_ref() {
         "running" => ("disc", Family::Running, "Running"),

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// What the executors of one agent really use with their tasks, by framework and executor id.
+/// The measured usage of one agent's executors and their tasks, by framework and executor id.
 pub type Measured = BTreeMap<(Arc<str>, Arc<str>), Amounts>;
 
-/// What an agent is doing, as operators see it. The first that applies, from below.
+/// An agent's state as shown to operators. If several apply, the last one listed wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AgentState {
@@ -96,8 +96,8 @@ impl AgentState {
         )
     }
 
-    /// Whether the agent is away, and schedulers have not been told. The state of its tasks is
-    /// unknown then.
+    /// Whether the agent is out of contact but schedulers have not been notified yet. The state of
+    /// its tasks is then unknown.
     #[must_use]
     pub const fn is_silent(self) -> bool {
         matches!(self, AgentState::Disconnected | AgentState::Missing)
@@ -113,7 +113,7 @@ impl AgentState {
     }
 }
 
-/// An agent, also one that is away or gone.
+/// An agent, including unreachable and gone ones.
 #[derive(Clone, Debug)]
 pub struct Agent {
     pub id: Arc<str>,
@@ -141,7 +141,7 @@ pub struct Agent {
     pub others: Arc<str>,
     pub executors: Arc<[Executor]>,
     pub volumes: Arc<[Volume]>,
-    /// Pings without an answer, one after another.
+    /// The number of consecutive unanswered pings.
     pub pings_missed: u32,
     /// When a drain must be over, if the operator set a time.
     pub drain_ends_at: Option<Moment>,
@@ -175,7 +175,7 @@ pub struct Volume {
     pub size: u64,
 }
 
-/// The leader waits for agents before it marks them unreachable.
+/// A period in which the leader waits for agents before it marks them unreachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AgentWait {
     pub reason: WaitReason,
@@ -195,7 +195,7 @@ pub enum WaitReason {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Duplicate {
     pub agent_id: Arc<str>,
-    /// Both addresses, and what to do.
+    /// A message with both addresses and what to do.
     pub text: String,
     pub since: Moment,
     /// If the host was accepted: when its volumes were last in use before that.

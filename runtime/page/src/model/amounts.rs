@@ -14,7 +14,7 @@ pub struct Amounts {
     pub disk: i64,
 }
 
-/// The same in whole units, for JSON.
+/// [`Amounts`] in whole units, for JSON.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default)]
 struct Units {
@@ -29,7 +29,7 @@ fn is_zero(units: &f64) -> bool {
     *units == 0.0
 }
 
-/// Thousandths of an amount. What is not a number counts as zero.
+/// Converts an amount to thousandths. NaN counts as zero.
 #[must_use]
 pub fn milli(units: f64) -> i64 {
     (units * 1000.0).round() as i64
@@ -76,7 +76,7 @@ impl Amounts {
         *self == Amounts::ZERO
     }
 
-    /// What remains of these amounts without `other`, at least zero of each.
+    /// Subtracts `other`, saturating at zero for each resource.
     #[must_use]
     pub fn without(mut self, other: &Amounts) -> Amounts {
         self -= *other;

@@ -28,7 +28,7 @@ pub struct About {
     pub elected_at: Moment,
     /// How many masters must answer before a change is durable.
     pub quorum: u32,
-    /// Whether every caller must use TLS and prove its name.
+    /// Whether every caller must use TLS and authenticate.
     pub is_secure: bool,
 }
 
@@ -43,11 +43,11 @@ impl About {
 /// Sums over all agents.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// Without agents that are missing, unreachable or gone.
+    /// Total resources, excluding agents that are missing, unreachable or gone.
     pub total: Amounts,
     pub free: Amounts,
     pub offered: Amounts,
-    /// What is free on agents that receive no tasks, because they are set aside or away.
+    /// Free resources on agents that receive no tasks, because they are disabled or out of contact.
     pub aside: Amounts,
     /// What is free on agents in use that have no CPU or no memory left for another task.
     pub stranded: Amounts,
@@ -69,7 +69,7 @@ impl Totals {
         }
     }
 
-    /// Takes away what [`Totals::add`] added for the same agent.
+    /// Subtracts what [`Totals::add`] added for the same agent.
     fn remove(&mut self, agent: &Agent) {
         let mut only = Totals::default();
         only.add(agent);
@@ -93,7 +93,7 @@ pub struct Cluster {
     pub maintenance: Vec<Window>,
     /// The names under which the masters store states of schedulers, as in `service/marathon`.
     pub schedulers: Vec<String>,
-    /// What masters and agents run, by their addresses. Those that never answered are missing.
+    /// The releases of masters and agents, by address. Nodes that never responded are absent.
     pub releases: HashMap<Arc<str>, Release>,
     pub reserve: Reserve,
     /// Which schedulers with libmesos are being refused, and why, in one sentence each.
@@ -119,9 +119,9 @@ pub struct Cluster {
     pub(super) totals: Totals,
 }
 
-/// Reading.
+/// Queries.
 impl Cluster {
-    /// What all tasks and executors of an agent really use, if it was measured.
+    /// The measured usage of all tasks and executors on an agent, if available.
     #[must_use]
     pub fn really_used_on(&self, agent_id: &str) -> Option<Amounts> {
         let mut sum = Amounts::ZERO;
@@ -131,13 +131,13 @@ impl Cluster {
         Some(sum)
     }
 
-    /// What a task really uses, if it was measured. That includes other tasks of its executor.
+    /// The measured usage of a task, if available. It includes other tasks of the same executor.
     #[must_use]
     pub fn really_used_by(&self, task: &Task) -> Option<Amounts> {
-        let measured = self
-            .measured
-            .get(&task.agent_id)
-            .filter(|_| task.occupies)?;
+        if !task.occupies {
+            return None;
+        }
+        let measured = self.measured.get(&task.agent_id)?;
         let ids = (task.framework_id.clone(), Arc::from(task.executor()));
         measured.get(&ids).copied()
     }
@@ -166,7 +166,7 @@ impl Cluster {
         silent.take(count)
     }
 
-    /// The task's agent, if the task may still run there and the agent is silent.
+    /// The task's agent, if the task may still be running and the agent is unresponsive.
     #[must_use]
     pub fn silent_agent_of(&self, task: &Task) -> Option<&Agent> {
         if !task.state.is_live() || self.count_agents(AgentState::is_silent) == 0 {
@@ -176,7 +176,7 @@ impl Cluster {
         agent.state.is_silent().then_some(agent)
     }
 
-    /// How many tasks are shown in each state. Those of silent agents are unknown.
+    /// The number of tasks in each state. Tasks on unresponsive agents count as unknown.
     #[must_use]
     pub fn task_counts(&self) -> BTreeMap<TaskState, u32> {
         let tally = self.tasks.tally();
@@ -217,7 +217,7 @@ impl Cluster {
         &self.tasks
     }
 
-    /// What happened, oldest first.
+    /// The events, oldest first.
     #[must_use]
     pub const fn timeline(&self) -> &VecDeque<Event> {
         &self.timeline
@@ -275,7 +275,7 @@ impl Cluster {
     }
 }
 
-/// Changing.
+/// Updates.
 impl Cluster {
     /// Adds an agent, or replaces the one with the same id.
     pub fn put_agent(&mut self, agent: Agent) {
@@ -312,9 +312,11 @@ impl Cluster {
 
     /// Replaces the measurement of an agent. Unknown agents are ignored.
     pub fn put_measured(&mut self, agent_id: &Arc<str>, measured: Option<Measured>) {
-        match measured.filter(|_| self.agents.contains_key(agent_id)) {
-            Some(measured) => self.measured.insert(Arc::clone(agent_id), measured),
-            None => self.measured.remove(agent_id),
+        match measured {
+            Some(measured) if self.agents.contains_key(agent_id) => {
+                self.measured.insert(Arc::clone(agent_id), measured)
+            }
+            _ => self.measured.remove(agent_id),
         };
     }
 
@@ -375,10 +377,10 @@ impl Cluster {
         Some(offer)
     }
 
-    /// Replaces all roles: their amounts depend on one another.
+    /// Replaces all roles at once, because their amounts depend on each other.
     pub fn set_roles(&mut self, roles: impl IntoIterator<Item = Role>) {
         let roles = roles.into_iter().map(|mut role| {
-            // JSON has no other numbers.
+            // JSON cannot represent infinity or NaN.
             if !role.weight.is_finite() {
                 role.weight = 1.0;
             }
@@ -387,7 +389,7 @@ impl Cluster {
         self.roles = roles.collect();
     }
 
-    /// Appends to the timeline, which forgets its oldest events.
+    /// Appends an event to the timeline, dropping the oldest if it is full.
     pub fn happened(&mut self, event: Event) {
         if self.timeline.len() >= EVENTS {
             self.timeline.pop_front();

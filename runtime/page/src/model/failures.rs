@@ -3,13 +3,13 @@ use crate::time::{MINUTE, Moment};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-/// How long a failure counts.
+/// How long a failure is remembered.
 pub const WINDOW: u64 = 10 * MINUTE;
 
-/// More failures of one application within [`WINDOW`] are not told apart.
+/// The maximum number of failures counted for one app within [`WINDOW`].
 const KEPT: usize = 1000;
 
-/// At most this many applications are followed.
+/// The maximum number of apps tracked.
 const APPS: usize = 10_000;
 
 /// Which applications failed lately, and how often.
@@ -56,13 +56,14 @@ impl Failures {
             let since = Moment(task.changed_at.0.saturating_sub(WINDOW));
             self.0
                 .retain(|_, recent| recent.at.back().is_some_and(|last| *last > since));
-            // All failed lately: one more does not change what the operator has to do.
+            // The table is full of recent failures. One more would not change what the operator has
+            // to do.
             if self.0.len() >= APPS {
                 return;
             }
         }
         let recent = self.0.entry(key).or_default();
-        // Snapshots list tasks in the order of their ids.
+        // Insert in time order, because snapshots list tasks in the order of their ids.
         let at = recent
             .at
             .partition_point(|earlier| *earlier <= task.changed_at);
@@ -82,7 +83,8 @@ impl Failures {
         }
     }
 
-    /// Takes the message of a task that is counted already: its status can follow its state.
+    /// Updates the message of a failure that was already counted, since the status can arrive after
+    /// the state.
     pub(super) fn explain(&mut self, task: &Task) {
         if task.state.family() == Family::Bad {
             let key = (task.framework_id.clone(), Box::from(task.app()));

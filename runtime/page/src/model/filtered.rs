@@ -1,5 +1,5 @@
-//! The cluster as a caller with limited rights sees it. Pages are written from this copy, so no
-//! list, count, search or fault needs a filter of its own.
+//! The cluster as seen by a caller with limited permissions. Pages are rendered from this copy, so
+//! lists, counts, searches and problems need no access checks of their own.
 
 use super::{Agent, Cluster, Event, EventKind, Framework, Role, Task};
 use std::sync::Arc;
@@ -8,17 +8,18 @@ use std::sync::Arc;
 pub trait Visible {
     fn role(&self, name: &str) -> bool;
 
-    /// `id` has its leading slash.
+    /// Whether the app is visible. `id` includes the leading slash.
     fn app(&self, id: &str) -> bool;
 
-    /// Tasks and offers of other frameworks are not asked about.
+    /// Whether the framework is visible. If not, its tasks and offers are hidden without further
+    /// checks.
     fn framework(&self, framework: &Framework) -> bool;
 
-    /// `task` is `None` if only its id is left.
+    /// Whether the task is visible. `task` is `None` if only its id is still known.
     fn task(&self, framework: &Framework, id: &str, task: Option<&Task>) -> bool;
 
-    /// Whether the caller made the change that has this value of [`Event::by`]. Sentences about
-    /// changes can name anything, so those of others are hidden.
+    /// Whether the caller made the change with this [`Event::by`]. Other users' changes are hidden,
+    /// because their descriptions can mention anything.
     fn is_own(&self, by: &str) -> bool;
 }
 
@@ -59,7 +60,7 @@ impl Cluster {
                 own.put_offer(offer.clone());
             }
         }
-        // Otherwise what is offered to others would be shown as used.
+        // Copy the totals. Otherwise resources offered to hidden frameworks would be shown as used.
         (own.totals, own.offered_on) = (self.totals, self.offered_on.clone());
         let frameworks = own.frameworks.clone();
         let is_task = |framework_id: &str, id: &str| {

@@ -56,7 +56,7 @@ pub struct Framework {
     /// Whether its API listens beyond loopback without authentication, by its own report.
     pub is_exposed: bool,
     pub roles: Arc<[Arc<str>]>,
-    /// Roles in which it asked for no offers.
+    /// The roles in which it suppressed offers.
     pub suppressed: Arc<[Arc<str>]>,
     /// Mesos' names, such as `GPU_RESOURCES`.
     pub capabilities: Arc<[Arc<str>]>,
@@ -64,7 +64,7 @@ pub struct Framework {
     /// Since when it is in this state.
     pub since: Moment,
     pub registered_at: Moment,
-    /// When its tasks end if its scheduler stays away.
+    /// When its tasks are killed unless its scheduler reconnects.
     pub ends_at: Option<Moment>,
     pub offers: OfferHistory,
 }

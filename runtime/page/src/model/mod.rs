@@ -1,7 +1,8 @@
-//! The cluster as pages show it.
+//! The cluster as the web UI shows it.
 //!
-//! A server inserts, changes and removes one thing at a time. Counts and sums follow each change,
-//! so that no reader has to add up anything. Texts are shared: a task costs about half a kilobyte.
+//! A server inserts, changes and removes one object at a time. Counts and sums are updated on each
+//! change, so readers never have to recompute them. Strings are shared, so a task takes about half
+//! a kilobyte.
 
 mod agent;
 mod amounts;

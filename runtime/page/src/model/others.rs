@@ -1,4 +1,4 @@
-//! Roles, offers, masters, maintenance, and what happened.
+//! Roles, offers, masters, maintenance windows and events.
 
 use super::Amounts;
 use crate::time::Moment;
@@ -92,7 +92,7 @@ pub struct Machine {
     pub declined: u32,
 }
 
-/// What happened, for the timeline.
+/// An event in the timeline.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Event {
     /// The position in the order of all events, as in `1.2:48211`.

@@ -1,14 +1,16 @@
-//! Ended tasks of which the leader has no record, but whose sandboxes an agent has found.
+//! Finished tasks that the leader has no record of, but whose sandboxes an agent has found.
 
 use super::{AgentState, Amounts, Cluster, EventKind, Status, Task, TaskState, app_of, job_of};
 use crate::time::Moment;
 use serde::Deserialize;
 use std::sync::Arc;
 
-/// The most of such tasks that are kept. Others are searched again when they are needed.
+/// The maximum number of such tasks that are cached. Evicted ones are searched for again when
+/// needed.
 const RECALLED_MAX: usize = 2_000;
 
-const NO_RECORD: &str = "It has ended. Its files are left, but no record of its result.";
+const NO_RECORD: &str =
+    "The task has finished. Its files remain, but there is no record of its result.";
 
 /// An entry of an agent's `/sandboxes`. If the agent has no record of the task either, it has only
 /// the ids and the time.
@@ -77,7 +79,8 @@ impl Cluster {
         if self.recalled.len() >= RECALLED_MAX
             && let Some((framework_id, task_id)) = self.recalled.pop_front()
         {
-            // The framework may have used the id again. The leader's own tasks have a description.
+            // The framework may have reused the id. Only the leader's own tasks have a description,
+            // so those are kept.
             let oldest = self.tasks.get(&framework_id, &task_id);
             if oldest.is_some_and(|task| task.info.is_none()) {
                 self.tasks.remove(&framework_id, &task_id);

@@ -37,7 +37,7 @@ pub enum TaskState {
     Unknown,
 }
 
-/// What a state means to a reader. Each family has its own colour.
+/// A group of task states with the same meaning and colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Family {
     Coming,
@@ -134,7 +134,7 @@ impl TaskState {
     }
 }
 
-/// A description that is written only for a reader who opens it, such as Mesos' `TaskInfo`.
+/// A description that is serialized only on demand, such as Mesos' `TaskInfo`.
 pub trait Describe: Send + Sync {
     /// The description as JSON.
     fn json(&self) -> serde_json::Value;
@@ -157,7 +157,7 @@ pub struct Task {
     pub id: Arc<str>,
     pub framework_id: Arc<str>,
     pub agent_id: Arc<str>,
-    /// The id that the agent had when it ran the task, if it has another one now.
+    /// The id that the agent had when it ran the task, if its id has changed since.
     pub former_agent_id: Option<Arc<str>>,
     pub name: Arc<str>,
     pub role: Arc<str>,
@@ -259,10 +259,15 @@ pub fn flat_app_of(task_id: &str) -> Option<&str> {
     (uuid.len() == UUID_BYTES).then_some(flat)
 }
 
-/// For the task of a container, whose id is that of its instance with `_CONTAINER`.
+/// Extracts the pod from the id of a container's task, which is the instance id followed by
+/// `_CONTAINER`.
 fn flat_pod_of(task_id: &str) -> Option<&str> {
     let (instance, container) = task_id.rsplit_once('_')?;
-    flat_app_of(instance).filter(|_| !container.contains('.'))
+    // A dot after the last `_` means that this is the task of an app in a group.
+    if container.contains('.') {
+        return None;
+    }
+    flat_app_of(instance)
 }
 
 /// The app or pod that an id of the form `shop_web.UUID` names, as in `/shop/web`.

@@ -128,7 +128,8 @@ impl Tasks {
         &mut self.failures
     }
 
-    /// How many statuses were not acknowledged since `before` or longer, and since when the oldest.
+    /// Returns how many statuses have been unacknowledged since `before` or earlier, and the time
+    /// of the oldest.
     #[must_use]
     pub fn unacknowledged(&self, before: Moment) -> (usize, Option<Moment>) {
         let old = self

@@ -2,7 +2,7 @@ use super::{AgentState, Amounts, Cluster, FrameworkState, TaskState};
 use crate::sample::{self, Size};
 use std::collections::BTreeSet;
 
-/// Sums and counts as a reader would add them up.
+/// Recomputes the sums and counts from scratch, and compares them with the cluster's.
 fn check(cluster: &Cluster) {
     let tally = cluster.tasks().tally();
     for state in TaskState::ALL {

@@ -1,4 +1,4 @@
-//! Forms of changes. The first request shows what will happen, the second one does it.
+//! Forms for changes. The first request shows a preview, and the second applies the change.
 
 use super::Frame;
 use crate::act::{self, Act, Preview};
@@ -14,9 +14,9 @@ struct Form<'a> {
     frame: Frame<'a>,
     act: Option<&'a Act>,
     preview: &'a Preview,
-    /// The fields that the form already has, except those that it shows.
+    /// The submitted fields that are passed on as hidden inputs.
     hidden: Vec<(&'a str, &'a str)>,
-    /// What the reader has to mend.
+    /// An error that the user must fix.
     problem: Option<&'a str>,
 }
 
@@ -38,7 +38,7 @@ const SHOWN: &[&str] = &[
 ];
 
 impl Form<'_> {
-    /// Whether the form's button does the change. Otherwise it shows what will happen.
+    /// Whether the form's button applies the change, rather than showing a preview.
     fn is_final(&self) -> bool {
         self.act.is_some()
     }
@@ -67,7 +67,7 @@ impl Form<'_> {
     }
 }
 
-/// What the client sent beside the change itself.
+/// The request's fields other than the change itself.
 #[derive(Default)]
 struct Sent {
     is_confirmed: bool,
@@ -78,7 +78,8 @@ struct Sent {
 fn show(
     context: &Context<'_>,
     status: u16,
-    (act, preview): (Option<&Act>, &Preview),
+    act: Option<&Act>,
+    preview: &Preview,
     problem: Option<&str>,
 ) -> Response {
     let hidden = context.parameters.iter().filter(|(name, value)| {
@@ -95,18 +96,18 @@ fn show(
     html(status, &page)
 }
 
-/// The form of a change, with what will happen.
+/// Shows the form for a change, with its preview.
 pub fn form(context: &Context<'_>) -> Result<Answer, Refusal> {
     let is_new_window = context.parameters.get("do") == "schedule";
     if is_new_window && context.request.method == Method::Get {
         let preview = Preview {
             title: "Plan maintenance".to_string(),
-            button: "Look at the plan".to_string(),
+            button: "Review the plan".to_string(),
             effects: vec!["Frameworks are asked to leave these machines in time.".to_string()],
             page: h::link::to(&["maintenance"]).0,
             ..Preview::default()
         };
-        return Ok(Answer::Done(show(context, 200, (None, &preview), None)));
+        return Ok(Answer::Done(show(context, 200, None, &preview, None)));
     }
     let act = act::read(&context.parameters, context.cluster).map_err(Refusal::Invalid)?;
     allowed(context, &act)?;
@@ -120,12 +121,7 @@ pub fn form(context: &Context<'_>) -> Result<Answer, Refusal> {
     if context.is_json {
         return Ok(Answer::Done(json(200, &preview)));
     }
-    Ok(Answer::Done(show(
-        context,
-        200,
-        (Some(&act), &preview),
-        None,
-    )))
+    Ok(Answer::Done(show(context, 200, Some(&act), &preview, None)))
 }
 
 fn allowed(context: &Context<'_>, act: &Act) -> Result<(), Refusal> {
@@ -136,14 +132,14 @@ fn allowed(context: &Context<'_>, act: &Act) -> Result<(), Refusal> {
     denied.map_or(Ok(()), |object| Err(Refusal::Denied(act.verb(), object)))
 }
 
-/// Reads a change from JSON: `dry_run`, `expect` and `typed` stand beside its own fields.
+/// Parses a change from JSON, along with the sibling fields `dry_run`, `expect` and `typed`.
 fn from_json(body: &str) -> Result<(Act, Sent), String> {
     let mut value: Value = serde_json::from_str(body).map_err(|error| format!("{error}."))?;
     let fields = value.as_object_mut().ok_or("The body is not an object.")?;
     let mut text = |name| match fields.remove(name) {
         None => Ok(None),
         Some(Value::String(text)) => Ok(Some(text)),
-        Some(_) => Err(format!("The field {name} is not a text.")),
+        Some(_) => Err(format!("The field {name} must be a string.")),
     };
     let expect = text("expect")?.unwrap_or_default();
     let typed = text("typed")?;
@@ -153,7 +149,7 @@ fn from_json(body: &str) -> Result<(Act, Sent), String> {
         Some(_) => return Err("The field dry_run is neither true nor false.".to_string()),
     };
     let act = serde_json::from_value(value).map_err(|error| format!("{error}."))?;
-    // A program that names a thing by its id has named it: it need not type the name as well.
+    // An API client identifies the object by its id, so it need not type the name as well.
     Ok((
         act,
         Sent {
@@ -164,7 +160,7 @@ fn from_json(body: &str) -> Result<(Act, Sent), String> {
     ))
 }
 
-/// Does what the form says, once the reader has seen what will happen.
+/// Applies the change in a form, once the user has seen the preview.
 pub fn act(context: &Context<'_>) -> Result<Answer, Refusal> {
     let (act, sent) = if context.is_json {
         from_json(context.request.body).map_err(Refusal::Invalid)?
@@ -192,9 +188,9 @@ pub fn act(context: &Context<'_>) -> Result<Answer, Refusal> {
         () if !sent.is_confirmed => (200, None),
         () if !is_same => (
             409,
-            Some("This has changed since you saw it. Please look again."),
+            Some("This has changed since you saw it. Please review it again."),
         ),
-        () if !is_typed => (400, Some("The name that you typed is not the same.")),
+        () if !is_typed => (400, Some("The name that you typed does not match.")),
         () => return Ok(Answer::Needs(Need::Act(act))),
     };
     if let Some(need) = preview.add_room(context) {
@@ -209,7 +205,8 @@ pub fn act(context: &Context<'_>) -> Result<Answer, Refusal> {
     Ok(Answer::Done(show(
         context,
         status,
-        (Some(&act), &preview),
+        Some(&act),
+        &preview,
         problem,
     )))
 }

@@ -25,7 +25,7 @@ struct Page<'a> {
 }
 
 impl Page<'_> {
-    /// What roles have reserved there.
+    /// The resources that roles have reserved on the agent.
     fn reserved(&self) -> Amounts {
         let mut sum = Amounts::ZERO;
         self.view
@@ -40,7 +40,7 @@ impl Page<'_> {
 pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
     let cluster = context.cluster;
     let found = view::agents(cluster, context.asked(), context.request.now);
-    listed(context, found, ("agents", "agent"), |status, view, list| {
+    listed(context, found, "agents", "agent", |status, view, list| {
         let map = view::map_in_page(cluster, context.parameters.get("group"));
         let states = AgentState::ALL
             .map(|state| (state, cluster.count_agents(|s| s == state)))
@@ -70,7 +70,7 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
     };
     let object = Object::Agent(id.to_string());
     let button =
-        |label, verb, act| context.button(label, (verb, &object), &[("do", act), ("agent", id)]);
+        |label, verb, act| context.button(label, verb, &object, &[("do", act), ("agent", id)]);
     let mut buttons = match view.row.state {
         AgentState::InUse | AgentState::DiskFull | AgentState::Unlisted => vec![
             button("Drain…", Verb::DrainAgents, "drain"),
@@ -82,7 +82,7 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
         _ => Vec::new(),
     };
     if view.row.state != AgentState::Gone {
-        buttons.push(button("Gone for good…", Verb::MarkAgentsGone, "mark-gone"));
+        buttons.push(button("Mark gone…", Verb::MarkAgentsGone, "mark-gone"));
     }
     let hostname = &*view.row.hostname;
     let frame = context.frame("agents", if hostname.is_empty() { id } else { hostname });

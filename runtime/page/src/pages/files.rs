@@ -20,7 +20,7 @@ struct LogPage<'a> {
     task: &'a TaskDetail,
     path: &'a str,
     part: &'a Text,
-    /// The part before this one.
+    /// The URL of the previous part.
     earlier: Option<Safe<String>>,
     /// Whether the output before this part is no longer kept.
     is_cut: bool,
@@ -70,7 +70,8 @@ fn place(context: &Context<'_>) -> Result<(TaskDetail, Place), Refusal> {
     let task = view::task(context.cluster, framework_id, task_id)
         .ok_or_else(|| unknown(framework_id, task_id))?;
     let path = context.parameters.get("path").trim_matches('/').to_string();
-    // The agent checks it as well. This keeps other paths of the agent out of reach in any case.
+    // The agent checks this too. Checking here keeps the agent's other paths out of reach
+    // regardless.
     if path.split('/').any(|part| part == "..") || path.contains('\0') {
         return Err(Refusal::Invalid(
             "A path may not leave the sandbox.".to_string(),
@@ -106,7 +107,7 @@ fn frame<'a>(context: &'a Context<'_>, task: &TaskDetail, title: &str) -> Frame<
         )
 }
 
-/// A part of a file: its end, or from `offset` on.
+/// Shows part of a file: its end, or from `offset` on.
 pub fn log(context: &Context<'_>) -> Result<Answer, Refusal> {
     if let Some(search) = search_first(context) {
         return Ok(search);
@@ -151,7 +152,7 @@ pub fn log(context: &Context<'_>) -> Result<Answer, Refusal> {
     })
 }
 
-/// A directory.
+/// Lists a directory of a sandbox.
 pub fn directory(context: &Context<'_>) -> Result<Answer, Refusal> {
     if let Some(search) = search_first(context) {
         return Ok(search);
@@ -172,7 +173,7 @@ pub fn directory(context: &Context<'_>) -> Result<Answer, Refusal> {
     })
 }
 
-/// A whole file.
+/// Downloads a whole file.
 pub fn download(context: &Context<'_>) -> Result<Answer, Refusal> {
     if let Some(search) = search_first(context) {
         return Ok(search);

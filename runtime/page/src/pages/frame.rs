@@ -2,7 +2,7 @@ use crate::answer::{Context, Request};
 use crate::assets;
 use crate::html::link;
 use crate::model::{About, Cluster};
-use crate::query::{Asked, Problem};
+use crate::query::{ListRequest, Problem};
 use crate::rights::{Object, Verb};
 use crate::time::Moment;
 use askama::filters::Safe;
@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 
 static NOTHING: LazyLock<Cluster> = LazyLock::new(Cluster::default);
 
-/// What all pages have in common: title, navigation, the state of the cluster's masters.
+/// The layout data shared by all pages: title, navigation and the state of the masters.
 pub struct Frame<'a> {
     pub title: String,
     /// The entry of the navigation that the page belongs to.
@@ -21,13 +21,13 @@ pub struct Frame<'a> {
     pub as_of: Moment,
     /// The position in the cluster's history that the page shows.
     pub at: &'a str,
-    /// The pages above this one: name and address.
+    /// Breadcrumbs, each with its name and URL.
     pub crumbs: Vec<(String, Safe<String>)>,
-    /// The same as JSON.
+    /// The URL of this page as JSON.
     pub json: Safe<String>,
     /// This page's path and query.
     pub path: Safe<String>,
-    /// Where scripts and the style are.
+    /// The URL prefix of scripts and styles.
     pub assets: &'static str,
     /// Addresses of all masters: each shows the same pages.
     pub masters: Vec<&'a str>,
@@ -36,7 +36,7 @@ pub struct Frame<'a> {
 
 impl<'a> Frame<'a> {
     pub fn new(context: &'a Context<'_>, section: &'static str, title: String) -> Frame<'a> {
-        // Who may not see the cluster gets a frame that tells nothing about it.
+        // A caller who may not view the cluster gets a layout that reveals nothing about it.
         let may_see = context.may(Verb::ViewCluster, &Object::All);
         let cluster = if may_see { context.cluster } else { &NOTHING };
         let request = context.request;
@@ -77,17 +77,19 @@ impl<'a> Frame<'a> {
 
     /// The name of the reader who has logged in.
     pub fn user(&self) -> Option<&str> {
-        let name = self.request.caller.name.as_deref();
-        name.filter(|_| self.request.policy.is_logged_in())
+        if !self.request.policy.is_logged_in() {
+            return None;
+        }
+        self.request.caller.name.as_deref()
     }
 
-    /// Whether the reader has this right for anything.
+    /// Whether the user has this permission on any object.
     pub fn may(&self, verb: impl Borrow<Verb>) -> bool {
         let Request { policy, caller, .. } = self.request;
         policy.may(caller, *verb.borrow(), &Object::All)
     }
 
-    /// Adds the page above this one.
+    /// Adds a breadcrumb.
     #[must_use]
     pub fn below(mut self, name: impl Into<String>, address: Safe<String>) -> Frame<'a> {
         self.crumbs.push((name.into(), address));
@@ -108,14 +110,14 @@ impl<'a> Frame<'a> {
 pub struct Button {
     pub label: &'static str,
     pub address: Safe<String>,
-    /// Other buttons are not shown.
+    /// Whether the caller has permission. The button is hidden otherwise.
     pub is_allowed: bool,
 }
 
 impl Button {
-    /// Whether the change cannot be taken back. Such a button must not look like the others.
+    /// Whether the change is irreversible. Such buttons are styled differently.
     pub fn is_final(&self) -> bool {
-        ["Destroy…", "Delete…", "Tear down…", "Gone for good…"].contains(&self.label)
+        ["Destroy…", "Delete…", "Tear down…", "Mark gone…"].contains(&self.label)
     }
 }
 
@@ -124,7 +126,8 @@ impl Context<'_> {
     pub(super) fn button(
         &self,
         label: &'static str,
-        (verb, object): (Verb, &Object),
+        verb: Verb,
+        object: &Object,
         parameters: &[(&str, &str)],
     ) -> Button {
         let Safe(mut address) = link::to(&["act"]);
@@ -143,15 +146,15 @@ impl Context<'_> {
 /// The state of a list's controls.
 pub struct Listing<'a> {
     pub page: &'static str,
-    pub asked: Asked<'a>,
-    /// The order that the list has, also if the reader did not choose one.
+    pub asked: ListRequest<'a>,
+    /// The list's sort order, even if the user did not choose one.
     pub sort: &'a str,
     pub next: Option<&'a str>,
     pub problem: Option<&'a Problem>,
 }
 
 impl Listing<'_> {
-    /// This list with another order.
+    /// The URL of this list with another sort order.
     fn sorted(&self, sort: &str) -> String {
         let Safe(path) = link::to(&[self.page]);
         let filter = link::encoded(self.asked.filter);
@@ -163,7 +166,7 @@ impl Listing<'_> {
         let (order, next) = match self.sort.strip_prefix('-') {
             Some(sorted) if sorted == field => ("descending", field.to_string()),
             _ if self.sort == field => ("ascending", format!("-{field}")),
-            // Amounts and times are most interesting at their largest.
+            // Sort amounts and times in descending order first.
             _ if class.starts_with("number") => ("none", format!("-{field}")),
             _ => ("none", field.to_string()),
         };
@@ -177,7 +180,7 @@ impl Listing<'_> {
         ))
     }
 
-    /// The next page.
+    /// The URL of the next page.
     pub fn next(&self) -> Option<Safe<String>> {
         let after = link::encoded(self.next?);
         Some(Safe(format!(
@@ -186,12 +189,12 @@ impl Listing<'_> {
         )))
     }
 
-    /// The first page, without the filter.
+    /// The URL of the first page, without the filter.
     pub fn unfiltered(&self) -> Safe<String> {
         link::to(&[self.page])
     }
 
-    /// The first page, with the same filter and order.
+    /// The URL of the first page, with the same filter and order.
     pub fn first(&self) -> Safe<String> {
         Safe(self.sorted(self.sort))
     }
@@ -206,13 +209,13 @@ impl Listing<'_> {
         self.is("state", name)
     }
 
-    /// The same list, with the map grouped in another way.
+    /// The URL of this list with the map grouped by `by`.
     pub fn grouped(&self, by: &str) -> Safe<String> {
         let by = link::encoded(by);
         Safe(format!("{}&amp;group={by}", self.sorted(self.sort)))
     }
 
-    /// The filter before, at and after the word that was not understood.
+    /// Splits the filter into the parts before, at and after the invalid term.
     pub fn marked(&self) -> Option<[&str; 3]> {
         let Problem {
             filter, from, to, ..
@@ -220,7 +223,7 @@ impl Listing<'_> {
         Some([&filter[..*from], &filter[*from..*to], &filter[*to..]])
     }
 
-    /// What the list has, in the number that fits.
+    /// The noun for the list's items, singular or plural according to `count`.
     pub fn things(&self, count: &usize) -> &'static str {
         let things = if self.page == "timeline" {
             "events"

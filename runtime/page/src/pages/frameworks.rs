@@ -42,7 +42,8 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
     listed(
         context,
         found,
-        ("frameworks", "name"),
+        "frameworks",
+        "name",
         |status, view, list| {
             html(
                 status,
@@ -67,13 +68,14 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
         ));
     };
     let object = Object::Framework(id.to_string());
-    let right = (Verb::TeardownFrameworks, &object);
-    let button = |label, act| context.button(label, right, &[("do", act), ("framework", id)]);
+    let verb = Verb::TeardownFrameworks;
+    let button =
+        |label, act| context.button(label, verb, &object, &[("do", act), ("framework", id)]);
     let buttons = if view.row.state == FrameworkState::Ended {
         Vec::new()
     } else {
         vec![
-            button("Forget filters…", "forget-filters"),
+            button("Clear filters…", "forget-filters"),
             button("Tear down…", "teardown"),
         ]
     };

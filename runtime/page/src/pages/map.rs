@@ -7,7 +7,7 @@ pub fn data(context: &Context<'_>) -> Result<Answer, Refusal> {
     Ok(Answer::Done(json(200, &map)))
 }
 
-/// The agent at a place of the map.
+/// Looks up the agent at a position in the map.
 pub fn agent(context: &Context<'_>) -> Result<Answer, Refusal> {
     let [by, group, index] = ["by", "group", "index"].map(|name| context.parameters.get(name));
     let index = index

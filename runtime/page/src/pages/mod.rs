@@ -1,4 +1,4 @@
-//! Each page: what it reads, and the template that writes it.
+//! The handlers of all pages, with their templates.
 
 pub mod act;
 pub mod agents;
@@ -34,12 +34,13 @@ pub struct Message<'a> {
     pub home: Safe<String>,
 }
 
-/// Answers with a list. If its filter is not understood, the page marks the word that is wrong.
-/// `show` writes the page with this status.
+/// Responds with a list. If the filter is invalid, the page highlights the offending term. `show`
+/// renders the page with the given status.
 fn listed<V: Serialize>(
     context: &Context<'_>,
     found: Result<List<V>, Problem>,
-    (page, sort): (&'static str, &'static str),
+    page: &'static str,
+    sort: &'static str,
     show: impl FnOnce(u16, &List<V>, Listing<'_>) -> Response,
 ) -> Result<Answer, Refusal> {
     let (view, problem) = match found {

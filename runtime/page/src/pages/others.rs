@@ -23,7 +23,7 @@ struct Offers<'a> {
 /// Offers that have not been answered.
 pub fn offers(context: &Context<'_>) -> Result<Answer, Refusal> {
     let found = view::offers(context.cluster, context.asked(), context.request.now);
-    listed(context, found, ("offers", "held"), |status, view, list| {
+    listed(context, found, "offers", "held", |status, view, list| {
         html(
             status,
             &Offers {
@@ -46,8 +46,13 @@ struct Maintenance<'a> {
 /// Planned and current maintenance.
 pub fn maintenance(context: &Context<'_>) -> Result<Answer, Refusal> {
     let view = view::maintenance(context.cluster);
-    let right = (Verb::UpdateMaintenanceSchedules, &Object::All);
-    let buttons = vec![context.button("Plan a window…", right, &[("do", "schedule")])];
+    let verb = Verb::UpdateMaintenanceSchedules;
+    let buttons = vec![context.button(
+        "Schedule maintenance…",
+        verb,
+        &Object::All,
+        &[("do", "schedule")],
+    )];
     let frame = context.frame("more", "Maintenance");
     context.show(&view, || Maintenance {
         frame,
@@ -88,10 +93,10 @@ struct Timeline<'a> {
     list: Listing<'a>,
 }
 
-/// What happened.
+/// Shows the timeline of events.
 pub fn timeline(context: &Context<'_>) -> Result<Answer, Refusal> {
     let found = view::timeline(context.cluster, context.asked(), context.request.now);
-    listed(context, found, ("timeline", "-at"), |status, view, list| {
+    listed(context, found, "timeline", "-at", |status, view, list| {
         html(
             status,
             &Timeline {
@@ -113,7 +118,7 @@ struct SearchPage<'a> {
     left_out: &'a [String],
 }
 
-/// Everything that matches. A browser is led on if that is one thing.
+/// Shows all search results. If there is exactly one, redirects the browser to it.
 pub fn search(context: &Context<'_>) -> Result<Answer, Refusal> {
     let q = context.parameters.get("q");
     // Schedulers search only for a part of a name, not for the terms of a filter.
@@ -174,7 +179,7 @@ struct Help<'a> {
     conditions: &'a [(&'a str, &'a str)],
 }
 
-/// Keys, filters, signs and faults.
+/// Shows the help page: shortcuts, filters, icons and conditions.
 pub fn help(context: &Context<'_>) -> Result<Answer, Refusal> {
     let all: Vec<_> = faults::meanings().chain(NOTES.iter().copied()).collect();
     let conditions: std::collections::BTreeMap<&str, &str> = all.iter().copied().collect();

@@ -35,9 +35,9 @@ impl Page<'_> {
     }
 }
 
-/// The first page.
+/// Shows the overview, which is the home page.
 pub fn page(context: &Context<'_>) -> Result<Answer, Refusal> {
-    // Monitoring reads the JSON, which therefore waits for no scheduler.
+    // Monitoring tools read the JSON, so it does not wait for the schedulers.
     let survey = match context.is_json || context.cluster.about.leader.is_none() {
         true => Survey::default(),
         false => match Survey::troubled(context) {
@@ -55,7 +55,7 @@ pub fn page(context: &Context<'_>) -> Result<Answer, Refusal> {
         survey: &survey,
     };
     if view.masters.leader.is_none() && !context.is_json {
-        // With this status, an open page keeps what it shows.
+        // On status 503, a page that is already open keeps its content.
         return Ok(html(503, &page()).until_a_master_leads().into());
     }
     context.show(&view, page)

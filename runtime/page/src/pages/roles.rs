@@ -36,7 +36,7 @@ impl ListPage<'_> {
 
 /// Whether a role has all CPUs that its quota allows.
 pub fn is_at_limit(role: &Role) -> bool {
-    // Half a CPU more rarely helps.
+    // Treat the role as at its limit when less than half a CPU is left.
     role.limit
         .cpus
         .is_some_and(|most| role.consumed.cpus as f64 + 500.0 >= most * 1000.0)
@@ -57,12 +57,13 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
 pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
     let name = context.name(0);
     let Some(view) = view::role(context.cluster, name) else {
-        let next = "A role exists while a framework, a quota or a weight names it.".to_string();
+        let next =
+            "A role exists only while a framework, a quota or a weight refers to it.".to_string();
         return Err(Refusal::NotFound(format!("There is no role {name}."), next));
     };
     let object = Object::Role(name.to_string());
     let button =
-        |label, verb, act| context.button(label, (verb, &object), &[("do", act), ("role", name)]);
+        |label, verb, act| context.button(label, verb, &object, &[("do", act), ("role", name)]);
     let buttons = vec![
         button("Quota…", Verb::UpdateQuotas, "quota"),
         button("Weight…", Verb::UpdateWeights, "weight"),

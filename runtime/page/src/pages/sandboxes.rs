@@ -1,11 +1,11 @@
 //! Lets the server ask the agents for ended tasks of which the leader has no record.
 
-use crate::answer::{Answer, Context, Given, Need, Refusal, Sought, json};
+use crate::answer::{Answer, Context, Given, Need, Refusal, SandboxSearch, json};
 
 /// Mesos limits ids to this length.
 pub const ID_BYTES_MAX: usize = 255;
 
-/// The search for the task of the path, if it is needed and was not made yet.
+/// Returns a sandbox search for the task in the path, if one is needed and has not run yet.
 pub fn search_first(context: &Context<'_>) -> Option<Answer> {
     let framework_id = context.name(0);
     let task_id = context.name(1);
@@ -13,7 +13,7 @@ pub fn search_first(context: &Context<'_>) -> Option<Answer> {
         && framework_id.len().max(task_id.len()) <= ID_BYTES_MAX
         && !context.cluster.has_sandbox(framework_id, task_id);
     is_needed.then(|| {
-        Answer::Needs(Need::Sandboxes(Sought {
+        Answer::Needs(Need::Sandboxes(SandboxSearch {
             name: task_id.to_string(),
             framework_id: Some(framework_id.to_string()),
         }))
@@ -27,7 +27,7 @@ pub fn search(context: &Context<'_>) -> Result<Answer, Refusal> {
         Some(Given::Recalled(added)) => *added,
         _ if name.is_empty() || name.len() > ID_BYTES_MAX => 0,
         _ => {
-            return Ok(Answer::Needs(Need::Sandboxes(Sought {
+            return Ok(Answer::Needs(Need::Sandboxes(SandboxSearch {
                 name: name.to_string(),
                 framework_id: None,
             })));

@@ -36,7 +36,7 @@ struct Page<'a> {
 }
 
 impl Page<'_> {
-    /// The file that most likely says what is going on.
+    /// The output file that most likely explains the task's state.
     fn file(&self) -> &'static str {
         if self.view.row.state.family() == Family::Bad {
             "stderr"
@@ -50,25 +50,20 @@ impl Page<'_> {
 pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
     let found = view::tasks(context.cluster, context.asked(), context.request.now);
     let tally = context.cluster.tasks().tally();
-    listed(
-        context,
-        found,
-        ("tasks", "-changed"),
-        |status, view, list| {
-            let frame = context.frame("tasks", "Tasks");
-            let states = CHIPS.map(|state| (state, tally.of(state))).into();
-            html(
-                status,
-                &ListPage {
-                    frame,
-                    view,
-                    list,
-                    live: tally.live(),
-                    states,
-                },
-            )
-        },
-    )
+    listed(context, found, "tasks", "-changed", |status, view, list| {
+        let frame = context.frame("tasks", "Tasks");
+        let states = CHIPS.map(|state| (state, tally.of(state))).into();
+        html(
+            status,
+            &ListPage {
+                frame,
+                view,
+                list,
+                live: tally.live(),
+                states,
+            },
+        )
+    })
 }
 
 /// One task.
@@ -89,7 +84,7 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
     let mut buttons = Vec::new();
     if view.row.is_live() {
         let parameters = [("do", "kill"), ("task", &*name)];
-        buttons.push(context.button("Kill…", (Verb::KillTasks, &object), &parameters));
+        buttons.push(context.button("Kill…", Verb::KillTasks, &object, &parameters));
     }
     let info = view
         .info
@@ -110,6 +105,6 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
 /// The refusal for a task that is not known.
 pub fn unknown(framework_id: &str, task_id: &str) -> Refusal {
     let text = format!("There is no task {task_id} of {framework_id}.");
-    let next = "No agent that answers has its sandbox.".to_string();
+    let next = "No reachable agent has its sandbox.".to_string();
     Refusal::NotFound(text, next)
 }

@@ -14,7 +14,7 @@ struct WhyPage<'a> {
     frame: Frame<'a>,
     question: &'a WhyQuestion,
     view: Option<&'a Why>,
-    /// To choose from.
+    /// The frameworks offered in the form.
     frameworks: Vec<FrameworkRow>,
 }
 
@@ -47,10 +47,11 @@ pub fn why(context: &Context<'_>) -> Result<Answer, Refusal> {
         _ => return Ok(Answer::Needs(Need::Why(question))),
     };
     if context.is_json && view.is_none() {
-        let text = "Name a framework, role, app or shape, as in ?framework=marathon.".to_string();
+        let text =
+            "Specify a framework, role, app or shape, as in ?framework=marathon.".to_string();
         return Err(Refusal::Invalid(text));
     }
-    let live = crate::query::Asked {
+    let live = crate::query::ListRequest {
         filter: "state:live",
         ..Default::default()
     };

@@ -13,24 +13,24 @@ pub const LIMIT: usize = 100;
 /// The most rows of a page.
 pub const LIMIT_MAX: usize = 1000;
 
-/// What a reader asks of a list.
+/// The filter, sort order and page requested from a list.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Asked<'a> {
+pub struct ListRequest<'a> {
     pub filter: &'a str,
-    /// A field, with `-` before it for the largest first.
+    /// The field to sort by, prefixed with `-` for descending order.
     pub sort: &'a str,
-    /// Zero for [`LIMIT`].
+    /// The page size. Zero means [`LIMIT`].
     pub limit: usize,
-    /// The place in the order after which the page begins, as [`Found::next`] gave it.
+    /// The cursor after which the page starts, from [`ResultPage::next`].
     pub after: &'a str,
 }
 
-impl<'a> Asked<'a> {
-    /// The same with this order, unless the reader chose one.
+impl<'a> ListRequest<'a> {
+    /// Applies a default sort order, unless the user chose one.
     #[must_use]
-    pub fn or_sorted_by(self, usual: &'a str) -> Asked<'a> {
+    pub fn or_sorted_by(self, usual: &'a str) -> ListRequest<'a> {
         let sort = Some(self.sort).filter(|sort| !sort.is_empty());
-        Asked {
+        ListRequest {
             sort: sort.unwrap_or(usual),
             ..self
         }
@@ -39,17 +39,17 @@ impl<'a> Asked<'a> {
 
 /// One page of a list.
 #[derive(Clone, Debug)]
-pub struct Found<R> {
+pub struct ResultPage<R> {
     pub rows: Vec<R>,
     /// How many rows match on all pages.
     pub total: usize,
-    /// Where the next page begins.
+    /// The cursor of the next page.
     pub next: Option<String>,
 }
 
-/// A place in the order: the value of the field that decides, the row's name, and a number that
-/// tells apart rows of the same name. It stays valid while rows come and go, so that no row is
-/// skipped or shown twice.
+/// A pagination cursor: the sort field's value, the row's name, and a number that distinguishes
+/// rows with the same name. It stays valid as rows are added and removed, so that no row is skipped
+/// or shown twice.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Place(Key<String>, String, u64);
 
@@ -89,7 +89,7 @@ impl Place {
     }
 }
 
-/// The problem of a parameter other than the filter.
+/// Builds an error for a parameter other than the filter.
 fn wrong(text: &str, message: String) -> Problem {
     let filter = start(text, 200).to_string();
     Problem {
@@ -121,7 +121,7 @@ impl Order {
         } else {
             keys
         };
-        // Only few rows are so alike that their numbers must be computed.
+        // Compare lazily: few rows are so alike that their hashes must be computed.
         let names = || natural(name(a), name(b));
         keys.then_with(names)
             .then_with(|| number(a).cmp(&number(b)))
@@ -178,15 +178,15 @@ fn number<R: Row>(row: &R) -> u64 {
     hasher.finish() >> 11
 }
 
-/// One page of the rows that match.
+/// Returns one page of the matching rows.
 ///
 /// # Errors
-/// If the filter, the order or the place is not understood.
+/// If the filter, sort order or cursor is invalid.
 pub fn find<R: Row>(
     rows: impl Iterator<Item = R>,
-    asked: &Asked<'_>,
+    asked: &ListRequest<'_>,
     now: Moment,
-) -> Result<Found<R>, Problem> {
+) -> Result<ResultPage<R>, Problem> {
     let mut query = Query::parse::<R>(asked.filter, now)?;
     let order = Order::parse::<R>(asked.sort)?;
     let after = match asked.after {
@@ -200,7 +200,7 @@ pub fn find<R: Row>(
     };
     let mut total = 0;
     let mut kept: Vec<R> = Vec::new();
-    // Once enough rows are kept, most others are further back than the last of them.
+    // Once the page is full, most rows sort after its last row and can be skipped quickly.
     let mut last: Option<R> = None;
     let mut rows = rows.peekable();
     if let Some(row) = rows.peek() {
@@ -227,11 +227,11 @@ pub fn find<R: Row>(
     kept.sort_unstable_by(|a, b| order.compare(a, b));
     let has_more = kept.len() > limit;
     kept.truncate(limit);
-    let last = kept.last().filter(|_| has_more);
+    let last = if has_more { kept.last() } else { None };
     let next = last
         .map(|last| order.place(last))
         .and_then(|place| serde_json::to_string(&place).ok());
-    Ok(Found {
+    Ok(ResultPage {
         rows: kept,
         total,
         next,

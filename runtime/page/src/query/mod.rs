@@ -19,7 +19,7 @@ mod parse;
 mod text;
 mod value;
 
-pub use list::{Asked, Found, LIMIT, LIMIT_MAX, find};
+pub use list::{LIMIT, LIMIT_MAX, ListRequest, ResultPage, find};
 pub use parse::{Problem, Query, mebibytes};
 pub use text::{contains, natural, start};
 pub use value::{Field, Kind, Row, Value};

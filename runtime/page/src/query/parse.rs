@@ -10,7 +10,7 @@ const BYTES_MAX: usize = 2000;
 /// The most terms of a filter.
 const TERMS_MAX: usize = 32;
 
-/// A filter that was understood.
+/// A parsed filter.
 #[derive(Clone, Debug, Default)]
 pub struct Query(Vec<Term>);
 
@@ -40,12 +40,12 @@ enum Comparison {
     Equal,
 }
 
-/// Why a filter was not understood.
+/// Why a filter is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Problem {
     /// The whole filter.
     pub filter: String,
-    /// Where the word begins and ends that was not understood, in bytes of `filter`.
+    /// The byte range of the invalid term in `filter`.
     pub from: usize,
     pub to: usize,
     /// What is wrong with the word, and what would be right.
@@ -90,8 +90,8 @@ impl Query {
         for (from, to) in words(filter) {
             let word = &filter[from..to];
             let is_negated = word.len() > 1 && word.starts_with('-');
-            let test = test(&word[usize::from(is_negated)..], R::FIELDS, now)
-                .map_err(|message| problem(from, to, message))?;
+            let term = if is_negated { &word[1..] } else { word };
+            let test = test(term, R::FIELDS, now).map_err(|message| problem(from, to, message))?;
             terms.push(Term { is_negated, test });
             if terms.len() > TERMS_MAX {
                 return Err(problem(
@@ -104,7 +104,7 @@ impl Query {
         Ok(Query(terms))
     }
 
-    /// Leaves out fields that have a word in no row. `row` is any row of the list.
+    /// Skips the fields in which no row contains the search word. `row` is any row of the list.
     pub(super) fn prepare<R: Row>(&mut self, row: &R) {
         for term in &mut self.0 {
             if let Test::Word(word, fields) = &mut term.test {
@@ -191,7 +191,7 @@ fn test(word: &str, fields: &'static [Field], now: Moment) -> Result<Test, Strin
         Kind::Time => Err("compare times with `since:` and `until:`".to_string()),
         Kind::Text if sign == ":" => Ok(Test::Contains(field.name, choices(&value))),
         Kind::Text if sign == "=" => Ok(Test::Equals(field.name, choices(&value))),
-        Kind::Text => Err(format!("`{name}` is a text: use `{name}:{value}`")),
+        Kind::Text => Err(format!("`{name}` is a string: use `{name}:{value}`")),
     }
 }
 
@@ -239,7 +239,7 @@ fn number(value: &str, kind: Kind) -> Option<f64> {
     number.is_finite().then_some(number * factor)
 }
 
-/// A time of the past: so long ago, a time of day, or a date.
+/// Parses a past time: a duration ago, a time of day, or a date.
 fn moment(value: &str, now: Moment) -> Option<Moment> {
     if let Some(span) = parse_span(value) {
         return Some(Moment(now.0.saturating_sub(span)));
@@ -267,7 +267,8 @@ impl Test {
             Test::Contains(field, parts) => {
                 let value = row.value(field);
                 parts.iter().any(|part| match value {
-                    // A state's word, not a part of it: `state:gone` is not `gone-by-operator`.
+                    // States match exactly, not by substring: `state:gone` does not match
+                    // `gone-by-operator`.
                     Value::Names(names) => names.iter().any(|name| name.eq_ignore_ascii_case(part)),
                     value => holds(value, &|text| contains(text, part)) || is_pair(value, part),
                 })
@@ -299,7 +300,7 @@ impl Test {
     }
 }
 
-/// Whether a text of the value passes the test.
+/// Whether any string in the value passes the test.
 fn holds(value: Value<'_>, test: &dyn Fn(&str) -> bool) -> bool {
     match value {
         Value::Nothing | Value::Number(_) | Value::Time(_) => false,
@@ -313,7 +314,7 @@ fn holds(value: Value<'_>, test: &dyn Fn(&str) -> bool) -> bool {
     }
 }
 
-/// Tests a number as a text. Without memory of its own, because it is done for each task.
+/// Tests a number's decimal digits. It does not allocate, because it runs for every task.
 fn digits(mut number: u16, buffer: &mut [u8; 5], test: &dyn Fn(&str) -> bool) -> bool {
     let mut start = buffer.len();
     while start == buffer.len() || number > 0 {

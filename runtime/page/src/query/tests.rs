@@ -1,4 +1,4 @@
-use super::{Asked, Field, Kind, Query, Row, Value, contains, find, natural};
+use super::{Field, Kind, ListRequest, Query, Row, Value, contains, find, natural};
 use crate::time::Moment;
 use std::cmp::Ordering;
 
@@ -85,7 +85,7 @@ fn the_wrong_word_is_marked() {
     for (filter, word, message) in [
         ("cart stat:x", "stat:x", "did you mean `state`?"),
         ("cpus>many cart", "cpus>many", "not a number"),
-        ("name>3", "name>3", "is a text"),
+        ("name>3", "name>3", "is a string"),
         ("since:soon", "since:soon", "`1h`"),
         ("a state:", "state:", "a value is missing"),
         ("\u{202e}x:\u{1f600}", "\u{202e}x:\u{1f600}", "fields are"),
@@ -140,10 +140,10 @@ fn texts_are_sorted_as_people_do() {
 
 #[test]
 fn lists_are_sorted_and_cut() {
-    let asked = Asked {
+    let asked = ListRequest {
         sort: "-cpus",
         limit: 2,
-        ..Asked::default()
+        ..ListRequest::default()
     };
     let first = find(THINGS.into_iter(), &asked, NOW).unwrap();
     assert_eq!(
@@ -154,7 +154,7 @@ fn lists_are_sorted_and_cut() {
     let after = first.next.unwrap();
     let rest = find(
         THINGS.into_iter(),
-        &Asked {
+        &ListRequest {
             limit: 9,
             after: &after,
             ..asked
@@ -169,7 +169,7 @@ fn lists_are_sorted_and_cut() {
         assert!(
             find(
                 THINGS.into_iter(),
-                &Asked {
+                &ListRequest {
                     after: wrong,
                     ..asked
                 },

@@ -1,10 +1,10 @@
 use std::cmp::Ordering;
 
-/// Texts are compared and searched up to this many bytes, so that a hostile name cannot make a list
-/// slow.
+/// Only this many bytes of a string are compared or searched, so that a huge name cannot slow down
+/// a list.
 pub const BYTES: usize = 1024;
 
-/// The beginning of a text, at most `bytes` long.
+/// A prefix of `text`, at most `bytes` long.
 #[must_use]
 pub fn start(text: &str, bytes: usize) -> &str {
     let mut end = bytes.min(text.len());
@@ -30,7 +30,7 @@ pub fn contains(text: &str, part: &str) -> bool {
     })
 }
 
-/// Compares texts as people sort them: `cart.9` before `cart.10`, without regard to case.
+/// Compares strings in natural order, ignoring case: `cart.9` sorts before `cart.10`.
 #[must_use]
 pub fn natural(left: &str, right: &str) -> Ordering {
     let mut left = left.as_bytes();

@@ -39,7 +39,7 @@ pub struct Field {
 }
 
 impl Field {
-    /// A text in which words are searched.
+    /// A string field that free-text search includes.
     #[must_use]
     pub const fn searched(name: &'static str, example: &'static str) -> Field {
         Field {
@@ -70,7 +70,7 @@ pub trait Row: Copy {
     /// The contents of one of the fields.
     fn value(&self, field: &str) -> Value<'_>;
 
-    /// What tells the row from all others of its list.
+    /// The key that identifies the row within its list.
     fn id(&self) -> [&str; 2];
 
     /// Whether no row of the list has the word in this field. Asked once for each search, so that a

@@ -1,8 +1,9 @@
-//! The cluster's reserve: whether apps have room after the loss of a host or a rack, and for their
-//! next upgrade.
+//! Failover capacity: whether apps would still fit after the loss of a host or rack, and whether
+//! their next rolling update would fit.
 //!
-//! A server takes an export of the cluster, runs [`Reserve::of`] without a lock, and stores the
-//! result in the cluster. No time is simulated, so each note names the `tepui rehearse` that does.
+//! A server takes an export of the cluster, runs [`Reserve::of`] without holding a lock, and stores
+//! the result in the cluster. The check does not simulate time, so each note suggests a `tepui
+//! rehearse` command that does.
 
 mod trials;
 
@@ -16,7 +17,7 @@ use crate::text::counted;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-/// The most of a name in a note, in bytes.
+/// The maximum length of a name in a note, in bytes.
 const NAME_BYTES_MAX: usize = 80;
 
 /// A cluster with more live tasks is not checked, because its export takes too long.
@@ -31,7 +32,7 @@ pub fn schedulers(cluster: &Cluster) -> impl Iterator<Item = &Framework> {
     })
 }
 
-/// Whether a server must not take an export for the reserve or for a preview.
+/// Whether the cluster is too large to export for a capacity check or a preview.
 #[must_use]
 pub fn is_too_large(cluster: &Cluster) -> bool {
     let frameworks = cluster.frameworks().keys();
@@ -46,12 +47,12 @@ struct AppName {
     scheduler: Arc<str>,
 }
 
-/// A host or a rack whose loss leaves instances without room.
+/// A host or rack whose loss would leave instances unable to be scheduled.
 #[derive(Clone, Debug)]
 struct Loss {
     /// As `tepui rehearse --lose` takes it: `HOST` or `rack=NAME`.
     name: String,
-    /// How many instances of each app found no room.
+    /// How many instances of each app would not fit.
     apps: Vec<(AppName, usize)>,
 }
 
@@ -71,7 +72,7 @@ pub struct Reserve {
 }
 
 impl Reserve {
-    /// The reserve before its first check.
+    /// The state before the first check.
     #[must_use]
     pub fn pending() -> Reserve {
         Reserve {
@@ -80,7 +81,7 @@ impl Reserve {
         }
     }
 
-    /// The reserve of a cluster that cannot be checked.
+    /// The state of a cluster that cannot be checked.
     #[must_use]
     pub fn unchecked() -> Reserve {
         Reserve {
@@ -96,7 +97,7 @@ impl Reserve {
 
     /// Whether some hosts, racks or apps got no verdict.
     #[must_use]
-    pub fn has_doubts(&self) -> bool {
+    pub fn is_incomplete(&self) -> bool {
         self.unchecked_hosts + self.unchecked_racks + self.unchecked_apps.len() > 0
     }
 
@@ -115,7 +116,8 @@ impl Reserve {
     }
 }
 
-/// At most one note each for hosts, racks, upgrades, and what was not checked.
+/// Returns at most one note each for hosts, racks, rolling updates, and anything that was not
+/// checked.
 #[must_use]
 pub fn notes(cluster: &Cluster) -> Vec<Fault> {
     let reserve = &cluster.reserve;
@@ -128,7 +130,7 @@ pub fn notes(cluster: &Cluster) -> Vec<Fault> {
     notes.into_iter().flatten().collect()
 }
 
-/// Names the worst of the losses. `thing` is `host` or `rack`.
+/// Builds the note for the worst loss. `thing` is `host` or `rack`.
 fn of_losses(id: &str, thing: &str, losses: &[Loss]) -> Option<Fault> {
     let missing = |loss: &Loss| loss.apps.iter().map(|(_, count)| count).sum::<usize>();
     let worst = (losses.iter()).max_by_key(|loss| (missing(loss), Reverse(&loss.name)))?;
@@ -138,7 +140,7 @@ fn of_losses(id: &str, thing: &str, losses: &[Loss]) -> Option<Fault> {
         None => (&*worst.name, format!("agent:{}", worst.name)),
     };
     let text = format!(
-        "Losing {thing} {}{} would leave {} of {}{} without room",
+        "Losing {thing} {}{} would leave {} of {}{} without capacity",
         start(name, NAME_BYTES_MAX),
         more(losses.len(), thing, [" (the worst of ", ")"]),
         counted(missing(worst), "instance"),
@@ -156,7 +158,8 @@ fn of_losses(id: &str, thing: &str, losses: &[Loss]) -> Option<Fault> {
 fn of_upgrades(apps: &[AppName]) -> Option<Fault> {
     let app = apps.first()?;
     let text = format!(
-        "The next upgrade of {}{} would find no room for a new instance beside the old ones",
+        "The next rolling update of {}{} would lack the capacity for a new instance beside the \
+         old ones",
         start(&app.id, NAME_BYTES_MAX),
         more(apps.len(), "app", [" and others (", ")"]),
     );
@@ -171,7 +174,7 @@ fn of_upgrades(apps: &[AppName]) -> Option<Fault> {
 fn of_unchecked(cluster: &Cluster) -> Option<Fault> {
     let reserve = &cluster.reserve;
     let unread = schedulers(cluster).filter(|one| {
-        // A scheduler that is away is a fault already.
+        // A disconnected scheduler is already reported as a problem.
         one.state == FrameworkState::Connected && (reserve.is_pending || reserve.is_unchecked)
     });
     let parts = [
@@ -189,7 +192,7 @@ fn of_unchecked(cluster: &Cluster) -> Option<Fault> {
             _ => counted(count, thing),
         });
     let text = format!(
-        "Room for losses and upgrades was not checked{} for {}",
+        "Capacity for failover and rolling updates was not checked{} for {}",
         if reserve.is_pending { " yet" } else { "" },
         Vec::from_iter(named).join(", "),
     );
@@ -200,7 +203,7 @@ fn of_unchecked(cluster: &Cluster) -> Option<Fault> {
     })
 }
 
-/// The number of things between two texts, or nothing if there is only one.
+/// Formats a count between `before` and `after`, or returns nothing if the count is 1.
 fn more(count: usize, thing: &str, [before, after]: [&str; 2]) -> String {
     match count {
         ..=1 => String::new(),

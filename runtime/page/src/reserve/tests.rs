@@ -16,7 +16,7 @@ fn hosts(cpus: &[u32]) -> Site {
     Site::with_racks(&Vec::from_iter(cpus.iter().map(|count| (*count, ""))))
 }
 
-/// An app whose upgrade needs no room.
+/// An app whose rolling update needs no spare capacity.
 fn plain(id: &str, cpus: u32) -> App {
     keeping(0, app(id, 1, cpus.into()))
 }
@@ -31,7 +31,7 @@ fn run(mut site: Site, app: &App, hosts: &[usize]) -> Site {
     site
 }
 
-/// All hosts, racks and upgrades that lack room.
+/// Lists the hosts, racks and rolling updates that lack capacity.
 fn short_in(export: &Export) -> String {
     let reserve = Reserve::of(export);
     assert_eq!(reserve.unchecked_hosts + reserve.unchecked_racks, 0);
@@ -75,10 +75,10 @@ fn an_instance_needs_its_room_on_one_host() {
     (deactivated.operator.marks).insert(agent_id(2), AgentMark::default());
     assert_eq!(short_in(&deactivated), "h0");
     assert_eq!(short(&run(site(4), &plain("/api", 1), &[0])), "");
-    // The small instance may get the offer of the only host that has room for the large one.
+    // The small instance may take the offer of the only host that fits the large one.
     let by_order = Reserve::of(&run(site(3), &plain("/api", 1), &[0]).export());
     assert_eq!((by_order.hosts.len(), by_order.unchecked_hosts), (0, 1));
-    // Both apps would need the same room.
+    // Both apps would need the same free capacity.
     let tight = run(hosts(&[4, 3]), &plain("/web", 2), &[0]);
     assert_eq!(short(&run(tight, &plain("/api", 2), &[0])), "h0");
 }
@@ -124,7 +124,7 @@ fn apps_that_cannot_move_get_no_note() {
     assert_eq!(short(&run(full(2), &pinned, &[0])), "");
     let site = run(full(2), &with_volume(plain("/db", 1), 10), &[0]);
     assert_eq!(short(&site), "");
-    // They take room nevertheless.
+    // They still use capacity.
     assert_eq!(short(&run(site, &plain("/web", 1), &[1])), "h1");
 }
 
@@ -197,13 +197,13 @@ fn notes_name_the_worst_case_that_the_caller_may_see() {
     let reserve = Reserve::of(&run(site, &plain("/shop", 1), &[1]).export());
     assert_eq!(
         texts(reserve.filtered(&|id| id == "/shop")),
-        ["Losing host host1 would leave 1 instance of /shop without room"]
+        ["Losing host host1 would leave 1 instance of /shop without capacity"]
     );
     assert!(texts(reserve.filtered(&|_| false)).is_empty());
     let note = notes(&with_reserve(reserve)).remove(0);
     assert_eq!(
         note.text,
-        "Losing host host0 (the worst of 2 hosts) would leave 3 instances of /bank without room"
+        "Losing host host0 (the worst of 2 hosts) would leave 3 instances of /bank without capacity"
     );
     assert_eq!(note.command, ["rehearse", "--lose=host0"]);
 }
@@ -214,7 +214,10 @@ fn what_was_not_checked_is_counted() {
     let export = run(site, &plain("/web", 1), &[0, 1]).export();
     let rest = |reserve| {
         let texts = texts(reserve).concat();
-        texts.replace("Room for losses and upgrades was not checked ", "")
+        texts.replace(
+            "Capacity for failover and rolling updates was not checked ",
+            "",
+        )
     };
     assert_eq!(rest(Reserve::of(&export)), "");
     let cut_short = Reserve::within(&export, 1);

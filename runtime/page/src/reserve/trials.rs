@@ -1,4 +1,5 @@
-//! Loses each host and each rack, and upgrades each app, on an export of the cluster.
+//! Simulates the loss of each host and rack, and a rolling update of each app, on an export of the
+//! cluster.
 
 use super::{AppName, Loss, Reserve};
 use std::cmp::Reverse;
@@ -22,13 +23,14 @@ impl From<Name> for AppName {
 }
 
 impl Reserve {
-    /// Runs the trials, with a bounded amount of work.
+    /// Runs the checks, with a bounded amount of work.
     #[must_use]
     pub fn of(export: &Export) -> Reserve {
         Reserve::within(export, STEPS_DEFAULT)
     }
 
-    /// All hosts together get `steps`, and so do all racks and all upgrades.
+    /// Runs the checks with a budget of `steps` each for all hosts, all racks and all rolling
+    /// updates.
     pub(super) fn within(export: &Export, steps: u64) -> Reserve {
         let Ok(mut capacity) = Capacity::of(export) else {
             return Reserve::unchecked();
@@ -64,7 +66,8 @@ impl Reserve {
             };
             match verdict {
                 Some(Verdict::Fits) => {}
-                // Other warnings say why its tasks do not start.
+                // Only report blocked updates. Other warnings explain why an app's tasks do not
+                // start.
                 Some(Verdict::DoesNotFit(all)) if all[0].cause == Cause::Blocked => {}
                 Some(Verdict::DoesNotFit(_)) => self.upgrades.push(name.into()),
                 Some(Verdict::CannotTell(_)) | None => self.unchecked_apps.push(name.into()),
@@ -78,8 +81,8 @@ fn attribute(agent: &AgentInfo, name: &str) -> Option<String> {
     Some(found.value.to_string())
 }
 
-/// Loses all agents with the same name at once, name by name. Returns the losses that leave
-/// instances without room, and how many got no verdict.
+/// For each name, simulates losing all agents with that name. Returns the losses after which
+/// instances do not fit, and the number without a verdict.
 fn lose_each(
     capacity: &Capacity<'_>,
     export: &Export,
@@ -100,9 +103,9 @@ fn lose_each(
     for task in schedulers.flat_map(|one| &one.tasks) {
         *cpus.entry(&task.agent_id).or_default() += task.resources.scalar("cpus").milli();
     }
-    // No reserve helps if the whole cluster is one rack.
+    // Skip a group that is the whole cluster, since no spare capacity could help.
     let mut groups = Vec::from_iter(groups.into_iter().filter(|(_, ids)| ids.len() < agents));
-    // If the steps run out, the losses that are hardest to bear have been tried.
+    // Check the largest losses first, in case the step budget runs out.
     groups.sort_by_cached_key(|(_, ids)| {
         Reverse(ids.iter().filter_map(|id| cpus.get(id)).sum::<i64>())
     });
@@ -113,7 +116,7 @@ fn lose_each(
             Verdict::Fits => {}
             Verdict::CannotTell(_) => unchecked += 1,
             Verdict::DoesNotFit(shortfalls) => {
-                // No spare room saves the others.
+                // Count only instances that can move. Spare capacity would not help the others.
                 let movable = shortfalls
                     .into_iter()
                     .filter(|one| one.cause == Cause::Room);

@@ -13,7 +13,7 @@ const MACHINES: &[(f64, f64, f64, f64)] = &[
     (32.0, 256.0, 2000.0, 4.0),
 ];
 
-/// Adds agents without tasks. With trouble, a few of them are away or set aside.
+/// Adds agents without tasks. In an unhealthy sample, a few are unreachable or disabled.
 pub fn add(cluster: &mut Cluster, random: &mut Random, count: usize, has_trouble: bool) {
     let racks: Vec<Arc<str>> = (0..count / 40 + 4)
         .map(|rack| format!("r{rack}").into())

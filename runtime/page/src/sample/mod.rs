@@ -1,4 +1,4 @@
-//! Made-up clusters, for tests and previews. The same size always gives the same cluster.
+//! Sample clusters for tests and previews. The same size always gives the same cluster.
 
 mod agents;
 mod hostile;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// The time in all made-up clusters: 2026-12-17T14:07:05Z.
 pub const NOW: Moment = Moment(1_797_516_425_000);
 
-/// Which cluster to make up.
+/// Which sample cluster to build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Size {
     /// A master that has just been started.
@@ -50,7 +50,7 @@ fn ago(millis: u64) -> Moment {
     Moment(NOW.0 - millis)
 }
 
-/// Makes up a cluster.
+/// Builds a sample cluster.
 #[must_use]
 pub fn cluster(size: Size) -> Cluster {
     let mut random = Random(7);

@@ -1,7 +1,7 @@
-//! Made-up answers of `tepui service` and `tepui cron`. They store nothing.
+//! Stateless sample responses of `tepui service` and `tepui cron`.
 
 use super::NOW;
-use crate::answer::{Parameters, Sought};
+use crate::answer::{Parameters, SandboxSearch};
 use crate::model::{AgentState, Cluster, Sandbox};
 use crate::schedulers::{Api, Call, Reply};
 use crate::time::{DAY, HOUR, MINUTE, Moment};
@@ -11,9 +11,9 @@ const VERSION: &str = "2026-12-17T13:58:00.000Z";
 const EARLIER: &str = "2026-12-09T09:30:00.000Z";
 const WHY: &str = "No agent has 2 CPUs free: 24 of 24 have too few.";
 
-/// Answers as a scheduler with the apps `/shop/web` and `/shop/search`, of which the second is
-/// being deployed, and the jobs `export`, `report` and `poll`. Its lists leave out `/shop/db`,
-/// which has a volume and a setback, and `/shop/admin`, which sleeps.
+/// Responds as a scheduler with the apps `/shop/web` and `/shop/search` (which is being deployed),
+/// and the jobs `export`, `report` and `poll`. Its lists omit `/shop/db`, which has a volume and a
+/// failed deployment, and `/shop/admin`, which is sleeping.
 #[must_use]
 pub fn reply(call: &Call) -> Reply {
     let (path, query) = call.path.split_once('?').unwrap_or((&call.path, ""));
@@ -37,10 +37,10 @@ pub fn reply(call: &Call) -> Reply {
 }
 
 /// Answers as agents that have the sandboxes of these schedulers' tasks, and no others.
-pub fn recall(cluster: &mut Cluster, sought: &Sought) -> usize {
+pub fn recall(cluster: &mut Cluster, search: &SandboxSearch) -> usize {
     let mut frameworks = cluster.frameworks().values();
     let of_jobs = frameworks.find(|one| one.api == Some(Api::Chronos));
-    let framework_id = sought
+    let framework_id = search
         .framework_id
         .as_deref()
         .or(of_jobs.map(|one| &*one.id));
@@ -48,15 +48,18 @@ pub fn recall(cluster: &mut Cluster, sought: &Sought) -> usize {
     let agent = agents.find(|one| one.state == AgentState::InUse);
     let is_own = ["ct:", "shop_", "cart.25"]
         .iter()
-        .any(|start| sought.name.starts_with(start));
-    let Some((framework_id, agent)) = framework_id.zip(agent).filter(|_| is_own) else {
+        .any(|start| search.name.starts_with(start));
+    if !is_own {
+        return 0;
+    }
+    let Some((framework_id, agent)) = framework_id.zip(agent) else {
         return 0;
     };
     let sandbox = Sandbox {
         found_by: agent.id.clone(),
         agent_id: agent.id.clone(),
         framework_id: framework_id.into(),
-        task_id: sought.name.as_str().into(),
+        task_id: search.name.as_str().into(),
         ended_millis: NOW.0 - HOUR,
         ..Sandbox::default()
     };
@@ -161,7 +164,7 @@ fn app(name: &str) -> Option<Value> {
         app["rollout"] = json!({ "deadlineSeconds": 120 });
         app["tepui"]["setback"] = json!({
             "deploymentId": "d-0", "version": "2026-12-17T13:56:00.000Z", "outcome": "reverted",
-            "reason": "no new instance began to serve for 120 s", "at": VERSION,
+            "reason": "no new instance became ready for 120 s", "at": VERSION,
             "revertedTo": EARLIER, "isCurrent": true,
         });
     } else if name == "admin" {

@@ -66,7 +66,7 @@ pub fn add(cluster: &mut Cluster, random: &mut Random, count: usize, has_trouble
         };
         let App(_, framework, cpus, mem) = APPS[index];
         let resources = Amounts::new(cpus, mem, if framework == 2 { 10_240.0 } else { 0.0 }, 0.0);
-        // The first agent after the last one that has room.
+        // Continue from the last agent used, and take the first with enough capacity.
         let room = (0..reserved)
             .map(|next| (hosts + next) % reserved)
             .find(|at| {
@@ -125,7 +125,7 @@ fn ports(framework: usize, number: usize) -> Arc<[Port]> {
     }
 }
 
-/// Puts the agents back, with what their tasks really use.
+/// Reinserts the agents, with the measured usage of their tasks.
 fn measure(cluster: &mut Cluster, agents: Vec<Agent>) {
     for agent in agents {
         let given = agent.total.without(&agent.free);

@@ -3,7 +3,7 @@
 use super::connection::unreadable;
 use super::definitions::definition;
 use super::deployments::{DEPLOYMENTS, Deployment};
-use super::{Autoscale, Container, Rollout, Setback, Volume, pods};
+use super::{Autoscale, Container, FailedDeployment, Rollout, Volume, pods};
 use super::{Call, Connection, Reply, Rows, Scheduler, Stop, Wanted, counted, with_query};
 use crate::answer::Refusal;
 use crate::faults::Severity;
@@ -22,8 +22,8 @@ const LISTED_MAX: usize = 50;
 /// The most ports of one instance, and the most containers.
 const ENDPOINTS_MAX: usize = 8;
 
-/// The most silent agents that a request names to the scheduler. Instances on further ones are
-/// shown as the scheduler last saw them.
+/// The maximum number of unresponsive agents listed in a request to the scheduler. Instances on
+/// other agents are shown as the scheduler last saw them.
 const SILENT_AGENTS_MAX: usize = 400;
 
 /// An app in a list.
@@ -32,9 +32,9 @@ const SILENT_AGENTS_MAX: usize = 400;
 pub struct App {
     pub id: String,
     pub instances: u32,
-    /// Of each instance.
+    /// CPUs per instance.
     pub cpus: f64,
-    /// Of each instance, in MiB.
+    /// Memory per instance, in MiB.
     pub mem: f64,
     pub version: String,
     #[serde(alias = "tasksRunning")]
@@ -47,7 +47,7 @@ pub struct App {
     pub progress: Progress,
 }
 
-/// How far an app is from its definition.
+/// How closely an app's running instances match its definition.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Progress {
@@ -60,7 +60,7 @@ pub struct Progress {
     pub serving: u32,
     /// Instances of an earlier definition.
     pub outdated: u32,
-    /// Instances whose agent is disconnected or missing. They do not count as serving.
+    /// Instances whose agent is disconnected or missing. They do not count as ready.
     #[serde(skip_serializing_if = "is_zero")]
     pub unknown: u32,
     /// The names of the secrets that it uses.
@@ -68,8 +68,8 @@ pub struct Progress {
     pub secrets: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Rollout>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub setback: Option<Setback>,
+    #[serde(rename = "setback", skip_serializing_if = "Option::is_none")]
+    pub failed_deployment: Option<FailedDeployment>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub autoscale: Option<Autoscale>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -81,10 +81,10 @@ const fn is_zero(count: &u32) -> bool {
 }
 
 impl App {
-    /// How urgent it is that the app is short of instances: critical if none of them serves.
+    /// The severity of missing instances: critical if none is ready.
     #[must_use]
     pub const fn severity(&self) -> Severity {
-        // The scheduler does not report whether instances of an earlier definition serve.
+        // The scheduler does not report whether instances of an earlier definition are ready.
         let old_ones_run = self.progress.outdated > 0 && self.running > 0;
         if self.instances > 0 && self.progress.serving == 0 && !old_ones_run {
             Severity::Critical
@@ -93,7 +93,7 @@ impl App {
         }
     }
 
-    /// Its status, or a word that is more exact: `sleeping` or `paused`.
+    /// The app's status, or the more specific `sleeping` or `paused`.
     #[must_use]
     pub fn word(&self) -> &str {
         match (&self.progress.autoscale, &self.progress.rollout) {
@@ -103,16 +103,18 @@ impl App {
         }
     }
 
-    /// For a list: what it waits for, or else the setback that needs attention.
+    /// The note for a list: what the app is waiting for, or else its failed deployment.
     #[must_use]
     pub fn note(&self) -> Option<String> {
-        let setback = self.progress.setback.as_ref();
-        let setback = setback.filter(|setback| setback.needs_attention());
-        let failed = setback.map(|setback| format!("Its last deployment {}", setback.text()));
+        let failed_deployment = self.progress.failed_deployment.as_ref();
+        let failed_deployment =
+            failed_deployment.filter(|failed_deployment| failed_deployment.needs_attention());
+        let failed = failed_deployment
+            .map(|failed_deployment| format!("Its last deployment {}", failed_deployment.text()));
         self.progress.why.clone().or(failed)
     }
 
-    /// How many instances should serve.
+    /// The desired number of instances.
     #[must_use]
     pub const fn wanted(&self) -> u32 {
         match self.progress.every_agent && self.instances > 0 {
@@ -121,7 +123,7 @@ impl App {
         }
     }
 
-    /// For a column: `2 of 3`, or `0 of 3, 3 old` during an upgrade.
+    /// The ready count for a table column: `2 of 3`, or `0 of 3, 3 old` during a rolling update.
     #[must_use]
     pub fn serving(&self) -> String {
         let Progress {
@@ -137,17 +139,17 @@ impl App {
         }
     }
 
-    /// For a sentence: `2 of 3 serve`.
+    /// The ready count for a sentence: `2 of 3 ready`.
     #[must_use]
     pub fn summary(&self) -> String {
         let Progress {
             serving, outdated, ..
         } = self.progress;
         let new = if outdated > 0 { " new" } else { "" };
-        let verb = if serving == 1 { "serves" } else { "serve" };
+
         let count = match self.progress.every_agent && self.instances > 0 {
-            true => format!("{serving}{new} {verb}, one on each agent"),
-            false => format!("{serving} of {}{new} {verb}", self.instances),
+            true => format!("{serving}{new} ready, one on each agent"),
+            false => format!("{serving} of {}{new} ready", self.instances),
         };
         match outdated {
             0 => count,
@@ -156,7 +158,7 @@ impl App {
         }
     }
 
-    /// Empty for an app without health checks.
+    /// Summarizes the health checks. Empty for an app without any.
     #[must_use]
     pub fn health(&self) -> String {
         match (self.healthy, self.unhealthy) {
@@ -200,7 +202,7 @@ pub struct Check {
     pub last_failure_cause: Option<String>,
 }
 
-/// Whether and where an instance serves.
+/// An instance's readiness, health and endpoints.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Service {
@@ -210,7 +212,7 @@ pub struct Service {
     pub healthy: Option<bool>,
     /// `host:port` for each port.
     pub endpoints: Vec<String>,
-    /// Only in a pod.
+    /// The containers of a pod instance. Empty for an app.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub containers: Vec<Container>,
 }
@@ -230,13 +232,13 @@ impl Instance {
         status(&self.state, self.service.healthy)
     }
 
-    /// Why it does not count as serving. Empty if it does, or if its state is the reason.
+    /// Why the instance is not ready. Empty if it is ready, or if its state already explains that.
     #[must_use]
     pub fn note(&self) -> &str {
         let mut failed = self.checks.iter().filter(|check| !check.alive);
         match failed.find_map(|check| check.last_failure_cause.as_deref()) {
             Some(cause) => cause,
-            None if self.service.outdated => "has an earlier definition",
+            None if self.service.outdated => "runs an earlier version",
             None if self.state == "TASK_RUNNING" && !self.service.ready => "not ready yet",
             None => "",
         }
@@ -262,13 +264,13 @@ pub struct AppDetail {
     pub scheduler: Scheduler,
     pub app: App,
     pub instances: Vec<Instance>,
-    /// How many instances there are. `instances` can have fewer.
+    /// The total number of instances. `instances` may list fewer.
     pub instance_count: usize,
     pub last_failure: Option<Failure>,
     pub deployment: Option<Deployment>,
     /// The newest first.
     pub versions: Vec<String>,
-    /// The versions of which no instance has ever served.
+    /// The versions of which no instance ever became ready.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub never_served: Vec<String>,
     /// What each of the first versions has changed. Only on request, with `changes=true`.
@@ -278,7 +280,7 @@ pub struct AppDetail {
     #[serde(default)]
     pub rollback_to: Option<String>,
     pub definition: Value,
-    /// Only on request, with `changes=true`.
+    /// The app's volumes. Only filled in with `changes=true`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<Volume>,
 }
@@ -296,8 +298,8 @@ pub(super) fn path(list: &str, id: &str) -> String {
     })
 }
 
-/// The parameter that makes the scheduler show the instances on silent agents as unknown. It is not
-/// told about these agents until they are unreachable.
+/// The query parameter that makes the scheduler report instances on unresponsive agents as unknown.
+/// The master does not notify it of these agents until they are unreachable.
 fn silent_agents(to: &Connection<'_>) -> String {
     let silent = to.cluster().silent_agents().take(SILENT_AGENTS_MAX);
     let ids: Vec<&str> = silent.map(|agent| &*agent.id).collect();
@@ -348,7 +350,7 @@ pub(super) fn found(reply: &Reply) -> Result<Option<Value>, Refusal> {
 }
 
 pub(super) fn unknown(id: &str) -> Refusal {
-    let next = "Look at the list of apps.".to_string();
+    let next = "See the list of apps.".to_string();
     Refusal::NotFound(format!("There is no app {}.", absolute(id)), next)
 }
 
@@ -422,7 +424,7 @@ struct History {
     rollback_to: Option<String>,
 }
 
-/// The versions in a reply, the newest first, and what became of them.
+/// Returns the versions in a response, newest first, and their history.
 fn newest(reply: &Reply, current: &str) -> Result<(Vec<String>, History), Refusal> {
     #[derive(Deserialize)]
     struct Listed {
@@ -433,7 +435,7 @@ fn newest(reply: &Reply, current: &str) -> Result<(Vec<String>, History), Refusa
     let mut versions = listed.versions;
     versions.sort_unstable_by(|a, b| b.cmp(a));
     versions.truncate(LISTED_MAX);
-    // An older scheduler does not report which versions have served.
+    // An older scheduler does not report which versions became ready.
     let mut history = listed.tepui.unwrap_or_else(|| History {
         never_served: Vec::new(),
         rollback_to: versions.iter().find(|one| one.as_str() < current).cloned(),
@@ -446,7 +448,7 @@ fn newest(reply: &Reply, current: &str) -> Result<(Vec<String>, History), Refusa
 mod tests {
     use super::*;
 
-    /// Fails for a field that has its default, as it has if its key was not found.
+    /// Panics if a field has its default value, which means that its key was not found.
     fn assert_filled(path: &str, value: &Value) {
         let is_filled = match value {
             Value::Null => false,

@@ -31,7 +31,7 @@ pub struct CalendarRow {
     pub due: Vec<Moment>,
     /// Whether further scheduled times follow the last of `due`.
     pub more: bool,
-    /// The runs that are open.
+    /// The active runs.
     pub runs: Vec<Run>,
     pub results: Vec<Run>,
 }
@@ -83,7 +83,10 @@ impl Calendar {
         let slots: BTreeSet<u64> = times.map(|at| self.slot(at)).collect();
         let strokes = slots.iter().map(|slot| format!("M{slot} {top}v{height}"));
         let mut path: String = strokes.collect();
-        if let Some(last) = slots.last().filter(|_| kind == "due" && row.more) {
+        if kind == "due"
+            && row.more
+            && let Some(last) = slots.last()
+        {
             path.push_str(&format!("M{last} 10H{SLOTS}"));
         }
         path

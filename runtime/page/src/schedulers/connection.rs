@@ -1,8 +1,8 @@
-//! Finds a scheduler, and exchanges requests with it without input or output.
+//! Finds a scheduler and exchanges requests with it, without doing IO.
 //!
-//! A handler runs again from its start after each `Need::Calls`. The server passes all replies so
+//! A handler is rerun from the start after each `Need::Calls`. The server passes all replies so
 //! far, and [`Connection::ask`] returns them in order. A handler must therefore make the same calls
-//! for the same replies.
+//! given the same replies.
 
 use crate::answer::{Context, Given, Refusal};
 use crate::model::{Cluster, Framework, FrameworkState};
@@ -13,7 +13,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The most values in one reply. A value of two bytes needs many more once it is parsed.
+/// The maximum number of JSON values in one reply. This bounds memory, since a two-byte value takes
+/// far more once parsed.
 const VALUES_MAX: usize = 500_000;
 
 /// Longer messages of a scheduler are cut, in bytes.
@@ -150,7 +151,7 @@ impl Reply {
     pub(crate) fn parse<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
         let values = self.body.iter().filter(|byte| b",[{".contains(byte));
         if values.count() > VALUES_MAX {
-            let text = "The scheduler's answer is too large to show. Use its own API.";
+            let text = "The scheduler's response is too large to show. Use its own API.";
             return Err(Refusal::Failed(text.to_string()));
         }
         // Serde's message quotes the body, which can be from any server that the master reaches.
@@ -161,7 +162,7 @@ impl Reply {
     fn message(&self) -> String {
         let body: Value = self.parse().unwrap_or_default();
         let Some(message) = body["message"].as_str() else {
-            return format!("The scheduler answers with status {}.", self.status);
+            return format!("The scheduler returned status {}.", self.status);
         };
         let mut text = ended(message);
         for detail in body["details"].as_array().into_iter().flatten().take(20) {
@@ -179,7 +180,8 @@ impl Reply {
 }
 
 pub(super) fn unreadable() -> Refusal {
-    let text = "The scheduler's answer has an unknown form. It may be of another version.";
+    let text = "The scheduler's response has an unknown format. It may be running a different \
+             version.";
     Refusal::Failed(text.to_string())
 }
 
@@ -266,7 +268,7 @@ impl<'a> Connection<'a> {
         self.now
     }
 
-    /// Leaves out the reply to one call that the handler has sent to another scheduler.
+    /// Skips the reply to a call that the handler sent to another scheduler.
     pub fn skip_reply(&mut self) {
         self.replies = self.replies.get(1..).unwrap_or_default();
     }
@@ -294,7 +296,7 @@ impl<'a> Connection<'a> {
     pub fn ask_all(&mut self, calls: Vec<Call>) -> Result<Vec<&'a Reply>, Stop> {
         let name = start(&self.framework.name, 100);
         let Some((replies, later)) = self.replies.split_at_checked(calls.len()) else {
-            let next = "Check that an instance of it runs.";
+            let next = "Check that one of its instances is running.";
             let unusable = || Refusal::Failed(format!("{name} has no valid address. {next}"));
             let address = address(&self.framework.webui_url).ok_or_else(unusable)?;
             return Err(Stop::Needs(Calls {
@@ -306,8 +308,8 @@ impl<'a> Connection<'a> {
         self.replies = later;
         let replies = replies.iter().zip(&calls).map(|(reply, call)| {
             let next = match call.done {
-                Some(_) => "The change may have been made: look before you try again.",
-                None => "Its tasks go on. Check that an instance of it runs.",
+                Some(_) => "The change may have been applied: check before you try again.",
+                None => "Its tasks keep running. Check that one of its instances is running.",
             };
             let failed = |why| Refusal::Failed(format!("{name} does not answer: {why}. {next}"));
             reply.as_ref().map_err(failed)

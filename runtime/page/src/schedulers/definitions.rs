@@ -4,7 +4,7 @@ use super::{Api, Call, Connection, Rows, Stop, Wanted, pods};
 use serde_json::{Value, json};
 use tepui_documents::REDUNDANT_APP_KEYS;
 
-/// Settings that answers without `embed=tepui` have as JSON text in a label.
+/// Settings that responses without `embed=tepui` carry as JSON in a label.
 const IN_LABELS: [(&str, &str); 2] = [
     ("rollout", "TEPUI_ROLLOUT"),
     ("autoscale", "TEPUI_AUTOSCALE"),
@@ -21,7 +21,7 @@ pub(crate) fn definitions(
         Api::Marathon => "/v2/apps?embed=tepui&",
         Api::Chronos => "/scheduler/jobs/search?",
     };
-    // One more than is asked for shows whether there is a next page.
+    // Request one extra item to find out whether there is a next page.
     let offset = wanted.offset;
     let limit = wanted.limit + 1;
     let [reply] = to.ask([Call::get(format!("{list}offset={offset}&limit={limit}"))])?;
@@ -35,7 +35,7 @@ pub(crate) fn definitions(
     let total = reply.total.unwrap_or(offset.saturating_add(listed.len()));
     let items = listed.into_iter().map(|mut one| match api {
         Api::Marathon => {
-            // A rehearsal begins with the number of instances that the load needs now.
+            // A rehearsal starts with the current autoscaled instance count.
             let progress = one.get_mut("tepui").map(Value::take);
             json!({ "progress": progress, "definition": definition(one) })
         }
@@ -58,15 +58,16 @@ pub(super) fn lift_labels(app: &mut Value) {
     }
 }
 
-/// What a user would write: no status, and each setting in one spelling. With two spellings, an
-/// edit of one would contradict the other.
+/// Reduces an app to what a user would write: no status, and each setting in only one form. With
+/// two forms, editing one would contradict the other.
 pub(super) fn definition(mut app: Value) -> Value {
     let defined = app.pointer("/tepui/autoscale/definedInstances").cloned();
     if let Some(pod) = app.pointer_mut("/tepui/spec") {
         app = pod.take();
     }
     lift_labels(&mut app);
-    // The answer has the number that the load needs now. Sending back its 0 would suspend the app.
+    // The response contains the current autoscaled count. Sending back a count of 0 would suspend
+    // the app.
     let at = pods::instances_at(&app);
     if let Some((defined, instances)) = defined.zip(app.pointer_mut(at)) {
         *instances = defined;
@@ -75,7 +76,7 @@ pub(super) fn definition(mut app: Value) -> Value {
     let docker = app.pointer_mut("/container/docker");
     if let Some(docker) = docker.and_then(Value::as_object_mut) {
         docker.remove("portMappings");
-        // `networks` has no spelling for this one.
+        // `networks` cannot express the mode `NONE`, so keep it.
         if docker.get("network").is_some_and(|mode| mode != "NONE") {
             docker.remove("network");
         }

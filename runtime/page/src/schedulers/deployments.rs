@@ -23,13 +23,13 @@ const ACTIONS: [(&str, &str); 4] = [
 #[serde(default)]
 pub struct Deployment {
     pub id: String,
-    /// Also the time of its start.
+    /// The version being deployed, which is also the start time.
     pub version: String,
     /// What it does, as in `scaling /shop/web`.
     pub purpose: String,
     #[serde(alias = "affectedApps")]
     pub apps: Vec<String>,
-    /// From 1.
+    /// The current step, counted from 1.
     #[serde(alias = "currentStep")]
     pub step: u32,
     #[serde(alias = "totalSteps")]
@@ -48,7 +48,7 @@ pub(super) struct Actions {
 
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Action {
-    /// As for an app, also if it concerns a pod.
+    /// The action's name. Pods use the same names as apps.
     #[serde(deserialize_with = "as_for_apps")]
     pub action: String,
     #[serde(alias = "pod")]
@@ -68,7 +68,7 @@ pub struct Step {
     pub apps: Vec<StepApp>,
 }
 
-/// How far one app of a step is.
+/// The progress of one app in a step.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct StepApp {
@@ -139,7 +139,7 @@ impl Deployment {
         apps.filter(move |app| !removed.contains(app)).cloned()
     }
 
-    /// Bounds what the scheduler has sent, and names its purpose.
+    /// Truncates the lists that the scheduler sent, and fills in `purpose`.
     pub(super) fn shown(mut self) -> Deployment {
         self.purpose = purpose(&self.steps);
         // Marathon registers new apps in a step of its own, which takes no time.

@@ -42,8 +42,8 @@ pub(super) fn different_keys<'a>(old: &'a Value, new: &'a Value) -> BTreeSet<&'a
     keys.filter(|key| old[*key] != new[*key]).collect()
 }
 
-/// The differences below one key of two definitions. `is_stored` tells whether `new` has its
-/// defaults. If it has not, what it leaves out is no difference.
+/// The differences under one key of two definitions. `is_stored` says whether `new` has its
+/// defaults filled in. If not, settings that it omits do not count as differences.
 pub(super) fn below<'a>(
     key: &str,
     [old, new]: [&'a Value; 2],
@@ -60,7 +60,7 @@ pub(super) fn below<'a>(
     found
 }
 
-/// The JSON reader limits the depth.
+/// Compares recursively. The JSON parser limits the depth.
 fn descend<'a>(whole: Difference<'a>, is_complete: bool, found: &mut Vec<Difference<'a>>) {
     let path = start(&whole.path, 200);
     let old = whole.old;

@@ -1,4 +1,4 @@
-//! Jobs with their parents, laid out in columns: each job stands right of all its parents.
+//! Lays out the job dependency graph in columns, with each job to the right of all its parents.
 
 use super::{Call, Connection, Job, Scheduler, Stop};
 use serde::{Deserialize, Serialize};
@@ -119,7 +119,8 @@ impl Graph {
         }
         for column in 0..=count {
             let own = (start..self.nodes.len()).filter(|at| self.nodes[*at].column == column);
-            // A job stands as near to the row of its first parent as it can, so few links cross.
+            // Place a job as close as possible to the row of its first parent, so that few links
+            // cross.
             let own = own.map(|at| {
                 let parents = links.iter().filter(|(_, child)| *child == at);
                 let rows = parents.map(|(parent, _)| self.nodes[*parent].row);

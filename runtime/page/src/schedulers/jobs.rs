@@ -62,7 +62,7 @@ pub struct Totals {
 }
 
 impl Job {
-    /// What it does now, or else how its last run ended, in one word.
+    /// One word for the job's current activity, or else for the result of its last run.
     #[must_use]
     pub fn word(&self) -> &'static str {
         let last = self.last_run.as_ref().map(|run| run.status.as_str());
@@ -80,7 +80,7 @@ impl Job {
         }
     }
 
-    /// What starts it.
+    /// Describes what triggers the job.
     #[must_use]
     pub fn trigger(&self) -> String {
         match (self.schedule.is_empty(), self.parents.is_empty()) {
@@ -102,7 +102,7 @@ impl Job {
         }
     }
 
-    /// What became of its last run, unless that succeeded.
+    /// Describes the job's last run, unless it succeeded.
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
         let last = self
@@ -113,7 +113,7 @@ impl Job {
         Some(text.trim_end_matches([':', ' ']).to_string())
     }
 
-    /// Why an open run does not go on. Waiting for the next scheduled time is no reason.
+    /// Why an active run is blocked. Waiting for the next scheduled time does not count.
     #[must_use]
     pub fn obstacle(&self) -> Option<&str> {
         let usual = ["disabled", "usedUp", "request", "dueTime", "parents"];
@@ -153,7 +153,7 @@ fn in_words(schedule: &str) -> String {
     }
 }
 
-/// A run that is open or has ended.
+/// An active or finished run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Run {
@@ -161,7 +161,8 @@ pub struct Run {
     pub due: Moment,
     /// `schedule`, `catchUp`, `parents` or `manual`.
     pub cause: String,
-    /// Of an open run its phase, such as `queued`. Of another one its outcome, such as `failed`.
+    /// The phase of an active run, such as `queued`, or the outcome of a finished one, such as
+    /// `failed`.
     #[serde(alias = "phase", alias = "outcome")]
     pub status: String,
     /// Why it was missed or skipped.
@@ -177,7 +178,7 @@ pub struct Run {
 pub struct Attempt {
     #[serde(alias = "taskId")]
     pub task_id: String,
-    /// From 1. Zero in lists.
+    /// The attempt's number, counted from 1. Zero in lists.
     pub number: usize,
     pub launched: Option<Moment>,
     pub hostname: String,
@@ -188,7 +189,7 @@ pub struct Attempt {
 }
 
 impl Run {
-    /// Why it has its status. Empty for a run that succeeded at once.
+    /// Explains the run's status. Empty for a run that succeeded on the first attempt.
     #[must_use]
     pub fn note(&self) -> String {
         let last = self.attempts.last();
@@ -235,7 +236,7 @@ pub struct Durations {
 }
 
 impl Durations {
-    /// Empty before the first success.
+    /// Formats the percentiles. Empty before the first success.
     #[must_use]
     pub fn text(&self) -> String {
         let [median, p75, p95, p99] = [self.median, self.p75, self.p95, self.p99].map(took);
@@ -256,7 +257,7 @@ pub struct JobDetail {
     #[serde(alias = "nextRuns")]
     pub next_runs: Vec<String>,
     pub children: Vec<String>,
-    /// The runs that are open.
+    /// The active runs.
     pub runs: Vec<Run>,
     /// The runs that have ended, the newest first.
     pub history: Vec<Run>,
@@ -343,7 +344,7 @@ pub(super) fn found(to: &Connection<'_>, reply: &super::Reply) -> Result<Option<
 }
 
 pub(crate) fn job(to: &mut Connection<'_>, name: &str) -> Result<JobDetail, Stop> {
-    let next = "Look at the list of jobs.".to_string();
+    let next = "See the list of jobs.".to_string();
     let unknown = || Refusal::NotFound(format!("There is no job {name}."), next).into();
     find(to, name)?.ok_or_else(unknown)
 }

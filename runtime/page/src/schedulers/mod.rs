@@ -30,7 +30,7 @@ pub use deployments::{Deployment, StepApp};
 pub use graph::Graph;
 pub use jobs::{Attempt, Job, JobDetail, Run, instant};
 pub use pods::Container;
-pub use rollout::{Autoscale, Rollout, Setback};
+pub use rollout::{Autoscale, FailedDeployment, Rollout};
 pub use settings::Setting;
 pub use survey::{TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX};
 pub use tepui_documents::{DEFINITION_KINDS, definition_schema, read_yaml};
@@ -71,7 +71,8 @@ pub struct Rows<T> {
     /// How many have each status, of those that match the rest of the filter.
     #[serde(default)]
     pub counts: BTreeMap<String, u32>,
-    /// About any of the scheduler's apps. Only a list with a `status` has them.
+    /// Warnings about all of the scheduler's apps, not only those listed. Only present if the
+    /// request filters by `status`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hints: Vec<Hint>,
     /// All apps whose current definition has failed lately. `None` if that is not known.

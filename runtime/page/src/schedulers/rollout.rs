@@ -1,4 +1,4 @@
-//! What a scheduler reports about an app's upgrade, its last setback, and its scaling by load.
+//! A scheduler's reports about an app's rolling update, last failed deployment and autoscaling.
 
 use super::counted;
 use crate::text::{cpus, ended, percent};
@@ -16,7 +16,7 @@ pub(super) fn seconds(seconds: f64) -> String {
     }
 }
 
-/// How far the upgrade of an app is.
+/// The progress of an app's rolling update.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rollout {
@@ -25,7 +25,7 @@ pub struct Rollout {
     pub canaries: u32,
     #[serde(alias = "canariesServing")]
     pub canaries_serving: u32,
-    /// Until the deadline.
+    /// Seconds until the deadline.
     #[serde(alias = "secondsLeft")]
     pub seconds_left: Option<f64>,
     #[serde(alias = "promotesInSeconds")]
@@ -33,13 +33,13 @@ pub struct Rollout {
 }
 
 impl Rollout {
-    /// Whether its canaries serve, and only a command promotes them.
+    /// Whether the canaries are ready and are waiting for a manual promotion.
     #[must_use]
     pub fn needs_promotion(&self) -> bool {
         self.phase == "awaitingPromotion" && self.promotes_in_seconds.is_none()
     }
 
-    /// The phase in words. They change only with progress.
+    /// Describes the phase. The text changes only when the update makes progress.
     #[must_use]
     pub fn stage(&self) -> String {
         let canaries = format!("canaries: {} of {}", self.canaries_serving, self.canaries);
@@ -47,12 +47,12 @@ impl Rollout {
             "canaries" => canaries,
             "awaitingPromotion" => format!("{canaries}, awaiting promotion"),
             "paused" => "paused".to_string(),
-            "returning" => "returning to the last version that served".to_string(),
+            "returning" => "rolling back to the last working version".to_string(),
             _ => "replacing instances".to_string(),
         }
     }
 
-    /// The phase, and what happens next by itself.
+    /// Describes the phase, and what will happen next automatically.
     #[must_use]
     pub fn text(&self) -> String {
         let next = match (self.promotes_in_seconds, self.seconds_left) {
@@ -67,7 +67,7 @@ impl Rollout {
 /// The last deployment of an app that did not succeed.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Setback {
+pub struct FailedDeployment {
     #[serde(alias = "deploymentId")]
     pub deployment_id: String,
     pub version: String,
@@ -77,19 +77,19 @@ pub struct Setback {
     pub at: Moment,
     #[serde(alias = "revertedTo")]
     pub reverted_to: Option<String>,
-    /// The deployment that returns, or that has taken over.
+    /// The deployment that rolls this one back, or that superseded it.
     #[serde(alias = "successorId")]
     pub successor_id: Option<String>,
     /// Whether the app was not changed since.
     #[serde(alias = "isCurrent")]
     pub is_current: bool,
-    /// Set until a secret that has made a deployment fail is corrected.
+    /// A warning that stays set until the secret that caused the failure is corrected.
     #[serde(alias = "secretWarning", skip_serializing_if = "Option::is_none")]
     pub secret_warning: Option<String>,
 }
 
-impl Setback {
-    /// Whether the deployment ended by itself, and no user ended it.
+impl FailedDeployment {
+    /// Whether the deployment failed, as opposed to being cancelled or superseded by a user.
     #[must_use]
     pub fn is_failure(&self) -> bool {
         ["failed", "reverted"].contains(&self.outcome.as_str())
@@ -113,15 +113,19 @@ impl Setback {
         let what = match (self.outcome.as_str(), &self.reverted_to) {
             ("cancelled", _) => "was cancelled".to_string(),
             ("superseded", _) => "was superseded by a later change".to_string(),
-            (_, Some(version)) => format!("failed, and was reverted to version {version}"),
+            (_, Some(version)) => format!("failed, and was rolled back to version {version}"),
             _ => "failed".to_string(),
         };
-        let reason = self.reason.as_deref().filter(|_| self.is_failure());
+        let reason = if self.is_failure() {
+            self.reason.as_deref()
+        } else {
+            None
+        };
         match (&self.secret_warning, reason) {
-            // Lists cut long texts, so the warning comes before the details.
+            // Lists truncate long messages, so the warning comes before the details.
             (Some(warning), Some(reason)) => format!("{what}. {warning} {}", ended(reason)),
             (Some(warning), None) => format!("{what}. {warning}"),
-            // The scheduler's sentence begins with what `what` has said already.
+            // Strip the start of the scheduler's message, which repeats `what`.
             (None, Some(reason)) => {
                 format!("{what}: {}", ended(reason.trim_start_matches(FAILED_IN)))
             }
@@ -130,7 +134,7 @@ impl Setback {
     }
 }
 
-/// The state of an app that scales by load.
+/// The state of an autoscaled app.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Autoscale {
@@ -138,7 +142,7 @@ pub struct Autoscale {
     pub sleeping: bool,
     /// The measured use, as a share of the app's `cpus`.
     pub cpu: Option<f64>,
-    /// Of all instances together.
+    /// The request rate of all instances together.
     #[serde(alias = "requestsPerSecond")]
     pub requests_per_second: Option<f64>,
     pub why: Option<String>,
@@ -157,7 +161,7 @@ impl Autoscale {
         }
         if let Some(rate) = self.requests_per_second {
             text += &format!(
-                ", {} a second",
+                ", {} per second",
                 counted(cpus((rate * 1e3) as i64), "request")
             );
         }

@@ -1,4 +1,4 @@
-//! The settings of a definition that pages and commands name, besides its JSON.
+//! The settings of a definition that the web UI and commands summarize, besides showing its JSON.
 
 use super::{AppDetail, JobDetail};
 use serde_json::Value;
@@ -6,7 +6,7 @@ use serde_json::Value;
 /// The most items of one setting.
 const ITEMS_MAX: usize = 10;
 
-/// A name, and a text that is not empty.
+/// A label and a non-empty value.
 pub type Setting = (&'static str, String);
 
 /// A text without its quotes, or a number. Empty for other values.

@@ -8,7 +8,9 @@ use super::{Api, App, Calls, Connection, Job, Rollout, Rows, Stop, Wanted};
 use super::{counted, instant, jobs};
 use crate::answer::{Context, Refusal};
 use crate::faults::notes::APP_HINT;
-use crate::faults::{self, APP_FAILS, APP_SETBACK, APP_SHORT, Fault, JOB_FAILED, Severity};
+use crate::faults::{
+    self, APP_DEPLOYMENT_FAILED, APP_FAILS, APP_SHORT, Fault, JOB_FAILED, Severity,
+};
 use crate::query::start;
 use crate::rights::{Object, Verb};
 use crate::text::shortened;
@@ -21,7 +23,7 @@ pub const TROUBLED_APPS: &str = "waiting,delayed,deploying,degraded,setback";
 /// The value of `status` for jobs that may need an operator.
 pub const TROUBLED_JOBS: &str = "failure,missed";
 
-/// How many of these are read.
+/// The maximum number of such apps or jobs that are read.
 pub const TROUBLED_MAX: usize = 50;
 
 /// At most this many apps, and as many jobs, are named one by one.
@@ -33,7 +35,7 @@ const REASON_BYTES_MAX: usize = 220;
 /// The longest text of a fault about data, in bytes.
 const DATA_TEXT_BYTES_MAX: usize = 1_000;
 
-/// A deployment that has taken longer is named.
+/// A deployment that takes longer than this is reported.
 const DEPLOYING_MAX: u64 = 2 * MINUTE;
 
 /// Lists of the default schedulers. A list is absent if the caller cannot have it.
@@ -48,7 +50,8 @@ pub(crate) struct Survey {
 }
 
 impl Survey {
-    /// The apps and jobs that may need an operator. Fails with the calls that it needs.
+    /// Fetches the apps and jobs that may need an operator. Returns `Err` with the scheduler calls
+    /// that must be made first.
     pub fn troubled(context: &Context<'_>) -> Result<Survey, Calls> {
         let wanted = |status| Wanted {
             status,
@@ -73,7 +76,7 @@ impl Survey {
         of_apps: &Wanted<'_>,
         of_jobs: &Wanted<'_>,
     ) -> Result<Survey, Calls> {
-        // A scheduler that is away is a fault of the cluster already.
+        // A disconnected scheduler is already reported as a problem.
         let open = |api, verb| {
             let to = Connection::open(context, api, "");
             to.filter(|to| to.is_connected() && context.may(verb, &Object::All))
@@ -107,7 +110,7 @@ impl Survey {
                 });
             }
             Err(Stop::Refused(Refusal::Unauthenticated)) => "requires a password",
-            Err(Stop::Refused(_)) => "has not answered",
+            Err(Stop::Refused(_)) => "has not responded",
         };
         let things = api.things();
         let text = format!("The {things} are left out: their scheduler {why}.");
@@ -136,7 +139,8 @@ impl Rows<App> {
             Fault::warning(id, text, &["apps"]).about(Api::Marathon, &self.scheduler.name, app)
         };
         if let Some(failing) = &self.failing {
-            // The master counts failures also of an app that was rolled back, mended or removed.
+            // The master still counts the failures of an app that was rolled back, fixed or
+            // removed.
             let is_over = |fault: &Fault| {
                 let app = fault.command.get(1).map_or("", String::as_str);
                 fault.page == warning(APP_FAILS, "", app).page
@@ -148,8 +152,12 @@ impl Rows<App> {
         let found = self.items.iter().filter_map(|app| {
             let id = start(&app.id, 100);
             let status = start(&app.progress.status, 20);
-            let since = instant(&app.version).filter(|_| status == "deploying");
-            // One that runs or is suspended is only listed for its setback.
+            let since = if status == "deploying" {
+                instant(&app.version)
+            } else {
+                None
+            };
+            // A running or suspended app is only listed because of its failed deployment.
             let is_settled = ["running", "suspended"].contains(&status);
             if is_settled || since.is_some_and(|since| now.since(since) < DEPLOYING_MAX) {
                 return None;
@@ -165,20 +173,36 @@ impl Rows<App> {
                 ..warning(APP_SHORT, &text, &app.id)
             })
         });
-        let rest = (APP_SHORT, "apps", "with missing instances");
-        view.faults
-            .extend(listed(found.collect(), self.unread(), rest));
-        let setbacks = self.items.iter().filter_map(|app| {
-            let setback = app.progress.setback.as_ref()?;
-            let text = format!("The last deployment of {} {}", app.id, setback.text());
-            setback.needs_attention().then(|| Fault {
-                since: Some(setback.at),
-                ..warning(APP_SETBACK, &text, &app.id)
+        let which = "with missing instances";
+        view.faults.extend(listed(
+            found.collect(),
+            self.unread(),
+            APP_SHORT,
+            "apps",
+            which,
+        ));
+        let failed_deployments = self.items.iter().filter_map(|app| {
+            let failed_deployment = app.progress.failed_deployment.as_ref()?;
+            let text = format!(
+                "The last deployment of {} {}",
+                app.id,
+                failed_deployment.text()
+            );
+            failed_deployment.needs_attention().then(|| Fault {
+                since: Some(failed_deployment.at),
+                ..warning(APP_DEPLOYMENT_FAILED, &text, &app.id)
             })
         });
-        let rest = (APP_SETBACK, "apps", "whose last deployment failed");
-        view.faults.extend(listed(setbacks.collect(), 0, rest));
-        // Canaries wait for a user from the start. Later they are a fault, as any long deployment.
+        let which = "whose last deployment failed";
+        view.faults.extend(listed(
+            failed_deployments.collect(),
+            0,
+            APP_DEPLOYMENT_FAILED,
+            "apps",
+            which,
+        ));
+        // Canaries that await promotion get a note immediately. Later they become a problem, like
+        // any long deployment.
         let held = self
             .items
             .iter()
@@ -192,18 +216,19 @@ impl Rows<App> {
             });
         let hints = self.hints.iter();
         let hints = held.chain(hints.map(|hint| warning(APP_HINT, &hint.text, &hint.app)));
-        view.notes.extend(listed(
-            hints.collect(),
-            0,
-            (APP_HINT, "apps", "with a hint"),
-        ));
+        view.notes
+            .extend(listed(hints.collect(), 0, APP_HINT, "apps", "with a hint"));
     }
 
     /// Adds the faults for the warnings about data that came with this list to an overview.
     pub fn report_data(&self, warnings: &[DataWarning], view: &mut Overview) {
         for (id, severity, which) in [
             (DATA_UNAVAILABLE, Severity::Critical, "waiting for data"),
-            (DATA_CONFLICT, Severity::Warning, "with a volume in doubt"),
+            (
+                DATA_CONFLICT,
+                Severity::Warning,
+                "with a volume that needs a decision",
+            ),
         ] {
             let is_critical = severity == Severity::Critical;
             let warnings = warnings.iter().filter(|one| one.critical == is_critical);
@@ -211,14 +236,15 @@ impl Rows<App> {
                 let fault = Fault::warning(id, "", &["apps"]);
                 let mut fault = fault.about(Api::Marathon, &self.scheduler.name, &warning.app);
                 let text = format!("App {}: {}", start(&warning.app, 100), warning.text);
-                // The commands at its end must not be cut off, as those of other faults may be.
+                // Use a higher limit than for other problems, so that the commands at the end are
+                // not cut off.
                 fault.text = shortened(&text.replace(['\n', '\r'], " "), DATA_TEXT_BYTES_MAX);
                 fault.text.truncate(fault.text.trim_end_matches('.').len());
                 fault.page += faults::VOLUMES_ANCHOR;
                 fault.since = Some(warning.since);
                 fault
             });
-            for fault in listed(found.collect(), 0, (id, "apps", which)) {
+            for fault in listed(found.collect(), 0, id, "apps", which) {
                 view.faults.push(Fault { severity, ..fault });
             }
         }
@@ -240,7 +266,7 @@ impl Rows<App> {
                 fault.page += faults::VOLUMES_ANCHOR;
                 fault
             });
-            for fault in listed(found.collect(), 0, (id, "apps", which)) {
+            for fault in listed(found.collect(), 0, id, "apps", which) {
                 view.faults.push(Fault { severity, ..fault });
             }
         }
@@ -271,9 +297,14 @@ impl Rows<Job> {
                 ..fault.about(Api::Chronos, &self.scheduler.name, &job.name)
             })
         });
-        let rest = (JOB_FAILED, "jobs", "whose last run has not succeeded");
-        view.faults
-            .extend(listed(found.collect(), self.unread(), rest));
+        let which = "whose last run has not succeeded";
+        view.faults.extend(listed(
+            found.collect(),
+            self.unread(),
+            JOB_FAILED,
+            "jobs",
+            which,
+        ));
     }
 }
 
@@ -283,12 +314,8 @@ impl<T> Rows<T> {
     }
 }
 
-/// The first few faults, and one for all others.
-fn listed(
-    mut faults: Vec<Fault>,
-    unread: usize,
-    (id, list, which): (&str, &str, &str),
-) -> Vec<Fault> {
+/// Returns the first few problems, and one that summarizes the rest.
+fn listed(mut faults: Vec<Fault>, unread: usize, id: &str, list: &str, which: &str) -> Vec<Fault> {
     let count = faults.len().saturating_sub(LISTED).saturating_add(unread);
     faults.sort_by_key(|fault| fault.severity);
     faults.truncate(LISTED);

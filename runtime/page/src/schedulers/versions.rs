@@ -1,4 +1,5 @@
-//! What the versions of an app have changed, so that an operator can choose one to return to.
+//! Summarizes what each version of an app changed, so that an operator can choose one to roll back
+//! to.
 
 use super::definitions::definition;
 use super::differences::{below, different_keys};
@@ -30,16 +31,18 @@ pub(crate) fn describe_versions(to: &mut Connection<'_>, view: &mut AppDetail) -
     Ok(())
 }
 
-/// As in `image shop:v2 to shop:v3, instances from 2 to 3, labels`. Other texts are not shown,
-/// because they can be long or secret.
+/// Summarizes the changes, as in `image shop:v2 to shop:v3, instances from 2 to 3, labels`. Other
+/// string values are not shown, because they can be long or secret.
 fn changes(old: &Value, new: &Value) -> String {
     let keys = different_keys(old, new).into_iter();
     let all: Vec<_> = keys.flat_map(|key| below(key, [old, new], true)).collect();
     let each = all.iter().take(NAMED).map(|one| {
         let numbers = one.old.as_f64().zip(one.new.as_f64());
-        match numbers.filter(|_| !one.may_be_secret()) {
-            Some((before, after)) => format!("{} from {before} to {after}", one.path),
-            None => one.of_image().unwrap_or_else(|| one.path.clone()),
+        match numbers {
+            Some((before, after)) if !one.may_be_secret() => {
+                format!("{} from {before} to {after}", one.path)
+            }
+            _ => one.of_image().unwrap_or_else(|| one.path.clone()),
         }
     });
     let text = each.collect::<Vec<_>>().join(", ");
@@ -51,14 +54,15 @@ fn changes(old: &Value, new: &Value) -> String {
 }
 
 impl AppDetail {
-    /// Each version with what it has changed, if that was read, and whether it never served.
+    /// Each version with a summary of its changes, if they were read, and whether it never became
+    /// ready.
     pub fn history(&self) -> impl Iterator<Item = (&str, String)> {
         self.versions.iter().enumerate().map(|(index, version)| {
             let changes = self.changes.get(index).map_or("", String::as_str);
             let text = match (self.never_served.contains(version), changes) {
                 (false, _) => changes.to_string(),
-                (true, "") => String::from("never served"),
-                (true, _) => format!("{changes} (never served)"),
+                (true, "") => String::from("never ready"),
+                (true, _) => format!("{changes} (never ready)"),
             };
             (version.as_str(), text)
         })

@@ -1,4 +1,4 @@
-//! The persistent volumes of apps, also of those that were destroyed.
+//! The persistent volumes of apps, including destroyed apps.
 
 use super::{App, Call, Connection, Rows, Stop, Wanted};
 use crate::time::Moment;
@@ -21,9 +21,10 @@ pub const DATA_CONFLICT: &str = "data_conflict";
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Volumes {
-    /// How long those of a destroyed app are kept.
+    /// How long the volumes of a destroyed app are kept.
     pub keep_seconds: f64,
-    /// `None` for a scheduler of 0.2.0, which always does.
+    /// Whether kept volumes are deleted early when an app needs their space. `None` for a scheduler
+    /// of 0.2.0, which always does so.
     pub reclaims_early: Option<bool>,
     pub volumes: Vec<Volume>,
 }
@@ -98,10 +99,10 @@ pub struct DataWarning {
 pub struct AppsWithAlerts {
     #[serde(flatten)]
     pub rows: Rows<App>,
-    /// About any of the scheduler's apps.
+    /// Alerts about all of the scheduler's apps, not only those listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volume_alerts: Vec<VolumeAlert>,
-    /// The same, and about volumes whose app does not exist.
+    /// Warnings about all of the scheduler's apps, and about volumes whose app does not exist.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub data_warnings: Vec<DataWarning>,
 }
@@ -124,7 +125,9 @@ pub(crate) fn apps_with_alerts(
     let reply = to.peek();
     let rows = super::apps(to, wanted)?;
     let mut additions = Additions::default();
-    if let Some(reply) = reply.filter(|_| !wanted.status.is_empty()) {
+    if !wanted.status.is_empty()
+        && let Some(reply) = reply
+    {
         additions = reply.read::<Listed>()?.tepui;
         additions.volume_alerts.truncate(ALERTS_MAX);
         additions.data_warnings.truncate(ALERTS_MAX);
@@ -159,7 +162,7 @@ impl Removal {
 impl Volumes {
     pub fn read(to: &mut Connection<'_>) -> Result<Volumes, Stop> {
         let [reply] = to.ask([Call::get("/v2/volumes".to_string())])?;
-        // A former release has no such route, and keeps no volume.
+        // Earlier releases lack this route, and keep no volumes.
         match reply.status {
             404 => Ok(Volumes::default()),
             _ => Ok(reply.read()?),

@@ -1,6 +1,6 @@
 use super::{List, Pairs, TaskRow, list};
 use crate::model::{Agent, AgentState, Amounts, Cluster, Event, Executor, Release, Volume};
-use crate::query::{Asked, Field, Kind, Problem, Row, Value};
+use crate::query::{Field, Kind, ListRequest, Problem, Row, Value};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub struct AgentRow {
     pub given: Amounts,
     pub offered: Amounts,
     pub free: Amounts,
-    /// What tasks and executors really use, if the agent measured it.
+    /// The measured usage of tasks and executors, if available.
     pub used: Option<Amounts>,
     pub attributes: Pairs,
     pub region: Arc<str>,
@@ -56,11 +56,11 @@ pub struct AgentDetail {
     pub at: Arc<str>,
 }
 
-/// An agent with the cluster that its sums are read from.
+/// An agent as a filterable row, with the cluster that holds its sums.
 #[derive(Clone, Copy)]
-pub(super) struct Found<'a>(pub &'a Agent, pub &'a Cluster);
+pub(super) struct AgentEntry<'a>(pub &'a Agent, pub &'a Cluster);
 
-impl Row for Found<'_> {
+impl Row for AgentEntry<'_> {
     const FIELDS: &'static [Field] = &[
         Field::searched("agent", "agent:agent-0412"),
         Field::searched("id", "id:S412"),
@@ -80,7 +80,7 @@ impl Row for Found<'_> {
     ];
 
     fn value(&self, field: &str) -> Value<'_> {
-        let Found(agent, cluster) = *self;
+        let AgentEntry(agent, cluster) = *self;
         let units = |milli: i64| Value::Number(milli as f64 / 1000.0);
         match field {
             "agent" => Value::Text(&agent.hostname),
@@ -132,10 +132,17 @@ impl AgentRow {
 ///
 /// # Errors
 /// If the filter or the order is not understood.
-pub fn agents(cluster: &Cluster, asked: Asked<'_>, now: Moment) -> Result<List<AgentRow>, Problem> {
+pub fn agents(
+    cluster: &Cluster,
+    asked: ListRequest<'_>,
+    now: Moment,
+) -> Result<List<AgentRow>, Problem> {
     let asked = asked.or_sorted_by("agent");
-    let all = cluster.agents().values().map(|agent| Found(agent, cluster));
-    list(all, &asked, (now, &cluster.at), |Found(agent, _)| {
+    let all = cluster
+        .agents()
+        .values()
+        .map(|agent| AgentEntry(agent, cluster));
+    list(all, &asked, now, &cluster.at, |AgentEntry(agent, _)| {
         AgentRow::new(agent, cluster)
     })
 }
@@ -184,4 +191,4 @@ pub fn agent(cluster: &Cluster, id: &str) -> Option<AgentDetail> {
 }
 
 /// The fields that filters of agents may name.
-pub const FIELDS: &[Field] = Found::FIELDS;
+pub const FIELDS: &[Field] = AgentEntry::FIELDS;

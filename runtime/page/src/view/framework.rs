@@ -1,6 +1,6 @@
 use super::{List, list};
 use crate::model::{Amounts, Cluster, Event, Framework, FrameworkState, OfferHistory, TaskState};
-use crate::query::{Asked, Field, Kind, Problem, Row, Value};
+use crate::query::{Field, Kind, ListRequest, Problem, Row, Value};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -16,10 +16,10 @@ pub struct FrameworkRow {
     pub name: Arc<str>,
     pub state: FrameworkState,
     pub since: Moment,
-    /// When its tasks end if its scheduler stays away.
+    /// When its tasks are killed unless its scheduler reconnects.
     pub ends_at: Option<Moment>,
     pub roles: Arc<[Arc<str>]>,
-    /// Roles in which it asked for no offers.
+    /// The roles in which it suppressed offers.
     pub suppressed: Arc<[Arc<str>]>,
     /// Tasks that may still run.
     pub tasks: u32,
@@ -52,9 +52,9 @@ pub struct FrameworkDetail {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Found<'a>(pub &'a Framework, pub &'a Cluster);
+pub(super) struct FrameworkEntry<'a>(pub &'a Framework, pub &'a Cluster);
 
-impl Row for Found<'_> {
+impl Row for FrameworkEntry<'_> {
     const FIELDS: &'static [Field] = &[
         Field::searched("name", "name:marathon"),
         Field::searched("id", "id:0002"),
@@ -71,7 +71,7 @@ impl Row for Found<'_> {
     ];
 
     fn value(&self, field: &str) -> Value<'_> {
-        let Found(framework, cluster) = *self;
+        let FrameworkEntry(framework, cluster) = *self;
         let tally = || cluster.tally(&framework.id);
         match field {
             "name" => Value::Text(cluster.framework_name(&framework.id)),
@@ -124,17 +124,21 @@ impl FrameworkRow {
 /// If the filter or the order is not understood.
 pub fn frameworks(
     cluster: &Cluster,
-    asked: Asked<'_>,
+    asked: ListRequest<'_>,
     now: Moment,
 ) -> Result<List<FrameworkRow>, Problem> {
     let asked = asked.or_sorted_by("name");
     let all = cluster
         .frameworks()
         .values()
-        .map(|framework| Found(framework, cluster));
-    list(all, &asked, (now, &cluster.at), |Found(framework, _)| {
-        FrameworkRow::new(framework, cluster)
-    })
+        .map(|framework| FrameworkEntry(framework, cluster));
+    list(
+        all,
+        &asked,
+        now,
+        &cluster.at,
+        |FrameworkEntry(framework, _)| FrameworkRow::new(framework, cluster),
+    )
 }
 
 /// One framework; `None` if it is unknown.
@@ -164,4 +168,4 @@ pub fn framework(cluster: &Cluster, id: &str) -> Option<FrameworkDetail> {
 }
 
 /// The fields that filters of frameworks may name.
-pub const FIELDS: &[Field] = Found::FIELDS;
+pub const FIELDS: &[Field] = FrameworkEntry::FIELDS;

@@ -4,16 +4,16 @@ use crate::query::natural;
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet};
 
-/// Up to this many agents, a page contains the map itself. Beyond, a script draws it.
+/// Up to this many agents, the map is rendered in the page. Larger maps are drawn by a script.
 pub const CELLS_IN_PAGE: usize = 500;
 
 /// All agents that are not gone, in groups.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Map {
     pub groups: Vec<Group>,
-    /// By what the agents are grouped: `zone`, `region`, or an attribute's name.
+    /// What the agents are grouped by: `zone`, `region`, or an attribute's name.
     pub by: String,
-    /// By what else they can be grouped.
+    /// The available groupings.
     pub choices: Vec<String>,
 }
 
@@ -43,7 +43,7 @@ fn cell(agent: &Agent, cluster: &Cluster) -> char {
     }
 }
 
-/// What an agent has where the map groups by `by`.
+/// The name of the agent's group when the map is grouped by `by`.
 fn group_of<'a>(agent: &'a Agent, by: &str) -> &'a str {
     match by {
         "zone" => &agent.zone,
@@ -75,11 +75,11 @@ fn groups<'a>(cluster: &'a Cluster, by: &str) -> Vec<(&'a str, Vec<&'a Agent>)> 
     groups
 }
 
-/// More groups than this are hard to survey.
+/// The maximum number of groups in the default grouping. More are hard to read.
 const GROUPS: usize = 64;
 
-/// By what the agents can be grouped. Agents of one cluster have the same attributes, so a few of
-/// them show all names.
+/// The available groupings. The agents of a cluster have the same attribute names, so sampling a
+/// few is enough.
 fn choices(cluster: &Cluster) -> Vec<String> {
     let mut choices = vec!["zone".to_string(), "region".to_string()];
     for agent in cluster.agents().values().take(100) {
@@ -93,8 +93,8 @@ fn choices(cluster: &Cluster) -> Vec<String> {
     choices
 }
 
-/// By what the agents are grouped: as asked for, if that is one of the choices; else by the
-/// attribute `rack`, or by zone if there are many racks.
+/// Chooses the grouping: the requested one if it is available, or else the attribute `rack`, or the
+/// zone if there are many racks.
 fn chosen<'a>(cluster: &Cluster, choices: &[String], asked: &'a str) -> &'a str {
     let is_known = |by: &str| choices.iter().any(|choice| choice == by);
     if is_known(asked) {
@@ -116,8 +116,13 @@ pub fn map(cluster: &Cluster, asked: &str) -> Map {
     let by = chosen(cluster, &choices, asked).to_string();
     let is_small = cluster.agents().len() <= CELLS_IN_PAGE;
     let rows = |agents: &[&Agent]| {
-        let agents = agents.iter().filter(|_| is_small);
-        agents.map(|agent| AgentRow::new(agent, cluster)).collect()
+        if !is_small {
+            return Vec::new();
+        }
+        agents
+            .iter()
+            .map(|agent| AgentRow::new(agent, cluster))
+            .collect()
     };
     let groups = groups(cluster, &by)
         .into_iter()

@@ -9,7 +9,7 @@ pub struct Masters {
     pub items: Vec<MasterRow>,
     /// How many must answer before a change is durable.
     pub quorum: u32,
-    /// How many more may fail while one can still lead.
+    /// How many more masters can fail without losing quorum.
     pub may_fail: usize,
     pub at: Arc<str>,
 }
@@ -20,8 +20,9 @@ impl Masters {
         masters.filter(|master| master.votes)
     }
 
-    /// Whether no master has ever led. Then a majority is not enough: masters with empty disks
-    /// cannot tell a new cluster from one whose only copy is on a master that is silent.
+    /// Whether the cluster has never had a leader. A majority is then not enough: masters with
+    /// empty disks cannot distinguish a new cluster from one whose only copy is on an unresponsive
+    /// master.
     fn is_new(&self) -> bool {
         self.voting().all(|master| master.position == 0)
     }
@@ -40,7 +41,7 @@ impl Masters {
         self.voting().filter(|master| master.answers).count() < self.needed()
     }
 
-    /// How many masters answer, and which do not. It continues the words "no master leads:".
+    /// Says how many masters respond, and which do not. The text follows "there is no leader:".
     #[must_use]
     pub fn absence(&self) -> String {
         let silent: Vec<&str> = self
@@ -50,17 +51,17 @@ impl Masters {
             .collect();
         let total = self.voting().count().max(1);
         let quorum = self.quorum as usize;
-        // One has answered, or there would be no list of them.
+        // At least one master responded, or there would be no list.
         let answering = (total - silent.len()).max(1);
         let verb = if answering == 1 { "answers" } else { "answer" };
         let mut text = format!("{answering} of {total} {verb}");
         if answering < self.needed() && self.needed() > quorum {
-            text += &format!(", and a new cluster needs all {total} to begin (then any {quorum})");
+            text += &format!(", and a new cluster needs all {total} to start (then any {quorum})");
         } else if answering < quorum {
             text += &format!(", {quorum} are needed");
         }
         if !silent.is_empty() {
-            text += &format!(". Silent: {}", silent.join(", "));
+            text += &format!(". Unresponsive: {}", silent.join(", "));
         }
         text
     }

@@ -31,7 +31,7 @@ pub use task::{Run, TaskDetail, TaskRow, task, tasks};
 pub use timeline::timeline;
 pub use why::{Cause, Fit, Remedy, Shape, Stops, Why, WhyQuestion, WrongAgents, arguments};
 
-use crate::query::{Asked, Field, Found, Problem, Row, find};
+use crate::query::{Field, ListRequest, Problem, ResultPage, Row, find};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -59,14 +59,15 @@ impl<T> Default for List<T> {
     }
 }
 
-/// Finds rows and shows each of them.
+/// Finds the matching rows and converts each to its view.
 fn list<R: Row, T>(
     rows: impl Iterator<Item = R>,
-    asked: &Asked<'_>,
-    (now, at): (Moment, &Arc<str>),
+    asked: &ListRequest<'_>,
+    now: Moment,
+    at: &Arc<str>,
     show: impl FnMut(R) -> T,
 ) -> Result<List<T>, Problem> {
-    let Found { rows, total, next } = find(rows, asked, now)?;
+    let ResultPage { rows, total, next } = find(rows, asked, now)?;
     let items = rows.into_iter().map(show).collect();
     Ok(List {
         items,

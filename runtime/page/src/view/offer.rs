@@ -1,6 +1,6 @@
 use super::{List, list};
 use crate::model::{Amounts, Cluster, Offer};
-use crate::query::{Asked, Field, Kind, Problem, Row, Value};
+use crate::query::{Field, Kind, ListRequest, Problem, Row, Value};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -20,9 +20,9 @@ pub struct OfferRow {
 }
 
 #[derive(Clone, Copy)]
-struct Found<'a>(&'a Offer, &'a Cluster);
+struct OfferEntry<'a>(&'a Offer, &'a Cluster);
 
-impl Row for Found<'_> {
+impl Row for OfferEntry<'_> {
     const FIELDS: &'static [Field] = &[
         Field::searched("framework", "framework:spark"),
         Field::searched("agent", "agent:agent-0412"),
@@ -35,7 +35,7 @@ impl Row for Found<'_> {
     ];
 
     fn value(&self, field: &str) -> Value<'_> {
-        let Found(offer, cluster) = *self;
+        let OfferEntry(offer, cluster) = *self;
         match field {
             "framework" => Value::Text(cluster.framework_name(&offer.framework_id)),
             "agent" => Value::Text(cluster.hostname(&offer.agent_id)),
@@ -58,10 +58,17 @@ impl Row for Found<'_> {
 ///
 /// # Errors
 /// If the filter or the order is not understood.
-pub fn offers(cluster: &Cluster, asked: Asked<'_>, now: Moment) -> Result<List<OfferRow>, Problem> {
+pub fn offers(
+    cluster: &Cluster,
+    asked: ListRequest<'_>,
+    now: Moment,
+) -> Result<List<OfferRow>, Problem> {
     let asked = asked.or_sorted_by("held");
-    let all = cluster.offers().values().map(|offer| Found(offer, cluster));
-    list(all, &asked, (now, &cluster.at), |Found(offer, _)| {
+    let all = cluster
+        .offers()
+        .values()
+        .map(|offer| OfferEntry(offer, cluster));
+    list(all, &asked, now, &cluster.at, |OfferEntry(offer, _)| {
         OfferRow {
             offer_id: offer.id.clone(),
             framework_id: offer.framework_id.clone(),
@@ -76,4 +83,4 @@ pub fn offers(cluster: &Cluster, asked: Asked<'_>, now: Moment) -> Result<List<O
 }
 
 /// The fields that filters of offers may name.
-pub const FIELDS: &[Field] = Found::FIELDS;
+pub const FIELDS: &[Field] = OfferEntry::FIELDS;

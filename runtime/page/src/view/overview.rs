@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// How many events the overview lists.
 const LATEST: usize = 12;
 
-/// What the first page shows.
+/// The data of the overview page.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Overview {
     pub cluster: Arc<str>,
@@ -52,7 +52,7 @@ pub struct Resources {
     pub offered: Amounts,
     /// Free, and can be offered.
     pub idle: Amounts,
-    /// Free, but of no use: on agents that are set aside, or without CPUs or memory beside it.
+    /// Free but unusable: on disabled agents, or on agents with no CPUs or no memory left.
     pub stranded: Amounts,
 }
 

@@ -1,7 +1,7 @@
 use super::{AgentRow, FrameworkRow, List, TaskRow, agents, frameworks, roles, tasks};
 use crate::html::link;
 use crate::model::Cluster;
-use crate::query::{Asked, Problem, contains};
+use crate::query::{ListRequest, Problem, contains};
 use crate::schedulers::Survey;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
@@ -41,11 +41,15 @@ pub struct PageLink {
     pub path: String,
 }
 
-/// Pages, with other words that lead to them.
+/// Pages, with the search keywords that find them.
 const PAGES: &[(&str, &str, &str)] = &[
     ("Overview", "/ui/", "faults status home"),
     ("Apps", "/ui/apps", "applications services groups scale"),
-    ("Deployments", "/ui/deployments", "upgrades rollback"),
+    (
+        "Deployments",
+        "/ui/deployments",
+        "upgrades rolling updates rollback",
+    ),
     ("Jobs", "/ui/jobs", "cron runs"),
     ("Calendar", "/ui/calendar", "jobs runs"),
     ("Tasks", "/ui/tasks", "kill jobs"),
@@ -99,10 +103,10 @@ impl Search {
 /// # Errors
 /// If no kind of thing understands the filter.
 pub fn search(cluster: &Cluster, q: &str, now: Moment) -> Result<Search, Problem> {
-    let asked = Asked {
+    let asked = ListRequest {
         filter: q,
         limit: SHOWN,
-        ..Asked::default()
+        ..ListRequest::default()
     };
     let q = q.trim();
     if q.is_empty() {

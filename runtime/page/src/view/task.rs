@@ -1,6 +1,6 @@
 use super::{List, Pairs, explain, list};
 use crate::model::{Amounts, Cluster, Family, Port, Status, Task, TaskState};
-use crate::query::{Asked, Field, Kind, Problem, Row, Value, contains};
+use crate::query::{Field, Kind, ListRequest, Problem, Row, Value, contains};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// How many other runs of the same application a task's page lists.
 const RUNS: usize = 8;
 
-/// The names in filters of the state of a task whose agent is silent.
+/// The filter names for the state of a task whose agent is unresponsive.
 const UNKNOWN_NAMES: &[&str] = &["unknown", "TASK_UNKNOWN", "live"];
 
 /// A task in a list.
@@ -50,7 +50,7 @@ pub struct TaskDetail {
     pub agent_address: Arc<str>,
     /// Whether the agent can be asked for the task's files.
     pub agent_answers: bool,
-    /// What the task really uses, if it was measured.
+    /// The task's measured usage, if available.
     #[serde(default)]
     pub used: Option<Amounts>,
     pub labels: Pairs,
@@ -73,11 +73,11 @@ pub struct Run {
     pub changed_at: Moment,
 }
 
-/// A task with the cluster that its names are read from.
+/// A task as a filterable row, with the cluster that holds its agent and framework names.
 #[derive(Clone, Copy)]
-struct Found<'a>(&'a Task, &'a Cluster);
+struct TaskEntry<'a>(&'a Task, &'a Cluster);
 
-impl Row for Found<'_> {
+impl Row for TaskEntry<'_> {
     const FIELDS: &'static [Field] = &[
         Field::searched("task", "task:cart.17"),
         Field::searched("name", "name:cart"),
@@ -99,7 +99,7 @@ impl Row for Found<'_> {
     ];
 
     fn value(&self, field: &str) -> Value<'_> {
-        let Found(task, cluster) = *self;
+        let TaskEntry(task, cluster) = *self;
         let yes = |is: bool| Value::Text(if is { "yes" } else { "no" });
         match field {
             "task" => Value::Text(&task.id),
@@ -141,7 +141,7 @@ impl Row for Found<'_> {
     }
 
     fn none_has(&self, field: &str, word: &str) -> bool {
-        let Found(_, cluster) = *self;
+        let TaskEntry(_, cluster) = *self;
         let has = |name: &Arc<str>| contains(name, word);
         match field {
             "agent" => {
@@ -224,7 +224,8 @@ impl TaskRow {
     }
 }
 
-/// Statistics may follow, such as those of a task that passed its memory limit.
+/// Returns the first line of a message. Statistics may follow it, such as those of a task that
+/// exceeded its memory limit.
 fn first_line(text: &Arc<str>) -> Arc<str> {
     match text.split_once('\n') {
         Some((first, _)) => Arc::from(first.trim_end()),
@@ -236,10 +237,14 @@ fn first_line(text: &Arc<str>) -> Arc<str> {
 ///
 /// # Errors
 /// If the filter or the order is not understood.
-pub fn tasks(cluster: &Cluster, asked: Asked<'_>, now: Moment) -> Result<List<TaskRow>, Problem> {
+pub fn tasks(
+    cluster: &Cluster,
+    asked: ListRequest<'_>,
+    now: Moment,
+) -> Result<List<TaskRow>, Problem> {
     let asked = asked.or_sorted_by("-changed");
-    let all = cluster.tasks().iter().map(|task| Found(task, cluster));
-    list(all, &asked, (now, &cluster.at), |Found(task, _)| {
+    let all = cluster.tasks().iter().map(|task| TaskEntry(task, cluster));
+    list(all, &asked, now, &cluster.at, |TaskEntry(task, _)| {
         TaskRow::new(task, cluster)
     })
 }
@@ -277,4 +282,4 @@ pub fn task(cluster: &Cluster, framework_id: &str, task_id: &str) -> Option<Task
 }
 
 /// The fields that filters of tasks may name.
-pub const FIELDS: &[Field] = Found::FIELDS;
+pub const FIELDS: &[Field] = TaskEntry::FIELDS;

@@ -1,12 +1,12 @@
 use super::{List, list};
 use crate::model::{Cluster, Event};
-use crate::query::{Asked, Field, Kind, Problem, Row, Value};
+use crate::query::{Field, Kind, ListRequest, Problem, Row, Value};
 use crate::time::Moment;
 
 #[derive(Clone, Copy)]
-struct Found<'a>(&'a Event);
+struct EventEntry<'a>(&'a Event);
 
-impl Row for Found<'_> {
+impl Row for EventEntry<'_> {
     const FIELDS: &'static [Field] = &[
         Field::searched("text", "text:quorum"),
         Field::searched("kind", "kind:operator"),
@@ -41,13 +41,17 @@ impl Row for Found<'_> {
 ///
 /// # Errors
 /// If the filter or the order is not understood.
-pub fn timeline(cluster: &Cluster, asked: Asked<'_>, now: Moment) -> Result<List<Event>, Problem> {
+pub fn timeline(
+    cluster: &Cluster,
+    asked: ListRequest<'_>,
+    now: Moment,
+) -> Result<List<Event>, Problem> {
     let asked = asked.or_sorted_by("-at");
-    let all = cluster.timeline().iter().map(Found);
-    list(all, &asked, (now, &cluster.at), |Found(event)| {
+    let all = cluster.timeline().iter().map(EventEntry);
+    list(all, &asked, now, &cluster.at, |EventEntry(event)| {
         event.clone()
     })
 }
 
 /// The fields that filters of events may name.
-pub const FIELDS: &[Field] = Found::FIELDS;
+pub const FIELDS: &[Field] = EventEntry::FIELDS;

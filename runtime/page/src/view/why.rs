@@ -3,7 +3,7 @@
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 
-/// What is asked to wait no longer. Empty texts are not given.
+/// The subject of a `why` query. Empty strings count as absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct WhyQuestion {
@@ -20,11 +20,11 @@ pub struct WhyQuestion {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Why {
-    /// What was asked about, as people name it.
+    /// The subject of the query, as a display name.
     pub asked: String,
     /// Since when it waits, if that is known.
     pub waits_since: Option<Moment>,
-    /// What is in the way, the most important first.
+    /// The causes, most important first.
     pub causes: Vec<Cause>,
     /// Checks that found nothing, in a few words each.
     pub ruled_out: Vec<String>,
@@ -32,7 +32,7 @@ pub struct Why {
     pub is_asking: bool,
 }
 
-/// One thing that is in the way.
+/// One cause that blocks scheduling.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Cause {
     /// As in `C1`.
@@ -40,7 +40,7 @@ pub struct Cause {
     pub stops: Stops,
     /// One sentence.
     pub text: String,
-    /// How many agents it keeps off.
+    /// How many agents this cause excludes.
     #[serde(default)]
     pub agents: usize,
     #[serde(default)]
@@ -63,8 +63,8 @@ pub struct Remedy {
     pub command: Vec<String>,
 }
 
-/// The arguments of `tepui VERB NAME FLAGS`. Frameworks choose the names, so one that looks like a
-/// flag is set apart.
+/// The arguments of `tepui VERB NAME FLAGS`. Frameworks choose the names, so a name that looks like
+/// a flag goes after `--`.
 #[must_use]
 pub fn arguments<'a>(verb: &'a str, name: &'a str, flags: &[&'a str]) -> Vec<&'a str> {
     match name.starts_with('-') {
@@ -88,7 +88,7 @@ pub struct Fit {
     pub shape: String,
     pub wanted: u64,
     pub fits: u64,
-    /// How many the sums of free resources promise.
+    /// How many would fit going by the total free resources alone.
     pub by_totals: u64,
     /// Why agents cannot take one more.
     pub in_the_way: Vec<WrongAgents>,

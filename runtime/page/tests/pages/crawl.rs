@@ -1,7 +1,7 @@
 //! Follows all links of the pages, and looks at each page.
 
 use crate::html::{Tag, read};
-use crate::{Asked, text};
+use crate::{TestRequest, text};
 use std::collections::{BTreeSet, VecDeque};
 use tepui_page::sample::{self, Size};
 use tepui_page::{POLICY, Response};
@@ -27,7 +27,7 @@ fn crawl(size: Size, pages: usize) {
             .nth(2)
             .unwrap_or_default()
             .to_string();
-        let response = Asked::get(&address).answer(&cluster);
+        let response = TestRequest::get(&address).answer(&cluster);
         for link in check(&address, &response) {
             let kind = link.split(['/', '?']).nth(2).unwrap_or_default();
             let alike = known
@@ -62,7 +62,7 @@ pub fn check(address: &str, response: &Response) -> Vec<String> {
     if response.status == 303 {
         return vec![response.header("location").unwrap().to_string()];
     }
-    // An agent that is away has no files to show.
+    // An unreachable agent has no files to show.
     let is_file = ["/log", "/files", "/download"]
         .iter()
         .any(|page| address.contains(page));
@@ -114,7 +114,7 @@ pub fn check(address: &str, response: &Response) -> Vec<String> {
     let ours = links
         .filter(|link| link.starts_with("/ui/") && !link.contains("/assets/"))
         .map(|link| link.split('#').next().unwrap_or_default().to_string());
-    // A browser takes these for the directory above. Mesos allows no such names.
+    // Skip links that are too long to be valid.
     let ours = ours.filter(|link| link.len() < ADDRESS_MAX);
     ours.filter(|link| !link.to_lowercase().ends_with("/%2e%2e"))
         .collect()
@@ -160,7 +160,7 @@ fn an_empty_cluster_says_how_to_fill_it() {
         ("/ui/frameworks", "/api/v1/scheduler"),
         ("/ui/maintenance", "tepui maintenance plan"),
     ] {
-        let shown = text(&Asked::get(page).answer(&cluster));
+        let shown = text(&TestRequest::get(page).answer(&cluster));
         assert!(shown.contains(command), "{page}");
     }
 }

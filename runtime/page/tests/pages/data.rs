@@ -1,6 +1,6 @@
 //! The JSON API: what the command line reads.
 
-use crate::{Asked, text};
+use crate::{TestRequest, text};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use tepui_page::faults::Fault;
@@ -12,7 +12,7 @@ use tepui_page::view::{
 };
 
 fn read<T: DeserializeOwned>(cluster: &Cluster, path: &str) -> T {
-    let response = Asked::get(&format!("/tepui/v1/{path}")).answer(cluster);
+    let response = TestRequest::get(&format!("/tepui/v1/{path}")).answer(cluster);
     assert_eq!(response.status, 200, "{path}: {}", text(&response));
     serde_json::from_slice(&response.body).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
@@ -105,7 +105,7 @@ fn words_are_found_in_names_of_other_things() {
 fn a_filter_that_is_not_understood_is_marked() {
     let cluster = sample::cluster(Size::Small);
     let address = "/ui/tasks?q=state:failed%20framewrk:spark";
-    let page = Asked::get(address).answer(&cluster);
+    let page = TestRequest::get(address).answer(&cluster);
     assert_eq!(page.status, 400);
     let page = text(&page);
     assert!(
@@ -113,7 +113,7 @@ fn a_filter_that_is_not_understood_is_marked() {
         "{page}"
     );
     assert!(page.contains("did you mean `framework`?"), "{page}");
-    let data = Asked::get(&address.replace("/ui", "/tepui/v1")).answer(&cluster);
+    let data = TestRequest::get(&address.replace("/ui", "/tepui/v1")).answer(&cluster);
     let data: serde_json::Value = serde_json::from_slice(&data.body).unwrap();
     assert_eq!(
         (&data["filter"]["from"], &data["filter"]["to"]),
@@ -128,7 +128,7 @@ fn paths_stay_inside_the_sandbox() {
         for page in ["log", "files", "download"] {
             let address = format!("/ui/tasks/d3f1-0000/cart.25/{page}?path={path}");
             assert_eq!(
-                Asked::get(&address).answer(&cluster).status,
+                TestRequest::get(&address).answer(&cluster).status,
                 400,
                 "{address}"
             );
@@ -149,15 +149,17 @@ fn unknown_things_are_404_and_say_what_to_do() {
         "a/b/c",
     ] {
         assert_eq!(
-            Asked::get(&format!("/ui/{path}")).answer(&cluster).status,
+            TestRequest::get(&format!("/ui/{path}"))
+                .answer(&cluster)
+                .status,
             404,
             "{path}"
         );
-        let data = Asked::get(&format!("/tepui/v1/{path}")).answer(&cluster);
+        let data = TestRequest::get(&format!("/tepui/v1/{path}")).answer(&cluster);
         let data: serde_json::Value = serde_json::from_slice(&data.body).unwrap();
         assert!(!data["error"].as_str().unwrap().is_empty());
     }
-    let response = Asked::post("/ui/tasks", "").answer(&cluster);
+    let response = TestRequest::post("/ui/tasks", "").answer(&cluster);
     assert_eq!(
         (response.status, response.header("allow")),
         (405, Some("GET"))
@@ -177,7 +179,7 @@ fn scripts_load_only_what_is_there() {
         "map.js",
         "tail.js",
     ] {
-        let response = Asked::get(&format!("{directory}/{script}")).answer(&cluster);
+        let response = TestRequest::get(&format!("{directory}/{script}")).answer(&cluster);
         assert_eq!(response.status, 200, "{script}");
         assert!(
             response
@@ -187,14 +189,14 @@ fn scripts_load_only_what_is_there() {
         );
         for part in text(&response).split("\"./").skip(1) {
             let name = part.split('"').next().unwrap();
-            let response = Asked::get(&format!("{directory}/{name}")).answer(&cluster);
+            let response = TestRequest::get(&format!("{directory}/{name}")).answer(&cluster);
             assert_eq!(response.status, 200, "{script} loads {name}");
         }
     }
-    let old = Asked::get("/ui/assets/0000000000000000/main.js").answer(&cluster);
+    let old = TestRequest::get("/ui/assets/0000000000000000/main.js").answer(&cluster);
     assert_eq!(old.header("cache-control"), Some("no-store"));
     assert_eq!(
-        Asked::get("/ui/assets/../Cargo.toml")
+        TestRequest::get("/ui/assets/../Cargo.toml")
             .answer(&cluster)
             .status,
         404
@@ -211,9 +213,9 @@ fn without_a_leader_no_page_says_that_nothing_runs() {
         ("masters", 200),
         ("help", 200),
     ] {
-        let response = Asked::get(&format!("/ui/{path}")).answer(&cluster);
+        let response = TestRequest::get(&format!("/ui/{path}")).answer(&cluster);
         assert_eq!(response.status, status, "{path}");
-        assert!(!text(&response).contains("Nothing runs"), "{path}");
+        assert!(!text(&response).contains("Nothing is running"), "{path}");
     }
 }
 

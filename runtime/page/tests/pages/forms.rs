@@ -1,7 +1,7 @@
 //! Changes through forms: a page in between says what will happen.
 
 use crate::html::{Tag, read};
-use crate::{Asked, text};
+use crate::{TestRequest, text};
 use tepui_page::act::{Act, Preview};
 use tepui_page::model::Cluster;
 use tepui_page::sample::{self, Size};
@@ -39,7 +39,7 @@ fn filled(response: &Response, typed: &[(&str, &str)]) -> String {
 }
 
 fn act(cluster: &Cluster, body: &str) -> Act {
-    match Asked::post("/ui/act", body).send(cluster, None) {
+    match TestRequest::post("/ui/act", body).send(cluster, None) {
         Answer::Needs(Need::Act(act)) => act,
         Answer::Needs(need) => panic!("{need:?}"),
         Answer::Done(response) => panic!("{} {}", response.status, text(&response)),
@@ -50,10 +50,11 @@ fn act(cluster: &Cluster, body: &str) -> Act {
 fn draining_takes_two_steps() {
     let cluster = sample::cluster(Size::Small);
     // As from the list, with a choice of agents.
-    let form = Asked::post("/ui/act", "agent=d3f1-S1&agent=d3f1-S2&do=drain").answer(&cluster);
+    let form =
+        TestRequest::post("/ui/act", "agent=d3f1-S1&agent=d3f1-S2&do=drain").answer(&cluster);
     let page = text(&form);
     assert!(page.contains("Drain agent-0001 and agent-0002?"), "{page}");
-    assert!(page.contains("tasks end: "), "{page}");
+    assert!(page.contains("tasks are stopped: "), "{page}");
     let agents = vec!["d3f1-S1".to_string(), "d3f1-S2".to_string()];
     let expected = Act::Drain {
         agents,
@@ -63,8 +64,8 @@ fn draining_takes_two_steps() {
     assert_eq!(act(&cluster, &filled(&form, &[("grace", "30m")])), expected);
     // A link alone changes nothing, whatever it says.
     let link = "/ui/act?do=drain&agent=d3f1-S1&confirmed=yes";
-    assert_eq!(Asked::get(link).answer(&cluster).status, 200);
-    let posted = Asked::post(link, "").send(&cluster, None);
+    assert_eq!(TestRequest::get(link).answer(&cluster).status, 200);
+    let posted = TestRequest::post(link, "").send(&cluster, None);
     assert!(
         matches!(posted, Answer::Done(_)),
         "the query cannot confirm"
@@ -74,9 +75,10 @@ fn draining_takes_two_steps() {
 #[test]
 fn what_cannot_be_taken_back_must_be_typed() {
     let cluster = sample::cluster(Size::Small);
-    let form = Asked::get("/ui/act?do=teardown&framework=d3f1-0000").answer(&cluster);
-    assert!(text(&form).contains("Its 171 tasks end."));
-    let wrong = Asked::post("/ui/act", &filled(&form, &[("typed", "maraton")])).answer(&cluster);
+    let form = TestRequest::get("/ui/act?do=teardown&framework=d3f1-0000").answer(&cluster);
+    assert!(text(&form).contains("Its 171 tasks are killed."));
+    let wrong =
+        TestRequest::post("/ui/act", &filled(&form, &[("typed", "maraton")])).answer(&cluster);
     assert_eq!(wrong.status, 400);
     let framework = "d3f1-0000".to_string();
     let right = filled(&form, &[("typed", "marathon")]);
@@ -86,7 +88,7 @@ fn what_cannot_be_taken_back_must_be_typed() {
 #[test]
 fn a_form_that_is_out_of_date_is_shown_again() {
     let mut cluster = sample::cluster(Size::Small);
-    let form = Asked::get("/ui/act?do=drain&agent=d3f1-S2").answer(&cluster);
+    let form = TestRequest::get("/ui/act?do=drain&agent=d3f1-S2").answer(&cluster);
     let tasks = cluster
         .tasks()
         .iter()
@@ -94,16 +96,16 @@ fn a_form_that_is_out_of_date_is_shown_again() {
     for task in tasks.cloned().collect::<Vec<_>>() {
         cluster.remove_task(&task.framework_id, &task.id);
     }
-    let again = Asked::post("/ui/act", &filled(&form, &[])).answer(&cluster);
+    let again = TestRequest::post("/ui/act", &filled(&form, &[])).answer(&cluster);
     assert_eq!(again.status, 409);
-    assert!(text(&again).contains("Please look again"));
+    assert!(text(&again).contains("Please review it again"));
     act(&cluster, &filled(&again, &[]));
 }
 
 #[test]
 fn quota_starts_from_what_the_role_has() {
     let cluster = sample::cluster(Size::Small);
-    let form = Asked::get("/ui/act?do=quota&role=web").answer(&cluster);
+    let form = TestRequest::get("/ui/act?do=quota&role=web").answer(&cluster);
     let Act::Quota {
         role,
         limit,
@@ -123,16 +125,19 @@ fn quota_starts_from_what_the_role_has() {
     };
     assert_eq!((limit.cpus, guarantee.mem), (Some(41.5), 1_024_000));
     let wrong = form.replace("41.5", "many");
-    assert_eq!(Asked::post("/ui/act", &wrong).answer(&cluster).status, 400);
+    assert_eq!(
+        TestRequest::post("/ui/act", &wrong).answer(&cluster).status,
+        400
+    );
 }
 
 #[test]
 fn a_window_is_added_to_the_schedule() {
     let cluster = sample::cluster(Size::Small);
-    let form = Asked::get("/ui/act?do=schedule").answer(&cluster);
+    let form = TestRequest::get("/ui/act?do=schedule").answer(&cluster);
     assert_eq!(form.status, 200);
     let body = "do=schedule&machine=agent-0003+agent-0004&from=2026-12-24T22:00&for=2h";
-    let plan = Asked::post("/ui/act", body).answer(&cluster);
+    let plan = TestRequest::post("/ui/act", body).answer(&cluster);
     let Act::Schedule { windows } = act(&cluster, &filled(&plan, &[])) else {
         panic!("not a schedule")
     };
@@ -146,13 +151,15 @@ fn a_window_is_added_to_the_schedule() {
 fn programs_can_ask_what_would_happen() {
     let cluster = sample::cluster(Size::Small);
     let body = r#"{"do":"mark-gone","agents":["d3f1-S12"],"dry_run":true}"#;
-    let response = Asked::post("/tepui/v1/act", body).answer(&cluster);
+    let response = TestRequest::post("/tepui/v1/act", body).answer(&cluster);
     let preview: Preview = serde_json::from_slice(&response.body).unwrap();
     assert_eq!(preview.title, "Mark gone agent-0012?");
     assert_eq!(preview.typed.as_deref(), Some("agent-0012"));
     let body = body.replace("\"dry_run\":true", "\"expect\":\"other\"");
     assert_eq!(
-        Asked::post("/tepui/v1/act", &body).answer(&cluster).status,
+        TestRequest::post("/tepui/v1/act", &body)
+            .answer(&cluster)
+            .status,
         409
     );
     for wrong in [
@@ -162,7 +169,9 @@ fn programs_can_ask_what_would_happen() {
         r#"{"do":"drain","agent":"x"}"#,
     ] {
         assert_eq!(
-            Asked::post("/tepui/v1/act", wrong).answer(&cluster).status,
+            TestRequest::post("/tepui/v1/act", wrong)
+                .answer(&cluster)
+                .status,
             400,
             "{wrong}"
         );
@@ -172,7 +181,7 @@ fn programs_can_ask_what_would_happen() {
 #[test]
 fn taking_a_machine_down_says_what_ends() {
     let cluster = sample::cluster(Size::Small);
-    let form = Asked::get("/ui/act?do=down&machine=agent-0007").answer(&cluster);
+    let form = TestRequest::get("/ui/act?do=down&machine=agent-0007").answer(&cluster);
     let page = text(&form);
-    assert!(page.contains("7 tasks end: "), "{page}");
+    assert!(page.contains("7 tasks are stopped: "), "{page}");
 }

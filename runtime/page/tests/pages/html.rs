@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// Elements without an end.
+/// Void elements, which have no closing tag.
 const VOID: [&str; 9] = [
     "meta", "link", "input", "br", "hr", "img", "rect", "use", "path",
 ];

@@ -19,13 +19,13 @@ use tepui_page::{Answer, Entry, Given, Need, Request, Response, Text, answer, sa
 
 /// A request as tests write it.
 #[derive(Clone, Copy)]
-struct Asked<'a> {
+struct TestRequest<'a> {
     method: Method,
     /// Path and query.
     address: &'a str,
     body: &'a str,
     policy: &'a dyn Policy,
-    /// Without it, a preview asks for it.
+    /// The result of the capacity check. Without it, a preview returns a need for one.
     room: Option<&'a RoomAnswer>,
 }
 
@@ -34,9 +34,9 @@ static NO_SENTENCE: RoomAnswer = RoomAnswer {
     sentence: None,
 };
 
-impl<'a> Asked<'a> {
-    fn get(address: &'a str) -> Asked<'a> {
-        Asked {
+impl<'a> TestRequest<'a> {
+    fn get(address: &'a str) -> TestRequest<'a> {
+        TestRequest {
             method: Method::Get,
             address,
             body: "",
@@ -45,11 +45,11 @@ impl<'a> Asked<'a> {
         }
     }
 
-    fn post(address: &'a str, body: &'a str) -> Asked<'a> {
-        Asked {
+    fn post(address: &'a str, body: &'a str) -> TestRequest<'a> {
+        TestRequest {
             method: Method::Post,
             body,
-            ..Asked::get(address)
+            ..TestRequest::get(address)
         }
     }
 
@@ -88,14 +88,14 @@ impl<'a> Asked<'a> {
             Answer::Done(response) => response,
             Answer::Needs(need) => match self.send(cluster, given(&need).as_ref()) {
                 Answer::Done(response) => response,
-                // The stream and downloads have no second call.
+                // Streams and downloads need no second call.
                 Answer::Needs(_) => Response::new(200, "text/plain", Vec::new()),
             },
         }
     }
 }
 
-/// The made-up result of a need. Texts in it are hostile.
+/// The sample result of a need. Its strings are hostile.
 fn given(need: &Need) -> Option<Given> {
     let hostile = "<script>alert(1)</script>\u{202e}\0".to_string();
     Some(match need {

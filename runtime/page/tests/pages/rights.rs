@@ -1,6 +1,6 @@
-//! Every address asks whether the caller may see or do this.
+//! Checks that every route requires a permission.
 
-use crate::{Asked, text};
+use crate::{TestRequest, text};
 use std::sync::Mutex;
 use tepui_page::act::Act;
 use tepui_page::model::{Framework, Task, Visible};
@@ -15,10 +15,10 @@ fn a_policy_that_denies_all_gives_403_everywhere() {
     for route in ROUTES {
         for prefix in ["/ui/", "/tepui/v1/"] {
             let address = format!("{prefix}{}", route.path.replace('*', "x"));
-            let asked = Asked {
+            let asked = TestRequest {
                 method: route.method,
                 policy: &DenyAll,
-                ..Asked::get(&address)
+                ..TestRequest::get(&address)
             };
             let Answer::Done(response) = asked.send(&cluster, None) else {
                 panic!("{address} asks the server for something")
@@ -27,7 +27,7 @@ fn a_policy_that_denies_all_gives_403_everywhere() {
             let page = text(&response);
             assert!(
                 page.contains(route.verb.name()),
-                "{address} does not name the right"
+                "{address} does not name the permission"
             );
             assert!(!page.contains("agent-00"), "{address} tells something");
             assert!(
@@ -38,7 +38,7 @@ fn a_policy_that_denies_all_gives_403_everywhere() {
     }
 }
 
-/// Allows to look, and remembers what else was asked for.
+/// Allows viewing, and records every other permission that is checked.
 #[derive(Default)]
 struct LookOnly(Mutex<Vec<(Verb, Object)>>);
 
@@ -57,9 +57,9 @@ fn changes_ask_for_the_right_to_each_thing() {
     let cluster = sample::cluster(Size::Small);
     let policy = LookOnly::default();
     let body = r#"{"do":"drain","agents":["d3f1-S1","d3f1-S2"]}"#;
-    let asked = Asked {
+    let asked = TestRequest {
         policy: &policy,
-        ..Asked::post("/tepui/v1/act", body)
+        ..TestRequest::post("/tepui/v1/act", body)
     };
     assert_eq!(asked.answer(&cluster).status, 403);
     let asked_for = policy.0.lock().unwrap().clone();
@@ -67,7 +67,7 @@ fn changes_ask_for_the_right_to_each_thing() {
         asked_for,
         [(Verb::DrainAgents, Object::Agent("d3f1-S1".to_string()))]
     );
-    let cancel_all = Asked {
+    let cancel_all = TestRequest {
         body: r#"{"do":"schedule","windows":[]}"#,
         ..asked
     };
@@ -78,9 +78,9 @@ fn changes_ask_for_the_right_to_each_thing() {
 fn buttons_that_would_be_refused_are_hidden() {
     let cluster = sample::cluster(Size::Small);
     let has_button = |address, policy| {
-        let asked = Asked {
+        let asked = TestRequest {
             policy,
-            ..Asked::get(address)
+            ..TestRequest::get(address)
         };
         let page = text(&asked.answer(&cluster));
         page.contains("?do=") || page.contains(r#"name="do""#)
@@ -139,7 +139,7 @@ fn no_page_of_a_filtered_cluster_names_what_is_hidden() {
     let paths: Vec<_> = lists.map(|one| one.path.into()).chain(agents).collect();
     let names_hidden = |cluster, path: &str| {
         let address = format!("/tepui/v1/{path}");
-        let page = text(&Asked::get(&address).answer(cluster));
+        let page = text(&TestRequest::get(&address).answer(cluster));
         hidden.iter().any(|id| page.contains(&***id))
     };
     assert!(paths.iter().any(|path| names_hidden(&whole, path)));
@@ -169,7 +169,7 @@ fn the_login_leads_only_to_pages_of_this_server() {
 fn each_change_has_a_right() {
     let cluster = sample::cluster(Size::Small);
     let body = r#"{"do":"teardown","framework":"d3f1-0001"}"#;
-    let answer = Asked::post("/tepui/v1/act", body).send(&cluster, None);
+    let answer = TestRequest::post("/tepui/v1/act", body).send(&cluster, None);
     let framework = "d3f1-0001".to_string();
     assert!(matches!(answer, Answer::Needs(Need::Act(act)) if act == Act::Teardown { framework }));
 }

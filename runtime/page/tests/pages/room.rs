@@ -1,7 +1,7 @@
-//! The sentence of previews about room.
+//! The capacity verdict of previews.
 
 use crate::schedulers::exchange;
-use crate::{Asked, text};
+use crate::{TestRequest, text};
 use serde_json::{Value, json};
 use tepui_capacity::sample::{self as site, Cluster as Site};
 use tepui_export::{Export, Gap};
@@ -10,9 +10,9 @@ use tepui_page::sample::{self, Size};
 use tepui_page::{Answer, Given, Need};
 
 /// The question of a request, once the scheduler has answered.
-fn question_of(asked: Asked<'_>) -> RoomQuestion {
+fn question_of(asked: TestRequest<'_>) -> RoomQuestion {
     let cluster = sample::cluster(Size::Well);
-    let asked = Asked {
+    let asked = TestRequest {
         room: None,
         ..asked
     };
@@ -42,7 +42,7 @@ fn sentence(export: &Export, change: AppQuestion) -> (Option<bool>, String) {
 fn a_preview_asks_for_room_and_shows_the_answer() {
     let app = json!({ "id": "/shop/web", "cmd": "x", "instances": 5 });
     let body = json!({ "do": "put-app", "definition": app, "dry_run": true }).to_string();
-    let asked = Asked::post("/tepui/v1/change", &body);
+    let asked = TestRequest::post("/tepui/v1/change", &body);
     let RoomQuestion::App { id, change, .. } = question_of(asked) else {
         panic!("it is about an app");
     };
@@ -51,7 +51,7 @@ fn a_preview_asks_for_room_and_shows_the_answer() {
         fits: Some(false),
         sentence: Some("Does not fit.".into()),
     };
-    let asked = Asked {
+    let asked = TestRequest {
         room: Some(&answer),
         ..asked
     };
@@ -70,8 +70,8 @@ fn a_drain_asks_for_room_and_says_how_to_rehearse_it() {
     let agent = cluster.agent(&task.agent_id).unwrap();
     let address = format!("/ui/act?do=drain&agent={}", agent.id);
     let question = RoomQuestion::Drain(vec![agent.id.to_string()]);
-    assert_eq!(question_of(Asked::get(&address)), question);
-    let (page, _) = exchange(Asked::get(&address), &cluster, sample::reply);
+    assert_eq!(question_of(TestRequest::get(&address)), question);
+    let (page, _) = exchange(TestRequest::get(&address), &cluster, sample::reply);
     assert!(text(&page).contains(&format!("tepui rehearse --drain={}", agent.hostname)));
 }
 
@@ -84,10 +84,10 @@ fn a_fixed_port_counts() {
             "requirePorts": true, "portDefinitions": [{ "port": 31_080 }],
         }))
     };
-    let fits = "Fits: there is room for 3 instances.";
+    let fits = "Fits: there is capacity for 3 instances.";
     assert_eq!(sentence(&export, define(3)), (Some(true), fits.into()));
-    let lacks = "Does not fit: there is room for 3 of 5 instances. No offer fits: port 31080 is \
-                 not offered by 3 agents.";
+    let lacks = "Does not fit: there is capacity for 3 of 5 instances. No offer fits: port 31080 \
+                 is not offered by 3 agents.";
     assert_eq!(sentence(&export, define(5)), (Some(false), lacks.into()));
     export.gaps.insert(Gap::HiddenQuota(site::role()));
     let open = "Cannot tell whether it fits. Role services has a quota that you may not see.";
@@ -101,10 +101,10 @@ fn an_upgrade_and_a_drain_need_room_beside_the_old_instances() {
     let export = cluster.export();
     let (fits, restart) = sentence(&export, AppQuestion::Restart);
     assert_eq!(fits, Some(false));
-    assert!(restart.starts_with("Does not fit: no old instance may end"));
+    assert!(restart.starts_with("Does not fit: no old instance may stop"));
     assert_eq!(sentence(&export, AppQuestion::Scale(0)), (None, "".into()));
     let drain = RoomQuestion::Drain(vec!["host0".into()]).answer(&export);
-    let waits = "Does not fit: no place was found for 1 task, such as /web. No offer fits: too \
+    let waits = "Does not fit: 1 task could not be placed, such as /web. No offer fits: too \
                  few cpus on 1 agent (2 needed, at most 1 free).";
     assert_eq!(drain.sentence.unwrap(), waits);
 }

@@ -2,7 +2,7 @@
 
 use crate::crawl::check;
 use crate::html::read;
-use crate::{Asked, text};
+use crate::{TestRequest, text};
 use serde_json::{Value, json};
 use tepui_page::model::{Cluster, Framework};
 use tepui_page::rights::{Caller, Object, Policy, Verb};
@@ -35,13 +35,13 @@ const REVERT: &str = "/ui/change?do=revert&app=/shop/web&version=2026-12-09T09:3
 
 /// The final answer, and the calls that changed something.
 pub fn exchange(
-    asked: Asked<'_>,
+    asked: TestRequest<'_>,
     cluster: &Cluster,
     reply: impl Fn(&Call) -> Reply,
 ) -> (Response, Vec<Call>) {
     let mut replies = Vec::new();
     let mut changes = Vec::new();
-    // A master answers four times at most.
+    // A master calls a handler at most four times.
     for _ in 0..4 {
         match asked.send(cluster, Some(&Given::Replies(replies.clone()))) {
             Answer::Done(response) => return (response, changes),
@@ -57,7 +57,7 @@ pub fn exchange(
     panic!("{} has no end", asked.address)
 }
 
-pub fn send(asked: Asked<'_>) -> (Response, Vec<Call>) {
+pub fn send(asked: TestRequest<'_>) -> (Response, Vec<Call>) {
     exchange(asked, &sample::cluster(Size::Well), sample::reply)
 }
 
@@ -84,7 +84,7 @@ fn pages_show_what_the_scheduler_reports() {
         ("/ui/apps/shop%2Fweb", "href=\"http://agent-0001:31007/\""),
         ("/ui/apps/shop%2Fweb", "version=2026-12-09T09:30:00.000Z"),
         ("/ui/apps/shop%2Fdb", "data (100 MiB) on agent-0000"),
-        ("/ui/apps/shop%2Fdb", "failed, and was reverted"),
+        ("/ui/apps/shop%2Fdb", "failed, and was rolled back"),
         ("/ui/apps/shop%2Fadmin", "Sleeping"),
         ("/ui/deployments", "do=pause&amp;app=%2Fshop%2Fsearch"),
         ("/ui/deployments", "step 1 of 2"),
@@ -92,8 +92,8 @@ fn pages_show_what_the_scheduler_reports() {
         ("/ui/jobs/report", "exit status 3"),
         ("/ui/calendar", "1 failed, 11 runs to come"),
         ("/ui/graph", "report Failed, after export"),
-        (PAGES[4], "at least 2 will serve, and up to 6 will run"),
-        (PAGES[4], "A deployment is under way"),
+        (PAGES[4], "at least 2 will be ready and up to 6 will run"),
+        (PAGES[4], "A deployment is in progress"),
         (REVERT, "Changes instances from 2 to 3."),
         (REVERT, "Sets labels to"),
         (REVERT, "Changes env."),
@@ -108,9 +108,9 @@ fn pages_show_what_the_scheduler_reports() {
         ("/ui/apps", "?q=%2Fshop%2F"),
         ("/ui/apps/shop%2Fweb", "env, instances from 3 to 2, labels"),
         ("/ui/deployments", "replacing the instances of /shop/search"),
-        (PAGES[4], "with up to 12 CPUs and 3 GiB"),
+        (PAGES[4], "using up to 12 CPUs and 3 GiB"),
     ] {
-        let (page, changes) = send(Asked::get(address));
+        let (page, changes) = send(TestRequest::get(address));
         assert!(text(&page).contains(wanted), "{address}: {}", text(&page));
         assert_eq!(changes, []);
     }
@@ -120,7 +120,7 @@ fn pages_show_what_the_scheduler_reports() {
     );
     let empty = sample::cluster(Size::Empty);
     for (address, command) in [("/ui/apps", "service"), ("/tepui/v1/jobs", "cron")] {
-        let shown = text(&Asked::get(address).answer(&empty));
+        let shown = text(&TestRequest::get(address).answer(&empty));
         assert!(shown.contains(&format!("tepui {command} --master=10.0.0.2:5050")));
     }
 }
@@ -153,13 +153,13 @@ fn hostile_answers_stay_texts() {
     };
     let cluster = sample::cluster(Size::Well);
     for address in ["/ui/", "/ui/search?q=shop"] {
-        let (page, _) = exchange(Asked::get(address), &cluster, hostile);
+        let (page, _) = exchange(TestRequest::get(address), &cluster, hostile);
         check(address, &page);
         assert!(!text(&page).contains("<script>alert"), "{address}");
     }
     for address in PAGES {
-        check(address, &send(Asked::get(address)).0);
-        let (page, _) = exchange(Asked::get(address), &cluster, hostile);
+        check(address, &send(TestRequest::get(address)).0);
+        let (page, _) = exchange(TestRequest::get(address), &cluster, hostile);
         check(address, &page);
         assert!(!text(&page).contains("<script>alert"), "{address}");
         for body in ["", "7", "{\"app\":7,\"jobs\":\"secret\"}", "<html>secret"] {
@@ -170,7 +170,7 @@ fn hostile_answers_stay_texts() {
                 total: None,
                 body: body.to_vec(),
             };
-            let (page, _) = exchange(Asked::get(address), &cluster, strange);
+            let (page, _) = exchange(TestRequest::get(address), &cluster, strange);
             assert!(page.status == 502 || address == "/ui/graph", "{address}");
             assert!(!text(&page).contains("secret"), "{address}");
         }
@@ -181,10 +181,10 @@ fn hostile_answers_stay_texts() {
 fn the_overview_and_the_search_do_without_schedulers() {
     let cluster = sample::cluster(Size::Well);
     for address in ["/ui/", "/ui/search?q=report"] {
-        let asked = Asked::get(address).send(&cluster, None);
+        let asked = TestRequest::get(address).send(&cluster, None);
         assert!(matches!(asked, Answer::Needs(Need::Calls(calls)) if calls.is_optional));
         let silent = Given::Replies(vec![Err("silent".into()), Err("silent".into())]);
-        let Answer::Done(page) = Asked::get(address).send(&cluster, Some(&silent)) else {
+        let Answer::Done(page) = TestRequest::get(address).send(&cluster, Some(&silent)) else {
             panic!("{address} asks again")
         };
         check(address, &page);
@@ -198,14 +198,14 @@ fn the_overview_and_the_search_do_without_schedulers() {
         },
         false => sample::reply(call),
     };
-    let page = text(&exchange(Asked::get("/ui/"), &cluster, locked).0);
+    let page = text(&exchange(TestRequest::get("/ui/"), &cluster, locked).0);
     assert!(page.contains("requires a password") && page.contains("Job report has failed"));
 }
 
 #[test]
 fn the_editor_begins_with_the_id_and_names_misspelled_keys() {
     let form = format!("definition={}", encoded(r#"{"id":"new","cpu":2,"mem":1}"#));
-    let page = text(&send(Asked::post("/ui/define/app", &form)).0);
+    let page = text(&send(TestRequest::post("/ui/define/app", &form)).0);
     assert!(page.contains("Check the spelling of cpu: an app has no such setting."));
     assert!(page.contains("{\n  &quot;id&quot;: &quot;new&quot;,\n  &quot;mem"));
 }
@@ -214,7 +214,7 @@ fn the_editor_begins_with_the_id_and_names_misspelled_keys() {
 fn a_preview_names_what_a_definition_leaves_out() {
     let app = json!({ "id": "/shop/web", "cmd": "x", "cpus": 1, "env": {} });
     let body = json!({ "do": "put-app", "definition": app, "dry_run": true }).to_string();
-    let preview = text(&send(Asked::post("/tepui/v1/change", &body)).0);
+    let preview = text(&send(TestRequest::post("/tepui/v1/change", &body)).0);
     for wanted in [
         "Changes env.MODE.",
         "Removes healthChecks",
@@ -234,19 +234,19 @@ fn a_framework_cannot_take_over_or_choose_a_path() {
         webui_url: "http://10.0.0.2:5050/teardown?x=:1".into(),
         ..real
     });
-    let asked = Asked::get("/ui/apps").send(&cluster, None);
+    let asked = TestRequest::get("/ui/apps").send(&cluster, None);
     let is_real = |address: &str| address == "marathon.example:8080";
     assert!(matches!(asked, Answer::Needs(Need::Calls(calls)) if is_real(&calls.address)));
-    let asked = Asked::get("/ui/apps?framework=a-later-one").send(&cluster, None);
+    let asked = TestRequest::get("/ui/apps?framework=a-later-one").send(&cluster, None);
     assert!(matches!(asked, Answer::Done(response) if response.status == 502));
 }
 
 #[test]
 fn only_a_confirmed_form_changes_something() {
     let address = "/ui/change?do=destroy&app=/shop/web&confirmed=yes&typed=/shop/web";
-    assert_eq!(send(Asked::post(address, "")).1, []);
-    let fields = hidden(&send(Asked::get(address)).0);
-    let post = |body: String| send(Asked::post("/ui/change", &body));
+    assert_eq!(send(TestRequest::post(address, "")).1, []);
+    let fields = hidden(&send(TestRequest::get(address)).0);
+    let post = |body: String| send(TestRequest::post("/ui/change", &body));
     let (page, changes) = post(format!("{fields}typed=web"));
     assert_eq!((page.status, changes), (400, vec![]));
     let (page, changes) = post(format!("expect=old&{fields}typed=/shop/web"));
@@ -278,9 +278,9 @@ fn a_change_needs_the_right_to_its_object() {
         (r#"{"do":"cancel","deployment":"d-1"}"#, 403),
         (r#"{"do":"run-job","job":"export"}"#, 403),
     ] {
-        let (answer, changes) = send(Asked {
+        let (answer, changes) = send(TestRequest {
             policy: &OnlyWeb,
-            ..Asked::post("/tepui/v1/change", body)
+            ..TestRequest::post("/tepui/v1/change", body)
         });
         assert_eq!(answer.status, status, "{body}");
         assert_eq!(changes.len(), usize::from(status == 200), "{body}");
@@ -305,13 +305,13 @@ fn the_editor_merges_the_fields_that_changed_into_the_json() {
         "container": { "type": "DOCKER", "docker": { "image": "nginx" } },
         "constraints": [["rack", "LIKE", "a:b"], ["hostname", "UNIQUE"]],
     });
-    let (review, changes) = send(Asked::post(
+    let (review, changes) = send(TestRequest::post(
         "/ui/define/app",
         &format!("{form}&step=review"),
     ));
     assert!(text(&review).contains("Changes cpus from 2 to 4."));
     assert_eq!(changes, []);
-    let (_, changes) = send(Asked::post("/ui/change", &hidden(&review)));
+    let (_, changes) = send(TestRequest::post("/ui/change", &hidden(&review)));
     assert_eq!(
         serde_json::from_str::<Value>(&changes[0].body).unwrap(),
         wanted
@@ -331,7 +331,7 @@ fn the_editor_merges_the_fields_that_changed_into_the_json() {
     ] {
         let address = format!("/ui/define/{address}");
         let form = format!("{form}&step=review");
-        let page = text(&send(Asked::post(&address, &form)).0);
+        let page = text(&send(TestRequest::post(&address, &form)).0);
         assert!(page.contains(problem) && page.contains("value=\"kept\""));
     }
 }
@@ -346,7 +346,7 @@ fn a_graph_has_children_right_of_parents_and_is_bounded() {
             body: csv.into(),
         };
         let address = format!("/tepui/v1/graph?{query}");
-        let (answer, _) = exchange(Asked::get(&address), &cluster, reply);
+        let (answer, _) = exchange(TestRequest::get(&address), &cluster, reply);
         serde_json::from_slice::<Graph>(&answer.body).unwrap()
     };
     let csv = "link,z,b\nlink,z,c\nlink,b,a\nlink,c,a\nlink,z,a\nlink,x,y\n";

@@ -1,4 +1,4 @@
-//! Answers the requests that change jobs.
+//! Handles the requests that change jobs.
 
 use crate::chronos::error::{Refusal, aside};
 use crate::chronos::parameters::switch;
@@ -41,7 +41,8 @@ pub async fn answer(
         Change::Check => {
             let post = one(api, body, &hints).await?;
             post.job.validate()?;
-            // The hints show which secrets exist.
+            // Hints reveal which secrets exist, so they require the permission to view those
+            // secrets.
             let sees = |name| api.caller.may(Action::ViewSecrets, &Object::secret(name));
             if post.job.secrets.names().into_iter().all(sees) {
                 check_secrets(api, std::slice::from_ref(&post), &hints).await?;
@@ -98,7 +99,8 @@ pub async fn answer(
     Ok(answer)
 }
 
-/// Warns of missing secrets, and refuses those that an instance of the former release would drop.
+/// Warns about missing secrets, and refuses secrets while an instance of an earlier release would
+/// drop them.
 async fn check_secrets(api: &Api, posts: &[Post], hints: &Hints) -> Result<(), Refusal> {
     let jobs: Vec<_> = posts
         .iter()
@@ -114,7 +116,7 @@ async fn check_secrets(api: &Api, posts: &[Post], hints: &Hints) -> Result<(), R
         jobs.iter()
             .filter_map(missing)
             .for_each(|hint| hints.add(&hint));
-        // A job that has secrets already can still be mended.
+        // A job that already has secrets can still be updated.
         let stored = |job: &Job| all.job(job.name.as_str());
         let is_new = |job: &Arc<Job>| stored(job).is_none_or(|one| one.job().secrets.is_empty());
         jobs.into_iter().find(is_new)
@@ -134,7 +136,8 @@ fn parse(body: &[u8]) -> Result<Value, String> {
         .map_err(|error| format!("the body is not valid JSON: {error}"))
 }
 
-/// For [`aside`]: a short body takes long to read if its constraints have patterns.
+/// Estimates the cost of parsing a body, for [`aside`]. Even a short body is slow if its
+/// constraints contain patterns.
 fn effort(body: &[u8]) -> usize {
     const SEARCHED_MAX: usize = 1 << 20;
     // A zero byte shows a wider encoding, in which the word would not be found.

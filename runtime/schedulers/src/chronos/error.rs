@@ -1,4 +1,4 @@
-//! Error answers, in the form of Chronos 3.0.
+//! Error responses in the format of Chronos 3.0.
 
 use crate::instance::Unavailable;
 use axum::http::StatusCode;
@@ -13,7 +13,7 @@ pub fn refuse(status: StatusCode, message: &str) -> Response {
     (status, crate::chronos::write::json(&body)).into_response()
 }
 
-/// Why a request is not answered with success.
+/// The status and message of a failed request.
 #[derive(Debug)]
 pub struct Refusal(pub StatusCode, pub String);
 
@@ -23,7 +23,7 @@ impl IntoResponse for Refusal {
     }
 }
 
-/// A text alone describes invalid input.
+/// A bare message means invalid input.
 impl From<String> for Refusal {
     fn from(message: String) -> Refusal {
         Refusal(StatusCode::BAD_REQUEST, message)
@@ -46,7 +46,7 @@ impl From<Error> for Refusal {
     fn from(error: Error) -> Refusal {
         let status = match error {
             Error::HasChildren { .. } | Error::Limit { .. } => StatusCode::CONFLICT,
-            // Chronos answers 400 for unknown jobs and tasks, too.
+            // Chronos returns 400 for unknown jobs and tasks too.
             _ => StatusCode::BAD_REQUEST,
         };
         Refusal(status, error.to_string())

@@ -1,8 +1,8 @@
-//! Chronos' REST API for the scheduler of jobs: that of Chronos 2.4 and of 3.0, and some paths of
-//! our own for pages and commands.
+//! Chronos' REST API for the job scheduler. It covers Chronos 2.4 and 3.0, plus some extra paths
+//! for the web UI and commands.
 //!
-//! - `route`: from a method and a path to a request.
-//! - `write`: from what the scheduler shows to JSON and text. `tepui-formats` reads and writes the
+//! - `route`: parses a method and path into a request.
+//! - `write`: formats the scheduler's state as JSON and text. `tepui-formats` reads and writes the
 //!   definitions.
 //! - `changes` and `queries`: the handlers.
 //! - `notify`: notifications about failures.
@@ -38,7 +38,7 @@ use std::time::Duration;
 use tepui_core::time::Wall;
 use tepui_formats::chronos::read;
 use tepui_jobs::{Calendar, CatchUp, Jobs};
-use tepui_node::access::{Caller, Known};
+use tepui_node::access::{Caller, Identity};
 use tepui_workload::DefaultUser;
 
 /// The paths below which Chronos 2.4 and Chronos 3.0 serve their APIs.
@@ -49,7 +49,7 @@ pub const PREFIXES: [&str; 2] = ["/scheduler", "/v1/scheduler"];
 pub struct Settings {
     /// The values of fields that a posted job leaves out.
     pub defaults: Defaults,
-    /// The user of jobs that name no other.
+    /// The user for jobs that do not specify one.
     pub default_user: DefaultUser,
     /// How many tasks `/job/stat` lists.
     pub history_limit: usize,
@@ -73,12 +73,12 @@ impl Default for Settings {
 struct Api {
     instance: Instance<Jobs>,
     settings: Arc<Settings>,
-    /// Set anew for each request.
+    /// The caller of the current request.
     caller: Caller,
 }
 
 impl Api {
-    /// The user that is shown for jobs that name no other. Empty if it depends on the agent.
+    /// The user shown for jobs that do not specify one. Empty if it depends on the agent.
     fn user(&self) -> &str {
         self.settings.default_user.name().unwrap_or_default()
     }
@@ -90,15 +90,18 @@ pub fn start(instance: &Instance<Jobs>, settings: Settings) -> Router {
     let api = Api {
         instance: instance.clone(),
         settings: Arc::new(settings),
-        caller: Caller::of(Known::anonymous()),
+        caller: Caller::of(Identity::anonymous()),
     };
     let mut router = instance.forwarding(Router::new().fallback(answer).with_state(api), refuse);
-    // Each instance answers these itself: they are for checks of its own health.
+    // These paths are health checks of the instance, so they are not forwarded to the leader.
     for prefix in PREFIXES.into_iter().chain([""]) {
         let instance = instance.clone();
         let leader = async move || match instance.leader() {
             Some(leader) => write::json(&json!({ "leader": leader })),
-            None => refuse(StatusCode::SERVICE_UNAVAILABLE, "No instance leads now."),
+            None => refuse(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "There is currently no leader.",
+            ),
         };
         router = router
             .route(&format!("{prefix}/ping"), get(async || "pong\n"))
@@ -111,14 +114,14 @@ pub fn start(instance: &Instance<Jobs>, settings: Settings) -> Router {
 ///
 /// # Errors
 /// The message with which the API would reject the job.
-pub fn check(job: &Value) -> Result<(), String> {
+pub(crate) fn check(job: &Value) -> Result<(), String> {
     let post =
         read::post(job, &Defaults::default(), changes::now()).map_err(|error| error.to_string())?;
     post.job.validate().map_err(|error| error.to_string())
 }
 
-/// The first scheduled time of a job, if it is too late to run that. A job that `was_disabled` has
-/// skipped all past scheduled times. A new one still runs those within its epsilon.
+/// Returns a job's first scheduled time if it is too late to run it. A job that `was_disabled`
+/// skips all past times, while a new job still runs those within its epsilon.
 #[must_use]
 pub fn skipped_start(job: &Value, was_disabled: bool) -> Option<String> {
     let now = changes::now();

@@ -1,5 +1,5 @@
 //! Logs the results of runs, and sends notifications when a job fails, is missed, is disabled or is
-//! deleted. Notifications are not stored: those that wait when the process ends are lost.
+//! deleted. Notifications are not stored, so queued ones are lost when the process exits.
 
 use crate::instance::{Instance, Subscription, Update};
 use axum::http::{HeaderMap, HeaderValue, Method, header};
@@ -32,7 +32,7 @@ pub struct Receiver {
     headers: HeaderMap,
 }
 
-/// The URL of a webhook is a secret.
+/// Hides the URL, because the URL of a webhook is a secret.
 impl fmt::Debug for Receiver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Receiver").field(&self.kind).finish()
@@ -44,8 +44,8 @@ impl Receiver {
     ///
     /// # Errors
     /// If it is not an HTTP or HTTPS URL.
-    pub fn new(kind: ReceiverKind, url: &str) -> Result<Receiver, String> {
-        let (url, login) = Url::with_login(url)?;
+    pub(crate) fn new(kind: ReceiverKind, url: &str) -> Result<Receiver, String> {
+        let (url, login) = Url::with_login(url).map_err(|error| error.to_string())?;
         let json = HeaderValue::from_static("application/json");
         let mut headers = HeaderMap::from_iter([(header::CONTENT_TYPE, json)]);
         headers.extend(login.map(|login| (header::AUTHORIZATION, login)));
@@ -65,7 +65,7 @@ impl Receiver {
         for failures in 1..=ATTEMPTS_MAX {
             let why = match http.send(&self.url, request.clone()).await {
                 Ok(answer) if answer.status.is_success() => return,
-                Ok(answer) => format!("the receiver answers {}", answer.status),
+                Ok(answer) => format!("the receiver returned {}", answer.status),
                 Err(failure) => failure.reason,
             };
             match failures {
@@ -111,7 +111,7 @@ async fn log(mut outputs: Outputs) {
     }
 }
 
-/// The outputs that are worth a note. Some are left out if the reader is too slow.
+/// The scheduler outputs that cause a notification. Some are dropped if the reader is too slow.
 struct Outputs {
     instance: Instance<Jobs>,
     subscription: Subscription<Output>,

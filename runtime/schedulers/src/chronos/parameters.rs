@@ -3,7 +3,7 @@
 use crate::instance::Parameters;
 
 /// A parameter that is a number from 0 to `max`.
-pub fn parameter(
+pub(crate) fn parameter(
     asked: &Parameters,
     key: &str,
     default: usize,
@@ -17,12 +17,12 @@ pub fn parameter(
         None => Ok(default),
         Some(Ok(number)) if number <= max => Ok(number),
         Some(Ok(_)) => Err(format!("'{key}' must be at most {max}")),
-        Some(Err(_)) => Err(format!("'{key}' must be a whole number from 0 on")),
+        Some(Err(_)) => Err(format!("'{key}' must be a non-negative whole number")),
     }
 }
 
 /// A parameter that is `true` or `false`, in any case. Without a value it is true.
-pub fn switch(asked: &Parameters, key: &str) -> Result<bool, String> {
+pub(crate) fn switch(asked: &Parameters, key: &str) -> Result<bool, String> {
     match asked.get(key).map(str::to_lowercase).as_deref() {
         None | Some("false") => Ok(false),
         Some("" | "true") => Ok(true),

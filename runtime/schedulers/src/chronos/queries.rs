@@ -1,5 +1,5 @@
-//! Answers the requests that read. Each copies references to jobs in the scheduler's loop, and
-//! formats them outside of it.
+//! Handles read-only requests. Each copies job references inside the scheduler's loop, and formats
+//! them outside it.
 
 use crate::chronos::error::{Refusal, aside};
 use crate::chronos::parameters::parameter;
@@ -96,7 +96,8 @@ async fn search(
         let has = |text: &str, part: &String| text.to_lowercase().contains(part);
         let in_name = |part: &String| has(status.job().name.as_str(), part);
         let in_command = |part: &String| has(&status.job().command, part);
-        // `any` adds jobs to those that the other two select. Alone it must not select all.
+        // `any` adds to the jobs that `name` and `command` select. On its own, it must not select
+        // every job.
         let selects = name.is_some() || command.is_some() || any.is_none();
         selects && name.iter().all(in_name) && command.iter().all(in_command)
             || any.iter().any(|part| in_name(part) || in_command(part))

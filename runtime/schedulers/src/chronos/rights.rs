@@ -1,4 +1,4 @@
-//! Who may call which route, and see and change which jobs.
+//! Authorization for Chronos' API: who may call each route, and view or change each job.
 
 use super::error::Refusal;
 use super::route::{Change, Query, Route};
@@ -10,7 +10,7 @@ use tepui_core::access::{Action, Object};
 use tepui_jobs::{Error, Job, JobName, Jobs, Request, Trigger};
 use tepui_node::access::{Caller, Need};
 
-/// A path for each request, below each of the prefixes.
+/// One example path for each route, relative to the prefixes.
 const BELOW: [&str; 25] = [
     "iso8601",
     "dependency",
@@ -47,7 +47,8 @@ pub fn paths() -> impl Iterator<Item = String> {
     all.chain(["/metrics", "/metrics/prometheus", "/ping", "/leader"].map(String::from))
 }
 
-/// What the gate demands. [`Api::check`] and the handlers decide on the jobs.
+/// The permission that the request gate requires. [`Api::check`] and the handlers check the
+/// individual jobs.
 pub fn need(head: &Parts) -> Option<Need> {
     let path = head.uri.path();
     let below = PREFIXES.iter().find_map(|prefix| path.strip_prefix(prefix));
@@ -59,7 +60,7 @@ pub fn need(head: &Parts) -> Option<Need> {
     Some(match Route::of(&head.method, path).ok()? {
         Route::Query(Query::Metrics | Query::Prometheus) => Need::Whole(Action::GetEndpoints),
         Route::Query(_) | Route::Change(Change::Check) => Need::Partly(Action::ViewJobs),
-        // Each verb that changes jobs may run them.
+        // Every permission that changes jobs includes running them.
         Route::Change(_) => Need::Partly(Action::RunJobs),
     })
 }
@@ -77,7 +78,7 @@ impl Api {
     pub(super) fn require(&self, action: Action, name: &JobName) -> Result<(), Refusal> {
         self.caller
             .decide(action, &Object::job(name.as_str()))
-            .map_err(forbidden)
+            .map_err(|refusal| forbidden(refusal.message))
     }
 
     /// Checks that the caller may define what this job runs.
@@ -86,7 +87,8 @@ impl Api {
         if self.caller.rights().is_admin() {
             return Ok(());
         }
-        // The runs of a child show when its parents have succeeded.
+        // A child's runs reveal when its parents succeeded, so the caller must be allowed to view
+        // them.
         if let Trigger::Parents(parents) = &job.trigger {
             parents
                 .iter()
@@ -110,7 +112,7 @@ impl Api {
         if !self.instance.read(has_others).await? {
             return Ok(());
         }
-        let what = format!("delete job {name}, because a job of others depends on it");
+        let what = format!("delete job {name}, because another user's job depends on it");
         let object = Object::job(name.as_str());
         Err(forbidden(self.caller.forbid(
             Action::UpdateJobs,
@@ -127,12 +129,13 @@ impl Api {
         let whole = |action| {
             self.caller
                 .decide(action, &Object::CLUSTER)
-                .map_err(forbidden)
+                .map_err(|refusal| forbidden(refusal.message))
         };
         match request {
             Request::Post(posts) => posts.iter().try_for_each(|post| self.check_job(&post.job)),
             Request::Delete { name, .. } => self.check_delete(name).await,
-            // Arguments become a part of the line for the shell.
+            // Arguments become part of the shell command, so they require the permission to define
+            // the job.
             Request::Run { name, arguments } if !arguments.is_empty() => {
                 self.require(Action::RunJobs, name)?;
                 let name = name.clone();

@@ -1,4 +1,4 @@
-//! From a method and a path to a request.
+//! Parses a method and path into a request.
 
 use crate::chronos::PREFIXES;
 use crate::chronos::error::Refusal;
@@ -12,12 +12,12 @@ pub enum Route {
     Query(Query),
 }
 
-/// A request that changes jobs. The texts are names of jobs, or ids of tasks.
+/// A request that changes jobs. The strings are job names or task ids.
 pub enum Change {
     PostScheduled,
     PostDependent,
     PostMany,
-    /// Reads a job as a post does, and stores nothing.
+    /// Validates a job like a `POST`, without storing it.
     Check,
     Delete(String),
     Run(String),
@@ -30,7 +30,7 @@ pub enum Change {
     Progress(String),
 }
 
-/// A request that reads. The texts are names of jobs.
+/// A read-only request. The strings are job names.
 pub enum Query {
     Jobs,
     Search,

@@ -6,7 +6,7 @@ use hyper_util::service::TowerToHyperService;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
 use tepui_core::time::{Now, Time};
-use tepui_node::access::Known;
+use tepui_node::access::Identity;
 
 const LATER: &str = "R5/2999-01-31T02:30:00Z/P1M";
 
@@ -15,7 +15,7 @@ struct Client(Router);
 
 impl Client {
     fn new() -> Client {
-        Client(Client::router().layer(axum::Extension(Caller::of(Known::open()))))
+        Client(Client::router().layer(axum::Extension(Caller::of(Identity::open()))))
     }
 
     fn router() -> Router {
@@ -409,7 +409,8 @@ async fn keys_that_refer_to_no_secret_are_ignored() {
         .await;
 }
 
-/// One scheduler for an administrator, and for two who may run and operate the jobs `shop-%`.
+/// Three clients of one scheduler: an administrator, and two who may run and operate the jobs
+/// `shop-%`.
 fn teams() -> [Client; 3] {
     use tepui_core::access::{Rights, Verb};
     let router = Client::router();
@@ -422,10 +423,10 @@ fn teams() -> [Client; 3] {
             users,
             ..Rights::default()
         });
-        let known = Known {
+        let known = Identity {
             name: "shop".into(),
             rights,
-            ..Known::anonymous()
+            ..Identity::anonymous()
         };
         Client(router.clone().layer(axum::Extension(Caller::of(known))))
     };

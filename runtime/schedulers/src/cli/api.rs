@@ -23,9 +23,10 @@ use tepui_node::http::browser::{Guard, Names};
 use tepui_node::http::connections::Connections;
 use tepui_node::http::{self, Served};
 use tepui_node::net::listener::{self, EXHAUSTED_PAUSE};
-use tepui_node::net::socket::Patience;
+use tepui_node::net::socket::TcpTimeouts;
 
-/// The largest number of HTTP connections. One more replaces the one that was idle for longest.
+/// The maximum number of HTTP connections. Beyond it, a new connection replaces the longest idle
+/// one.
 const CONNECTIONS_MAX: u64 = 16_384;
 
 /// A connection is replaced only after it has been idle for this long.
@@ -39,7 +40,7 @@ pub(super) fn listen(flags: &InstanceFlags, kind: Kind) -> Result<TcpListener, F
     if flags.http_credentials.is_none() {
         exposure::warn(
             flags.ip(),
-            "Set --http_credentials, use a firewall, or make a secure cluster with `tepui init`",
+            "Set --http_credentials, use a firewall, or create a secure cluster with `tepui init`",
         );
     }
     if flags.listen_on_stdin {
@@ -60,7 +61,9 @@ pub(super) fn served<L: Hosted>(
     flags: &InstanceFlags,
     kind: Kind,
     instance: &Instance<L>,
-    (api, gate, recorded): (Router, Gate, Option<std::path::PathBuf>),
+    api: Router,
+    gate: Gate,
+    recorded: Option<std::path::PathBuf>,
     refuse: Refuse,
 ) -> Served {
     let reading = instance.clone();
@@ -114,13 +117,13 @@ pub(super) fn served<L: Hosted>(
 
 fn need_of_cron(head: &Parts) -> Option<Need> {
     match head.uri.path() {
-        // These only lead to the masters' page, which has the login.
+        // These paths only redirect to the masters' web UI, which requires its own login.
         "/" | "/ui" => Some(Need::Anybody),
         _ => chronos::need(head),
     }
 }
 
-/// It passes Chronos' paths on to `tepui cron`.
+/// The permission for a request to `tepui service`, which forwards Chronos' paths to `tepui cron`.
 fn need_of_service(head: &Parts) -> Option<Need> {
     match marathon::is_route(head.uri.path()) {
         true => marathon::need(head),
@@ -128,7 +131,7 @@ fn need_of_service(head: &Parts) -> Option<Need> {
     }
 }
 
-/// Sends a browser to the page of `master`.
+/// Redirects a browser to the web UI of `master`.
 fn to_page(master: &str, page: &str, headers: &HeaderMap) -> Response {
     let asked = headers
         .get(header::HOST)
@@ -150,7 +153,7 @@ fn to_page(master: &str, page: &str, headers: &HeaderMap) -> Response {
 fn connections_max() -> usize {
     let mut files = getrlimit(Resource::Nofile);
     files.current = files.maximum;
-    // If this fails, the former limit applies.
+    // If this fails, the previous limit still applies.
     let _ = setrlimit(Resource::Nofile, files);
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     (files / 3).min(CONNECTIONS_MAX) as usize
@@ -166,7 +169,7 @@ pub(super) async fn accept(listener: tokio::net::TcpListener, served: Served) {
         match listener.accept().await {
             Ok((stream, _)) => {
                 // An error means that the connection has ended already.
-                if stream.set_nodelay(true).is_ok() && Patience::HTTP.apply(&stream).is_ok() {
+                if stream.set_nodelay(true).is_ok() && TcpTimeouts::HTTP.apply(&stream).is_ok() {
                     tokio::spawn(http::serve(stream, served.clone()));
                 }
             }

@@ -16,22 +16,22 @@ use tepui_node::cli::Failure;
 pub struct Flags {
     #[command(flatten)]
     instance: InstanceFlags,
-    /// The CPUs of a job that names none.
+    /// The default number of CPUs for a job.
     #[arg(long = "mesos_task_cpu", env = "TEPUI_MESOS_TASK_CPU", value_parser = amount,
           default_value_t = Defaults::default().cpus)]
     task_cpu: f64,
-    /// The memory of a job that names none, in MB.
+    /// The default memory for a job, in MB.
     #[arg(long = "mesos_task_mem", env = "TEPUI_MESOS_TASK_MEM", value_parser = amount,
           default_value_t = Defaults::default().mem)]
     task_mem: f64,
-    /// The disk space of a job that names none, in MB.
+    /// The default disk space for a job, in MB.
     #[arg(long = "mesos_task_disk", env = "TEPUI_MESOS_TASK_DISK", value_parser = amount,
           default_value_t = Defaults::default().disk)]
     task_disk: f64,
     /// How many seconds after its scheduled time a run may still start, if its job has no epsilon.
     #[arg(long, env = "TEPUI_TASK_EPSILON", default_value_t = 60)]
     task_epsilon: u32,
-    /// The milliseconds between two attempts of a run, if its job has no retryDelay.
+    /// The delay between attempts of a run, in milliseconds, if its job has no retryDelay.
     #[arg(long, env = "TEPUI_FAILURE_RETRY", default_value_t = 60_000)]
     failure_retry: u32,
     /// Disable a job after this many failed runs in a row. 0 means never.
@@ -40,10 +40,10 @@ pub struct Flags {
     /// How many tasks /scheduler/job/stat/NAME lists.
     #[arg(long, env = "TEPUI_JOB_HISTORY_LIMIT", default_value_t = 5)]
     job_history_limit: usize,
-    /// How many results are stored for each job. With thousands of jobs each keeps fewer.
+    /// How many results to store for each job. With thousands of jobs, each keeps fewer.
     #[arg(long, env = "TEPUI_JOB_RESULTS_MAX", default_value_t = Config::default().history)]
     job_results_max: usize,
-    /// Receives a JSON object when a job fails, is missed, is disabled or is deleted.
+    /// A URL that receives a JSON object when a job fails, is missed, is disabled or is deleted.
     #[arg(long, env = "TEPUI_HTTP_NOTIFICATION_URL", hide_env_values = true)]
     http_notification_url: Option<String>,
     /// USER:PASSWORD for --http_notification_url.
@@ -54,10 +54,10 @@ pub struct Flags {
         requires = "http_notification_url"
     )]
     http_notification_credentials: Option<String>,
-    /// A webhook of Slack, which receives the same notifications as text.
+    /// A Slack webhook URL that receives the same notifications as text.
     #[arg(long, env = "TEPUI_SLACK_URL", hide_env_values = true)]
     slack_url: Option<String>,
-    /// A webhook of Mattermost, which receives the same notifications as text.
+    /// A Mattermost webhook URL that receives the same notifications as text.
     #[arg(long, env = "TEPUI_MATTERMOST_URL", hide_env_values = true)]
     mattermost_url: Option<String>,
     #[command(flatten)]

@@ -24,9 +24,9 @@ pub struct Kind {
     pub api: &'static str,
     /// The default port.
     pub port: u16,
-    /// The path of the masters' page about this scheduler's work.
+    /// The path of this scheduler's page in the masters' web UI.
     pub page: &'static str,
-    /// The path that answers with success while an instance leads.
+    /// The path that returns success while there is a leader.
     pub leader: &'static str,
 }
 
@@ -34,14 +34,14 @@ pub struct Kind {
 #[derive(Clone, Debug, Args)]
 #[command(rename_all = "snake_case")]
 pub struct InstanceFlags {
-    /// How to find the leading master: host:port[,host:port..] of any masters,
-    /// zk://host:port[,host:port..]/path, or file:///path of a file that contains either.
+    /// The masters: host:port[,host:port..], zk://host:port[,host:port..]/path, or file:///path of
+    /// a file that contains either.
     #[arg(long, env = "TEPUI_MASTER", default_value = "127.0.0.1:5050")]
     pub(super) master: Masters,
     /// The port of the REST API [default: $PORT0 in a task, else 8080 for service, 4400 for cron].
     #[arg(long, env = "TEPUI_HTTP_PORT")]
     http_port: Option<u16>,
-    /// The address to listen on [default: 127.0.0.1, or all addresses if --hostname names another
+    /// The address to listen on [default: 127.0.0.1, or all addresses if --hostname is another
     /// address].
     #[arg(long, env = "TEPUI_HTTP_ADDRESS", alias = "ip")]
     http_address: Option<IpAddr>,
@@ -49,16 +49,16 @@ pub struct InstanceFlags {
     /// [default: $HOST in a task, else --http_address].
     #[arg(long, env = "TEPUI_HOSTNAME")]
     hostname: Option<String>,
-    /// The port at which others reach this instance [default: the host's port that a task maps to
-    /// --http_port, else --http_port].
+    /// The port that others use to connect to this instance [default: the host port that a task
+    /// maps to --http_port, else --http_port].
     #[arg(long, env = "TEPUI_ADVERTISE_PORT")]
     advertise_port: Option<u16>,
-    /// More names by which clients reach this instance, for example of a proxy or a DNS alias:
-    /// host[:port][,..]. *.example.com allows all names below example.com.
+    /// Additional host names that clients may use, such as a proxy or DNS alias: host[:port][,..].
+    /// *.example.com allows all subdomains of example.com.
     #[arg(long, env = "TEPUI_ALLOWED_HOSTS", value_delimiter = ',', value_parser = allowed_host)]
     pub(super) allowed_hosts: Vec<Authority>,
-    /// USER:PASSWORD that every request must carry. Give all instances the same, preferably in the
-    /// variable: all users of a host can read command lines.
+    /// USER:PASSWORD required on every request. Use the same value for all instances. Prefer the
+    /// environment variable, because every user of a host can read command lines.
     #[arg(long, env = "TEPUI_HTTP_CREDENTIALS", hide_env_values = true)]
     pub(super) http_credentials: Option<Credentials>,
     /// The framework's name. Instances with the same name share one state and elect one leader
@@ -68,19 +68,19 @@ pub struct InstanceFlags {
     /// The role whose offers are used.
     #[arg(long, env = "TEPUI_MESOS_ROLE", default_value = "*")]
     pub(super) mesos_role: String,
-    /// The user that runs tasks which have no image and name no other [default: the user of this
-    /// process; instead of root, `nobody` on agents that refuse root].
+    /// The default user for tasks without an image [default: the user of this process; instead of
+    /// root, `nobody` on agents that refuse root].
     #[arg(long, env = "TEPUI_MESOS_USER", alias = "user")]
     mesos_user: Option<String>,
-    /// For how many seconds the masters keep the tasks while no instance runs.
+    /// How many seconds the masters keep the tasks running while no scheduler instance is up.
     #[arg(long, env = "TEPUI_FAILOVER_TIMEOUT", default_value_t = 604_800,
           value_parser = clap::value_parser!(u32).range(10..))]
     pub(super) failover_timeout: u32,
-    /// A directory for the audit log of a secure cluster. Without it, the latest lines are kept in
-    /// memory. The scheduler's state is stored by the masters.
+    /// A directory for the audit log of a secure cluster. Without it, only the latest entries are
+    /// kept, in memory. The scheduler's state is stored by the masters.
     #[arg(long, value_name = "DIR")]
     pub(super) work_dir: Option<std::path::PathBuf>,
-    /// Serve the API on the listening socket that is standard input.
+    /// Serve the API on a listening socket passed as standard input.
     #[arg(long, hide = true)]
     pub(super) listen_on_stdin: bool,
     #[command(flatten)]
@@ -93,18 +93,18 @@ pub struct InstanceFlags {
     pub(super) parent: EndWithParent,
 }
 
-/// A variable that the scheduler of this process' task has set. Shells set `HOST` too, so it counts
-/// only in a task.
+/// Reads a variable set by the scheduler that launched this process as a task. Returns `None`
+/// outside a task, because shells set `HOST` too.
 fn task_variable(name: &str) -> Option<String> {
     std::env::var_os("MESOS_TASK_ID")?;
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 impl InstanceFlags {
-    /// `None` if the flight recorder is off.
+    /// The flight recorder's settings, or `None` if it is off.
     pub(super) fn recording(&self, kind: Kind, address: &str) -> Option<Recording> {
         if self.work_dir.is_none() && self.recording.needs_work_dir() {
-            // No error, because TEPUI_RECORDING_SIZE may be meant for the master of this host.
+            // Only warn, because TEPUI_RECORDING_SIZE may be meant for this host's master.
             tracing::warn!("the flight recorder is off: it needs --work_dir or --recording_dir");
             return None;
         }
@@ -121,7 +121,7 @@ impl InstanceFlags {
     pub(super) fn ip(&self) -> IpAddr {
         let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
         let for_name = |name: String| match name.parse::<IpAddr>() {
-            // A task in a network of its own is not reached through its own loopback address.
+            // A task with its own network is unreachable through its loopback address.
             _ if self.http_port.and_then(mapped_port).is_some() => Ipv4Addr::UNSPECIFIED.into(),
             Ok(ip) if ip.is_loopback() || ip.is_ipv6() => ip,
             _ if name == "localhost" => loopback,
@@ -161,13 +161,14 @@ impl InstanceFlags {
         self.framework_name.as_deref().unwrap_or(kind.api)
     }
 
-    /// With the command in the name, the two schedulers never read each other's entries. Pages find
-    /// them by this name too.
+    /// The name under which the masters store this scheduler's state. It includes the command, so
+    /// the two schedulers never read each other's entries. The web UI finds schedulers by this name
+    /// too.
     pub(super) fn stored_name(&self, kind: Kind) -> String {
         format!("{}/{}", kind.command, self.name(kind))
     }
 
-    /// This instance, as it asks for an identity.
+    /// Describes this instance for its certificate request.
     pub(super) fn applicant(&self, kind: Kind) -> Applicant {
         Applicant {
             part: Part::Scheduler(self.stored_name(kind)),
@@ -178,7 +179,8 @@ impl InstanceFlags {
         }
     }
 
-    /// Each task names its user, because the masters keep that of the framework forever.
+    /// The user that is set on each task. The framework's user cannot serve as the default, because
+    /// the masters never let it change.
     pub(super) fn default_user(&self) -> Result<DefaultUser, Failure> {
         Ok(match self.user()? {
             user if user == "root" && self.mesos_user.is_none() => {
@@ -191,7 +193,9 @@ impl InstanceFlags {
     /// The framework's user.
     pub(super) fn user(&self) -> Result<String, Failure> {
         let user = self.mesos_user.clone().or_else(process::user_name);
-        user.ok_or_else(|| Failure::usage("this user has no name here: add --mesos_user=NAME"))
+        user.ok_or_else(|| {
+            Failure::usage("the current user has no name on this host: add --mesos_user=NAME")
+        })
     }
 
     /// The framework as the masters see it while the instance at `address` leads.
@@ -227,7 +231,7 @@ impl InstanceFlags {
     }
 }
 
-/// The host's port that leads to `port` of this task's container.
+/// The host port that is mapped to `port` in this task's container.
 fn mapped_port(port: u16) -> Option<u16> {
     let mapped = task_variable(&format!("PORT_{port}"))?.parse().ok();
     mapped.filter(|mapped| *mapped != port)

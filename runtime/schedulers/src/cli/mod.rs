@@ -48,7 +48,7 @@ const THREADS_MAX: usize = 8;
 /// After a signal, how long the masters may take to store the pending writes.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// At the end, the time for sending the last answers to clients.
+/// How long to wait at shutdown for the last responses to reach clients.
 const ANSWERS_PAUSE: Duration = Duration::from_millis(50);
 
 /// Runs an instance until a signal stops it. `router` builds its API, and may start tokio tasks.
@@ -89,8 +89,8 @@ fn run<L: HostedRecordable>(
             let _entered = serving.enter();
             let recorded = recording.as_ref().map(|one| one.directory.clone());
             let gate = security.gate();
-            let api = (router(instance.clone(), gate.audit_log()), gate, recorded);
-            let served = api::served(flags, kind, &instance, api, refuse);
+            let api = router(instance.clone(), gate.audit_log());
+            let served = api::served(flags, kind, &instance, api, gate, recorded, refuse);
             let listener = TcpListener::from_std(listener).map_err(failed)?;
             serving.spawn(api::accept(listener, served));
         }
@@ -111,7 +111,7 @@ async fn until_stopped<L: HostedRecordable>(
     tokio::spawn(async move {
         signals.next().await;
         handle.input(Input::Stop).await;
-        // A second signal ends the wait.
+        // A second signal skips the wait.
         let _ = tokio::time::timeout(STOP_TIMEOUT, signals.next()).await;
         handle.stop().await;
     });

@@ -21,31 +21,31 @@ use tepui_services::{Config, Reclaim, Services};
 pub struct Flags {
     #[command(flatten)]
     instance: InstanceFlags,
-    /// The instance of 'tepui cron' that answers /scheduler and /v1/scheduler on this port:
-    /// host:port [default: port 4400 of this host].
+    /// The host:port of the 'tepui cron' instance to which /scheduler and /v1/scheduler are
+    /// forwarded [default: port 4400 of this host].
     #[arg(long, env = "TEPUI_CRON", value_parser = address::parse)]
     cron: Option<String>,
-    /// The roles whose resources an application uses if it names none: role[,role..], where * is
-    /// unreserved [default: all that are offered].
+    /// The roles whose resources an app uses by default: role[,role..], where * is unreserved
+    /// [default: all that are offered].
     #[arg(long = "default_accepted_resource_roles", env = "TEPUI_DEFAULT_ACCEPTED_RESOURCE_ROLES",
           value_delimiter = ',', value_parser = role)]
     accepted_roles: Vec<Role>,
-    /// The lowest service port that is assigned to applications.
+    /// The lowest service port to assign to apps.
     #[arg(long, env = "TEPUI_LOCAL_PORT_MIN", default_value_t = 10_000,
           value_parser = clap::value_parser!(u16).range(1..))]
     local_port_min: u16,
-    /// The highest service port that is assigned to applications.
+    /// The highest service port to assign to apps.
     #[arg(long, env = "TEPUI_LOCAL_PORT_MAX", default_value_t = 20_000)]
     local_port_max: u16,
-    /// Put before the names of HOST and of the PORT variables of tasks.
+    /// A prefix for the names of the HOST and PORT variables of tasks.
     #[arg(long, env = "TEPUI_ENV_VARS_PREFIX")]
     env_vars_prefix: Option<String>,
-    /// For how many milliseconds a task with ports is shown as TASK_KILLING before it receives a
-    /// signal, so that load balancers stop sending requests to it.
+    /// How many milliseconds a task with ports is shown as TASK_KILLING before it is signalled, so
+    /// that load balancers stop sending it requests.
     #[arg(long, env = "TEPUI_TASK_DRAIN_TIME", default_value_t = millis(Config::default().drain))]
     task_drain_time: u32,
-    /// For how many milliseconds a new task must run before it replaces an old one, if its app has
-    /// a rollout or no health checks. 0 does not wait.
+    /// How many milliseconds a new task must run before it replaces an old one, if its app has a
+    /// rollout or no health checks. 0 disables the wait.
     #[arg(long, env = "TEPUI_TASK_MIN_UPTIME",
           default_value_t = millis(Config::default().min_uptime))]
     task_min_uptime: u32,
@@ -54,12 +54,12 @@ pub struct Flags {
           default_value_t = millis(Config::default().launch_timeout),
           value_parser = clap::value_parser!(u32).range(1_000..))]
     task_launch_timeout: u32,
-    /// A reservation that is not offered after this many milliseconds is given up.
+    /// Abandon a reservation that has not been offered after this many milliseconds.
     #[arg(long, env = "TEPUI_TASK_RESERVATION_TIMEOUT",
           default_value_t = millis(Config::default().reservation_timeout),
           value_parser = clap::value_parser!(u32).range(1_000..))]
     task_reservation_timeout: u32,
-    /// How many versions of each application, and of the groups, are kept.
+    /// How many versions to keep of each app, and of the groups.
     #[arg(long, env = "TEPUI_MAX_VERSIONS", alias = "zk_max_versions",
           default_value_t = Config::default().versions_max as u32,
           value_parser = clap::value_parser!(u32).range(1..))]
@@ -69,14 +69,14 @@ pub struct Flags {
           default_value_t = Config::default().deployments_max as u32,
           value_parser = clap::value_parser!(u32).range(1..))]
     max_running_deployments: u32,
-    /// For how long the persistent volumes of a removed application can be taken back, such as
-    /// 7days. With 0secs they are deleted with the application, and an instance whose agent is
-    /// marked gone starts anew on an empty volume.
+    /// How long the persistent volumes of a deleted app can be recovered, such as 7days. With
+    /// 0secs, they are deleted with the app, and an instance whose agent is marked gone restarts on
+    /// an empty volume.
     #[arg(long, env = "TEPUI_KEEP_VOLUMES", default_value = "0secs",
           value_parser = tepui_mesos::duration::parse)]
     keep_volumes: Duration,
-    /// Whether kept volumes are deleted early for an application that needs their disk space, if
-    /// its author has the permission to wipe them.
+    /// Whether to delete kept volumes early when an app needs their disk space, provided that the
+    /// app's author has permission to wipe them.
     #[arg(long, env = "TEPUI_RECLAIM_VOLUMES", default_value_t = true, num_args = 0..=1,
           default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     reclaim_volumes: bool,
@@ -126,14 +126,15 @@ impl Flags {
         })
     }
 
-    /// The routes of Chronos' API, which another process answers.
+    /// The routes of Chronos' API, which are proxied to `tepui cron`.
     fn to_cron(&self) -> Router {
         let beside = match self.instance.ip() {
             ip if ip.is_unspecified() => SocketAddr::new(Ipv4Addr::LOCALHOST.into(), CRON.port),
             ip => SocketAddr::new(ip, CRON.port),
         };
         let address = self.cron.clone().unwrap_or_else(|| beside.to_string());
-        let remedy = "Start 'tepui cron' there, or name an instance with 'tepui service --cron'.";
+        let remedy =
+            "Start 'tepui cron' there, or specify an instance with 'tepui service --cron'.";
         let proxy = crate::instance::proxy(address, remedy, crate::chronos::refuse);
         let add = |router: Router, prefix| {
             router.route_service(&format!("{prefix}/{{*rest}}"), proxy.clone().into_service())

@@ -1,11 +1,11 @@
-//! Finds out whether a request that failed on this instance may be handled again.
+//! Tracks whether a request that failed on this instance is safe to retry.
 //!
-//! The leadership can end between the moment at which a request is routed and the moment at which
-//! the loop receives it. The handle records what its calls did, so handlers need not report that.
+//! Leadership can be lost after a request is routed but before the loop receives it. The handle
+//! records the effects of its calls, so handlers do not have to.
 
 use std::cell::Cell;
 
-/// What the calls of one handler did. The highest one counts.
+/// The effect of a handler's calls. With several calls, the greatest value applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Trace {
     Nothing,

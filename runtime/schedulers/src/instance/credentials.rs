@@ -36,7 +36,7 @@ impl FromStr for Credentials {
 }
 
 impl Credentials {
-    /// Answers 401 to all requests for `router` that lack these credentials.
+    /// Makes `router` return 401 for requests without these credentials.
     pub fn require(self, router: Router, refuse: Refuse) -> Router {
         router.layer(from_fn(move |request: Request, next: Next| {
             // In a secure cluster, principals replace this password.
@@ -63,7 +63,7 @@ impl Credentials {
             .and_then(|value| value.to_str().ok()?.split_once(' '))
             .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))
             .and_then(|(_, encoded)| STANDARD.decode(encoded.trim()).ok());
-        // The time of a comparison of hashes reveals nothing about the password.
+        // Compare hashes, so that the timing reveals nothing about the password.
         sent.is_some_and(|sent| digest(&SHA256, &sent).as_ref() == self.0.as_ref())
     }
 }

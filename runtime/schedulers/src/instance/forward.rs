@@ -1,8 +1,8 @@
-//! Lets every instance answer: a follower forwards requests to the leader.
+//! Forwards requests from followers to the leader, so that clients can use any instance.
 //!
 //! A request is forwarded at most once, so there are no loops. An instance that receives a
-//! forwarded request and does not lead returns it, and the first instance tries again. A change is
-//! sent again only if it is certain that no leader has handled it.
+//! forwarded request but is not the leader rejects it, and the first instance retries. A change is
+//! retried only if it is certain that no leader has handled it.
 
 use crate::instance::attempt::{Trace, traced};
 use crate::instance::proxy;
@@ -41,7 +41,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(6);
 /// The pause before a request is sent to the same leader again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Names the follower that forwarded a request, in the request and in its answer.
+/// The header that identifies the forwarding follower, in both the request and the response.
 const VIA: &str = "x-marathon-via";
 
 /// Marks the answer of an instance that did not handle a forwarded request.
@@ -136,13 +136,13 @@ impl Forwarder {
         }
     }
 
-    /// An error means that the request may be sent again.
+    /// Forwards a request to `address`. An error means that the request is safe to retry.
     async fn forward(&self, address: &str, head: &Parts, body: &Bytes) -> Result<Response, String> {
         let changed = || String::from("it stopped leading");
         let mut change = Box::pin(self.change_from(Leader::Other {
             address: address.to_owned(),
         }));
-        // The server adds the name of this scheduler, which the leader must prove.
+        // The server attaches this scheduler's name, which the leader's certificate must match.
         let expect = head.extensions.get().unwrap_or(&Expect::Scheduler);
         let link = tokio::select! {
             link = proxy::open(expect, address) => link?,
@@ -189,7 +189,7 @@ impl Forwarder {
         let mut statuses = self.statuses.clone();
         async move {
             let changed = statuses.wait_for(|status| status.leader != leader);
-            // The status of an instance that has ended never changes.
+            // If this instance has stopped, its status will never change.
             if changed.await.is_err() {
                 std::future::pending::<()>().await;
             }
@@ -206,11 +206,12 @@ impl Forwarder {
 
 type Change = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// The body of the leader's answer. It ends when the leader changes and no data is waiting:
-/// otherwise a stream from a silent host would never end.
+/// The body of the leader's response. It ends when the leader changes and no data is pending, since
+/// a stream from an unresponsive host would otherwise never end.
 struct WhileLeading {
     body: Incoming,
-    /// A stream may end anywhere. Any other answer must not look complete if it is not.
+    /// Whether the body is an event stream, which may end anywhere. Any other truncated body must
+    /// end with an error.
     is_stream: bool,
     /// `None` once the leader has changed.
     change: Option<Change>,

@@ -27,13 +27,13 @@ impl<L> Hosted for L where
 {
 }
 
-/// Why there is no answer. An HTTP API answers 503 with this text.
+/// Why the scheduler could not handle a request. The HTTP APIs return 503 with this message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unavailable {
-    /// Nothing was changed.
-    #[error("This instance does not lead. Nothing was changed. Try again.")]
+    /// This instance is not the leader. Nothing was changed.
+    #[error("This instance is not the leader. Nothing was changed. Try again.")]
     NotLeading,
-    /// Nothing was changed.
+    /// This instance is not the leader. Nothing was changed.
     #[error("Too many requests are waiting. Nothing was changed. Try again later.")]
     Busy,
     /// The instance stopped leading, or the masters did not answer in time.
@@ -42,13 +42,13 @@ pub enum Unavailable {
          was stored completely or not at all. Read the current state before you try again."
     )]
     Unconfirmed,
-    /// Nothing was changed.
+    /// This instance is not the leader. Nothing was changed.
     #[error(
         "The stored state has {bytes} bytes, and the limit is {limit}. Nothing was changed. Delete \
          something first."
     )]
     Full {
-        /// What the stored entries count against the limit.
+        /// The size of the stored entries, as counted against the limit.
         bytes: u64,
         /// From this size on, requests that add to the state are rejected.
         limit: u64,
@@ -97,7 +97,7 @@ impl Status {
     }
 }
 
-/// Asks and reads one instance. Clones are cheap.
+/// A handle for sending requests to one instance and reading its state. Clones are cheap.
 pub struct Instance<L: Replicated>(Arc<Shared<L>>);
 
 struct Shared<L: Replicated> {
@@ -177,7 +177,8 @@ impl<L: Hosted> Instance<L> {
     {
         let (answer, answered) = oneshot::channel();
         let reading = Box::new(move |state: Option<(&L, Now)>| -> Release {
-            let state = state.filter(|_| !answer.is_closed());
+            // Skip the work if the caller has already given up.
+            let state = if answer.is_closed() { None } else { state };
             let result = state.map(|(logic, now)| read(logic, now));
             // The caller may have stopped waiting.
             Box::new(move || drop(answer.send(result.ok_or(Unavailable::NotLeading))))
@@ -224,7 +225,7 @@ impl<L: Hosted> Instance<L> {
         let _place = queued.map_err(|_| Unavailable::Busy)??;
         match tokio::time::timeout(TIMEOUT, answered).await {
             Ok(Ok(result)) => result,
-            // The loop drops what waits for the masters when the term ends.
+            // When the term ends, the loop drops all requests that are waiting for the masters.
             Ok(Err(_)) | Err(_) => Err(Unavailable::Unconfirmed),
         }
     }

@@ -1,9 +1,8 @@
 //! One instance of a replicated scheduler, as its HTTP API sees it.
 //!
-//! One loop owns the scheduler's state machine. [`Instance`] is the handle by which request
-//! handlers ask and read it, and [`Owner`] is the loop's end of that handle. Only the leading
-//! instance has a state, so [`Instance::forwarding`] sends the requests that reach a follower to
-//! the leader.
+//! A single loop owns the scheduler's state machine. Request handlers send it requests and read its
+//! state through an [`Instance`] handle, and [`Owner`] is the loop's end of that handle. Only the
+//! leader has state, so [`Instance::forwarding`] forwards requests from followers to the leader.
 
 mod alone;
 mod attempt;

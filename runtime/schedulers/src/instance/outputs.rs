@@ -8,7 +8,7 @@ use tokio::sync::mpsc::{self, error::TrySendError};
 /// What a subscriber receives.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Update<O> {
-    /// This instance began to lead. It precedes the outputs of the term.
+    /// This instance became the leader. This update precedes all outputs of the term.
     Elected,
     /// An output whose writes are stored.
     Output(Arc<O>),
@@ -41,11 +41,11 @@ struct Subscriber<O> {
 }
 
 impl<O> Subscriber<O> {
-    /// False if the subscription has ended.
+    /// Queues an update. Returns false if the subscription is closed.
     fn send(&self, update: Update<O>) -> bool {
         let sent = self.queue.try_send(update);
         if let Err(TrySendError::Full(_)) = sent {
-            tracing::warn!("ended a subscription to events: the subscriber is too slow");
+            tracing::warn!("closed an event subscription: the subscriber is too slow");
             self.hangup.iter().for_each(Hangup::now);
         }
         sent.is_ok()

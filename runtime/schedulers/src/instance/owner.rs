@@ -19,7 +19,7 @@ pub type Preparation<L> = Box<
     dyn FnOnce(&L, Now) -> Result<<L as Replicated>::Request, <L as Replicated>::Answer> + Send,
 >;
 
-/// What a handle asks of the loop.
+/// A command from a handle to the loop.
 pub enum Command<L: Replicated> {
     /// A request for the scheduler.
     Ask {

@@ -43,10 +43,10 @@ const CONSUMED: [&str; 6] = [
     "sec-fetch-site",
 ];
 
-/// If this fails, the other server has received nothing.
+/// Connects to the other server. If this fails, that server has received nothing.
 pub(crate) async fn open(expect: &Expect, address: &str) -> Result<Link, String> {
     let link = tokio::time::timeout(CONNECT_TIMEOUT, Link::open(expect, address)).await;
-    let link = link.map_err(|_| "no connection in time")?;
+    let link = link.map_err(|_| "the connection timed out")?;
     link.map_err(|error| error.to_string())
 }
 
@@ -69,7 +69,7 @@ pub(crate) async fn send(
         headers.entry("x-forwarded-host").or_insert(host.clone());
     }
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, link.send(request));
-    let answer = answer.await.map_err(|_| "no answer in time")?;
+    let answer = answer.await.map_err(|_| "the response timed out")?;
     let mut answer = answer.map_err(|error| error.to_string())?;
     remove(answer.headers_mut(), &OF_CONNECTION);
     Ok(answer)
@@ -81,8 +81,8 @@ fn remove(headers: &mut HeaderMap, names: &[&str]) {
     }
 }
 
-/// Answers every request with the answer of the server at `address`. `remedy` ends the message of
-/// the 502 that is sent if the server cannot be reached.
+/// Proxies every request to the server at `address`. If that server is unreachable, returns 502
+/// with `remedy` appended to the message.
 pub fn proxy(address: String, remedy: &'static str, refuse: Refuse) -> Router {
     /// Marks a request that passed a proxy, in case `address` leads back to it.
     const PROXIED: &str = "x-tepui-proxied";
@@ -95,7 +95,7 @@ pub fn proxy(address: String, remedy: &'static str, refuse: Refuse) -> Router {
         };
         let mark = HeaderValue::from_static("1");
         let answer = match head.headers.insert(PROXIED, mark) {
-            Some(_) => Err(String::from("the request came back")),
+            Some(_) => Err(String::from("the request looped back")),
             None => {
                 async { send(open(&Expect::Scheduler, &address).await?, &head, body).await }.await
             }

@@ -4,7 +4,7 @@ use crate::instance::{Instance, Subscription, Update};
 use tepui_node::access::Audit;
 use tepui_services::{Deletion, Event, Output, Services};
 
-/// One step can remove all apps, each instance with its volumes.
+/// The queue's capacity. It is large because one step can delete the volumes of all apps.
 const WAITING_MAX: usize = 500_000;
 
 fn subscribe(instance: &Instance<Services>) -> Subscription<Output> {

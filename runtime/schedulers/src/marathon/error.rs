@@ -1,6 +1,6 @@
-//! Errors, in the shapes that Marathon's clients read.
+//! Errors in the formats that Marathon's clients expect.
 //!
-//! A mistake of the client is never answered with 5xx: go-marathon marks the server as dead then.
+//! A client error never gets a 5xx status, because go-marathon would then mark the server as dead.
 
 use crate::instance::Unavailable;
 use axum::http::StatusCode;
@@ -38,7 +38,7 @@ impl Error {
         Error::not_found(format!("{kind} '{id}' does not exist"))
     }
 
-    /// For a text that is not the time of any version.
+    /// The error for a version that does not exist.
     pub fn no_version(kind: &str, id: &PathId, version: &str) -> Error {
         let version = tepui_http::excerpt(version);
         Error::not_found(format!("{kind} '{id}' does not exist in version {version}"))
@@ -50,13 +50,13 @@ impl Error {
         Error::with_details(StatusCode::BAD_REQUEST, "Invalid JSON", vec![problem])
     }
 
-    /// Values break rules.
+    /// The body is valid JSON, but fails validation.
     pub fn invalid(problems: Vec<Problem>) -> Error {
         let status = StatusCode::UNPROCESSABLE_ENTITY;
         Error::with_details(status, "Object is not valid", problems)
     }
 
-    /// One value breaks a rule.
+    /// One value in the body fails validation.
     pub fn invalid_at(path: &str, error: impl Into<String>) -> Error {
         Error::invalid(vec![Problem::new(path, error)])
     }

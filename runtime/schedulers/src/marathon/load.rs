@@ -1,4 +1,4 @@
-//! Asks the agents how much CPU the tasks use whose apps are scaled by it.
+//! Polls the agents for the CPU usage of tasks whose apps autoscale on CPU.
 
 use crate::instance::Instance;
 use futures_util::{StreamExt, stream};
@@ -18,7 +18,7 @@ const AGENT_TIMEOUT: Duration = Duration::from_secs(2);
 const ROUND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Enough for some thousand executors. An agent with a longer answer counts as not measured.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
-/// An older sample is no base for the present use.
+/// The maximum age of a sample from which current usage is computed.
 const SPAN_SECONDS_MAX: f64 = 30.0;
 
 /// One entry of an agent's `/monitor/statistics`. It includes the containers of a pod.
@@ -49,7 +49,7 @@ pub fn start(instance: &Instance<Services>) {
         while instance.statuses().has_changed().is_ok() {
             turns.tick().await;
             let (samples, failure) = sample_all(&instance).await.unwrap_or_default();
-            if let Some(why) = failure.as_ref().filter(|_| !logged) {
+            if !logged && let Some(why) = &failure {
                 tracing::warn!("the CPU use of some tasks is not measured: {why}");
             }
             logged = failure.is_some();
@@ -67,10 +67,10 @@ pub fn start(instance: &Instance<Services>) {
 
 /// The samples, and one of the failures. `None` unless this instance leads.
 async fn sample_all(instance: &Instance<Services>) -> Option<(Samples, Option<String>)> {
-    let framework = instance
-        .status()
-        .framework_id
-        .filter(|_| instance.leads())?;
+    let framework = instance.status().framework_id?;
+    if !instance.leads() {
+        return None;
+    }
     let tasks = instance.read(|services, _| services.measured_tasks()).await;
     let mut agents: BTreeMap<String, Vec<TaskId>> = BTreeMap::new();
     for task in tasks.ok()? {
@@ -96,9 +96,10 @@ pub fn agent_address(host: &str, port: u16) -> String {
 async fn sample(address: String, framework: &str, tasks: Vec<TaskId>) -> Result<Samples, String> {
     let answer = Expect::Agent.get_start(&address, "/monitor/statistics", ANSWER_BYTES_MAX);
     let answer = timeout(AGENT_TIMEOUT, answer).await;
-    let answer = answer.map_err(|_| format!("{address} does not answer"))??;
+    let answer = answer.map_err(|_| format!("{address} does not answer"))?;
+    let answer = answer.map_err(|error| error.to_string())?;
     let executors: Vec<Executor> = serde_json::from_slice(&answer.body)
-        .map_err(|_| format!("{address} answers {}: {}", answer.status, answer.excerpt()))?;
+        .map_err(|_| format!("{address} returned {}: {}", answer.status, answer.excerpt()))?;
     let own: BTreeMap<&str, Sample> = executors
         .iter()
         .filter(|one| one.framework_id == framework)
@@ -112,18 +113,19 @@ async fn sample(address: String, framework: &str, tasks: Vec<TaskId>) -> Result<
     let found: Samples = found.collect();
     match found.is_empty() {
         true => Err(format!(
-            "{address} shows none of them. May this scheduler view its apps?"
+            "{address} lists none of them. Does this scheduler have permission to view its apps?"
         )),
         false => Ok(found),
     }
 }
 
-/// Thousandths of a CPU. `None` if the samples do not tell, because a zero would scale down.
+/// The CPU usage between two samples, in thousandths of a CPU. Returns `None` rather than 0 if the
+/// samples are unusable, because 0 would scale the app down.
 fn between(before: &Sample, now: &Sample) -> Option<u64> {
     let seconds = |of: &Sample| Some(of.cpus_user_time_secs? + of.cpus_system_time_secs?);
     let used = seconds(now)? - seconds(before)?;
     let span = now.timestamp? - before.timestamp?;
-    // Without cgroups, the time falls when a process of the task ends.
+    // Without cgroups, the CPU time decreases when one of the task's processes exits.
     let is_valid = used >= 0.0 && (1.0..=SPAN_SECONDS_MAX).contains(&span);
     // An agent's numbers are not trusted, and their sum must not overflow.
     is_valid.then(|| (1000.0 * used / span).round().min(1e9) as u64)

@@ -54,10 +54,10 @@ pub struct Settings {
     pub config: Config,
 }
 
-/// Starts the tasks that make health checks and deliver events, and returns the API. The router
-/// answers every path, also on a follower.
+/// Starts the tokio tasks that run health checks and deliver events, and returns the API. The
+/// router handles every path, even on a follower.
 ///
-/// Call it in a tokio runtime before the instance can be elected, so that no output is missed.
+/// Call this in a tokio runtime before the instance can be elected, so that no output is missed.
 pub fn start(instance: Instance<Services>, settings: Settings) -> Router {
     probes::start(&instance);
     load::start(&instance);

@@ -1,4 +1,4 @@
-//! Asks the agents how full the volumes of apps are, and whether their data is missing.
+//! Polls the agents for how full the volumes of apps are, and whether their data is missing.
 
 use super::load::agent_address;
 use crate::instance::{Instance, Leader};
@@ -23,7 +23,7 @@ const ANSWER_BYTES_MAX: usize = 4 << 20;
 const TEXT_CHARS_MAX: usize = 500;
 /// The most missing volumes that are stored for predictions.
 const MISSING_MAX: usize = 1000;
-/// A volume that is as full gets an alert.
+/// A volume that is at least this full gets an alert.
 const FULL_PERCENT: u64 = 90;
 
 /// One entry of an agent's `/volumes`.
@@ -152,8 +152,9 @@ impl Monitor {
                 publish.send_replace(Arc::clone(&now));
                 for app in before.alerts.keys() {
                     if before.is_missing(app) && !now.is_missing(app) {
-                        // Its failed launches may have delayed the next one by minutes. The
-                        // request fails if the app was destroyed, or another instance leads.
+                        // Reset the backoff, since failed launches may have delayed the next one by
+                        // minutes. The request fails harmlessly if the app was destroyed or
+                        // leadership changed.
                         let _ = instance.ask(Request::ResetDelay(app.clone())).await;
                     }
                 }
@@ -195,7 +196,7 @@ async fn measure(instance: &Instance<Services>, before: &Measurements) -> Measur
     let asked = stream::iter(agents).map(|(address, views)| ask(address, views));
     let mut answers = asked.buffer_unordered(AGENTS_MAX);
     while let Some((views, answer)) = answers.next().await {
-        // Only these are taken from the answer: an agent must not report for another one.
+        // Take only these volumes from the response: an agent must not report for another agent.
         for view in &views {
             measurements.add(view, answer.as_ref(), before);
         }

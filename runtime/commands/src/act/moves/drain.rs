@@ -29,12 +29,14 @@ enum Outcome {
 impl Outcome {
     fn sentence(self) -> &'static str {
         match self {
-            Outcome::Moves => "Replaced first, and then ended",
-            Outcome::LacksRoom => "No other agent has room, so the command waits for",
-            Outcome::KilledFirst => "May end first, because maximumOverCapacity is 0",
-            Outcome::HasVolume => "Ended, and bound to a volume here (see `tepui volumes move`)",
-            Outcome::OnEveryAgent => "Ended, because every agent has its own",
-            Outcome::Foreign => "Ended without a replacement first, because they are of no app",
+            Outcome::Moves => "Replaced first, and then stopped",
+            Outcome::LacksRoom => "No other agent has capacity, so the command waits for",
+            Outcome::KilledFirst => "May stop first, because maximumOverCapacity is 0",
+            Outcome::HasVolume => "Stopped, and bound to a volume here (see `tepui volumes move`)",
+            Outcome::OnEveryAgent => "Stopped, because every agent runs its own instance",
+            Outcome::Foreign => {
+                "Stopped without a replacement, because they do not belong to an app"
+            }
         }
     }
 }
@@ -47,7 +49,7 @@ fn tasks_on(survey: &Survey, agents: &[String]) -> Vec<usize> {
     (0..running.len()).filter(is_there).collect()
 }
 
-/// The tasks of apps whose replacements have no room, or why that is not known.
+/// Returns the app tasks whose replacements do not fit, or the reason why that cannot be checked.
 fn stuck(
     survey: &mut Survey,
     services: &[Service],
@@ -66,7 +68,7 @@ fn stuck(
     let shortfalls = match capacity.outage_of_movable(&ids, Outage::StartFirst) {
         Verdict::Fits => Vec::new(),
         Verdict::DoesNotFit(shortfalls) => shortfalls,
-        Verdict::CannotTell(doubt) => return Err(doubt.to_string()),
+        Verdict::CannotTell(reason) => return Err(reason.to_string()),
     };
     let mut stuck = BTreeSet::new();
     for shortfall in shortfalls {
@@ -96,7 +98,8 @@ fn effects(
         let running = &survey.snapshot.running[task];
         let app = survey.app(task).map(|(_, app)| app);
         let outcome = match app {
-            // It is an idle volume, or has ended since the masters were asked.
+            // This entry is an idle volume, or a task that has stopped since the masters were
+            // queried.
             None if applications.contains(&running.task.application) => continue,
             None => Outcome::Foreign,
             Some(app) if app.has_volumes() => Outcome::HasVolume,
@@ -123,11 +126,12 @@ fn effects(
     )
 }
 
-/// Deactivates the agents, moves the tasks of apps, and then makes `drain`. Returns whether the
-/// user has agreed.
+/// Deactivates the agents, moves the tasks of apps, and then applies `drain`. Returns whether the
+/// user confirmed.
 pub fn start_first(
     session: &mut Session<'_, '_>,
-    (agents, drain): (Vec<String>, &Act),
+    agents: Vec<String>,
+    drain: &Act,
     consent: Consent,
     timeout: Duration,
 ) -> Result<bool, Failure> {
@@ -135,7 +139,7 @@ pub fn start_first(
     let mut services = Service::all(session)?;
     let survey = Survey::read(session, &mut services)?;
     let (mut effects, fits) = effects(survey, &services, &agents);
-    // The masters' sentences from this one on do not depend on the tasks.
+    // From this sentence on, the master's preview does not depend on the tasks.
     let rest = plain.effects.into_iter();
     effects.extend(rest.skip_while(|effect| !effect.starts_with("No new tasks")));
     let preview = Preview {
@@ -151,8 +155,8 @@ pub fn start_first(
     let end = after(session, timeout);
     let advice = command(&["reactivate", &agents[0]]);
     let advice = format!(
-        "The other tasks go on. Repeat the command, drain without --start-first, or end the \
-         deactivation, as in `{advice}`"
+        "The other tasks keep running. Repeat the command, drain without --start-first, or \
+         reactivate the agents, as in `{advice}`"
     );
     let deactivate = Act::Deactivate {
         agents: agents.clone(),

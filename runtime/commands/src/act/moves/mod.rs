@@ -15,10 +15,10 @@ use std::ops::ControlFlow::{Break, Continue};
 use survey::Status;
 use tepui_page::time::Moment;
 
-/// How many moves one request has at most.
+/// The maximum number of moves in one request.
 const MOVES_AT_ONCE: usize = 500;
 
-/// How many things a sentence names.
+/// The maximum number of names listed in one sentence.
 const NAMED: usize = 5;
 
 /// An app: the index of its scheduler, and its id.
@@ -31,7 +31,7 @@ struct Leaving {
     task_id: String,
     /// The agent for its replacement. Without one, the scheduler chooses.
     to: Option<String>,
-    /// The line for the user when the task has ended.
+    /// The line to print once the task has stopped.
     report: String,
 }
 
@@ -41,14 +41,14 @@ fn read_app(
     (service, id): &AppKey,
 ) -> Result<Status, Failure> {
     #[derive(Deserialize)]
-    struct Found {
+    struct AppResponse {
         app: Status,
     }
     let path = format!("{}?embed=tepui", app_path(id));
-    Ok(services[*service].get::<Found>(session, &path)?.app)
+    Ok(services[*service].get::<AppResponse>(session, &path)?.app)
 }
 
-/// Requests the moves until all their tasks have ended.
+/// Repeats the move requests until all moved tasks have stopped.
 fn carry_out(
     session: &mut Session<'_, '_>,
     services: &mut [Service],
@@ -77,7 +77,7 @@ fn carry_out(
                 .tepui
                 .why
                 .as_deref()
-                .unwrap_or("its replacement does not serve yet");
+                .unwrap_or("its replacement is not ready yet");
             waits.extend(own.first().map(|_| format!("{}: {why}", key.1)));
         }
         left.retain(|_, own| !own.is_empty());
@@ -101,7 +101,7 @@ fn request(
     Ok(())
 }
 
-/// The first few of these names, each once.
+/// Joins the first few distinct names, and counts the rest.
 fn some_of<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let names = Vec::from_iter(std::collections::BTreeSet::from_iter(names));
     let text = names[..names.len().min(NAMED)].join(", ");

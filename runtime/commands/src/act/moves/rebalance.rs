@@ -22,7 +22,7 @@ use tepui_plan::compact::moves::{Move, Terms};
 use tepui_plan::compact::room::make_room;
 use tepui_plan::compact::usual_steps;
 
-/// The most moves of one run, and the most waiting instances that it makes room for.
+/// The maximum number of moves in one run, and of waiting instances to free capacity for.
 const MOVES_MAX: usize = 1000;
 
 /// How many lines of moves a preview has.
@@ -31,14 +31,16 @@ const SHOWN: usize = 20;
 /// Flags of `tepui rebalance`.
 #[derive(Clone, Debug, Args)]
 pub struct Flags {
-    /// Make room for the waiting instances of this app, and move nothing else.
+    /// Only free capacity for the waiting instances of this app.
     #[arg(long = "for", value_name = "APP")]
     waiting: Option<String>,
-    /// How many tasks move at the same time.
+    /// How many tasks to move at a time.
     #[arg(long, value_name = "COUNT", default_value_t = 3)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=100))]
+    #[arg(visible_alias = "parallel")]
     at_once: u16,
-    /// Stop with exit code 124 if a replacement does not serve within this time. Its task goes on.
+    /// Exit with code 124 if a replacement is not ready within this time. The original task keeps
+    /// running.
     #[arg(long, value_name = "TIME", value_parser = span, default_value = "10m")]
     timeout: Duration,
     #[command(flatten)]
@@ -47,7 +49,7 @@ pub struct Flags {
     pub to: To,
 }
 
-/// An app that is being changed, or lacks instances, has no task to spare.
+/// Whether an app's tasks may move: not during a deployment, nor while instances are missing.
 fn may_move(app: &App) -> bool {
     let is_running = app.status.tepui.status == "running";
     is_running && !app.kills_first() && app.is_modelled() && !app.rules.is_pinned
@@ -62,9 +64,9 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     let (moves, goal) = match &flags.waiting {
         None => {
             let moves = balance(&survey.snapshot, &terms, MOVES_MAX, &budget);
-            (moves, "to even the load".to_owned())
+            (moves, "to balance the load".to_owned())
         }
-        Some(app) => room_for(session, &mut services, (&survey, &terms, &budget), app)?,
+        Some(app) => room_for(session, &mut services, &survey, &terms, &budget, app)?,
     };
     if moves.is_empty() {
         return done(session, flags.consent, &format!("No move helps {goal}."));
@@ -77,7 +79,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         ..Preview::default()
     };
     if moves.len() == MOVES_MAX || budget.has_ended() {
-        let more = "The search has reached its limit: a further run may find more moves.";
+        let more = "The search reached its limit. Running the command again may find more moves.";
         preview.effects.push(more.into());
     }
     if !consents(session, &preview, flags.consent)? {
@@ -86,19 +88,23 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     let mut rest = &moves[..];
     while !rest.is_empty() {
         let (batch, later) = rest.split_at(independent(&survey, rest, flags.at_once.into()));
-        let moved = make(session, &mut services, (&survey, batch), flags.timeout);
-        let advice = "No task has ended without its replacement. Repeat the command to plan anew";
+        let moved = make(session, &mut services, &survey, batch, flags.timeout);
+        let advice = "No task was stopped without a replacement. Repeat the command to compute a \
+                      new plan";
         moved.map_err(|why| advised(&why, advice))?;
         rest = later;
     }
     done(session, flags.consent, &format!("Moved {count} {goal}."))
 }
 
-/// The moves after which waiting instances of an app have room, and the words for that.
+/// Returns the moves that free capacity for an app's waiting instances, and a description of that
+/// goal.
 fn room_for(
     session: &mut Session<'_, '_>,
     services: &mut [Service],
-    (survey, terms, budget): (&Survey, &Terms, &Budget),
+    survey: &Survey,
+    terms: &Terms,
+    budget: &Budget,
     name: &str,
 ) -> Result<(Vec<Move>, String), Failure> {
     let id = absolute(name);
@@ -110,29 +116,32 @@ fn room_for(
     let entry = queue.find(|entry| entry["app"]["id"] == id);
     let count = entry.and_then(|entry| entry["count"].as_u64()).unwrap_or(0);
     if count == 0 {
-        return Ok((Vec::new(), format!("{id}, which does not wait")));
+        return Ok((Vec::new(), format!("{id}, which has no waiting instances")));
     }
     let why = command(&["why", &id]);
     let task = app.rules.instance(&role_of(session, service)?);
-    // Such an instance waits for one certain agent, which the planner would not choose.
+    // An instance with an idle volume waits for that volume's agent, which the planner does not
+    // model.
     let is_own = |one: &&tepui_plan::cluster::Running| one.task.application == task.application;
     let placed = survey.snapshot.running.iter().filter(is_own).count();
     if app.has_volumes() && placed >= app.status.instances || !app.is_modelled() {
         return Err(failed(format!(
-            "{id} waits for the agent of a volume, for certain ports or for reserved resources, \
-             and no moves are planned for that: see `{why}`"
+            "{id} is waiting for the agent of a volume, for specific ports or for reserved \
+             resources, which moves cannot provide: see `{why}`"
         )));
     }
     let waiting = vec![task; MOVES_MAX.min(count as usize)];
     let made = make_room(&survey.snapshot, terms, &waiting, MOVES_MAX, budget);
     match made.places.iter().flatten().count() {
-        0 => Err(failed(format!("no moves make room for {id}: see `{why}`"))),
+        0 => Err(failed(format!(
+            "no moves free enough capacity for {id}: see `{why}`"
+        ))),
         _ if made.moves.is_empty() => Ok((Vec::new(), format!("{id}: see `{why}`"))),
         room => {
             let all = counted(waiting.len(), "waiting instances");
             Ok((
                 made.moves,
-                format!("to make room for {room} of {all} of {id}"),
+                format!("to free capacity for {room} of {all} of {id}"),
             ))
         }
     }
@@ -162,14 +171,14 @@ fn effects(survey: &Survey, moves: &[Move]) -> Vec<String> {
     let mut lines = Vec::from_iter(lines);
     if counts.len() > SHOWN {
         let more = counts.values().skip(SHOWN).sum();
-        lines.push(format!("And {}.", counted(more, "further tasks")));
+        lines.push(format!("And {}.", counted(more, "more tasks")));
     }
-    lines.push("Each task ends only when its replacement serves.".into());
+    lines.push("Each task is stopped only after its replacement is ready.".into());
     lines
 }
 
-/// How many of the first moves can be made together. A later one may need the room that an earlier
-/// one frees, or be allowed by its app's constraints only afterwards.
+/// Counts the leading moves that can run concurrently. A later move may need capacity that an
+/// earlier one frees, or may satisfy its app's constraints only afterwards.
 fn independent(survey: &Survey, moves: &[Move], most: usize) -> usize {
     let depends = |one: &Move, earlier: &Move| {
         let (key, app) = app_of(survey, one);
@@ -182,11 +191,12 @@ fn independent(survey: &Survey, moves: &[Move], most: usize) -> usize {
     (1..most).find(is_dependent).unwrap_or(most)
 }
 
-/// Makes some moves together. Fails if the cluster is not as the plan assumes.
+/// Runs a batch of moves concurrently. Fails if the cluster no longer matches the plan.
 fn make(
     session: &mut Session<'_, '_>,
     services: &mut [Service],
-    (survey, batch): (&Survey, &[Move]),
+    survey: &Survey,
+    batch: &[Move],
     timeout: Duration,
 ) -> Result<(), Failure> {
     let agent = |machine: usize| &survey.snapshot.machines[machine].name;
@@ -209,7 +219,12 @@ fn make(
             .filter(|task| task.slave_id == *agent(one.from));
         let task = tasks
             .find(|task| taken.insert(task.id.clone()))
-            .ok_or_else(|| failed(format!("{} has changed meanwhile", app.id)))?;
+            .ok_or_else(|| {
+                failed(format!(
+                    "{} has changed since the moves were planned",
+                    app.id
+                ))
+            })?;
         *expected.entry((key, one.to)).or_insert(count(&app, one.to)) += 1;
         moves.push(Leaving {
             app: key.clone(),

@@ -1,7 +1,7 @@
-//! The cluster as the planner needs it, with the tasks and the status of each app.
+//! The planner's view of the cluster, with the tasks and status of each app.
 //!
-//! The rules of apps come from the masters' export. Masters of 0.2.0 have none: then their pages
-//! describe the cluster, and the schedulers' definitions describe the apps.
+//! Placement rules come from the masters' export. Masters of 0.2.0 have no export, so their API
+//! describes the cluster, and the schedulers' definitions describe the apps.
 
 use super::AppKey;
 use crate::act::service::{Service, failed};
@@ -56,14 +56,15 @@ impl App {
         !self.has_volumes() && !self.rules.app.every_agent
     }
 
-    /// Whether its strategy allows no instance beyond the wanted number.
+    /// Whether the app's `upgradeStrategy` allows no extra instance, so a task stops before its
+    /// replacement starts.
     pub fn kills_first(&self) -> bool {
         let instances = self.status.instances;
         self.rules.app.upgrade.capacity(instances) == instances
     }
 
-    /// Whether the planner has all rules of its placement. It counts ports without their numbers,
-    /// and lets each task use unreserved resources.
+    /// Whether the planner models all of the app's placement rules. The planner ignores port
+    /// numbers, and lets every task use unreserved resources.
     pub fn is_modelled(&self) -> bool {
         let accepted = &self.rules.needs.accepted_roles;
         (accepted.is_empty() || accepted.iter().any(Role::is_any)) && !self.rules.has_fixed_ports()
@@ -87,7 +88,7 @@ fn read_cluster(session: &mut Session<'_, '_>) -> Result<Given, Failure> {
             let export = export.map_err(|why| failed(format!("the masters' export {why}")))?;
             read_export(export, &Snapshot::default())
         }
-        // Secure masters of 0.2.0 close each path that they do not have.
+        // Secure masters of 0.2.0 refuse unknown paths instead of returning 404.
         Err(failure) if [code::MISSING, code::REFUSED].contains(&failure.code) => {
             let paths = ["/state", "/slaves", "/roles"];
             let bodies = paths
@@ -104,7 +105,7 @@ fn read_cluster(session: &mut Session<'_, '_>) -> Result<Given, Failure> {
     given.map_err(|why| failed(why.to_string()))
 }
 
-/// The rules of an app that no export has. They are added to the snapshot.
+/// Derives the placement rules of an app that is not in an export, and adds them to the snapshot.
 fn described(listed: &Value, key: &AppKey, snapshot: &mut Snapshot) -> Result<AppRules, Failure> {
     let (service, id) = key;
     let unreadable = || {
@@ -133,7 +134,7 @@ impl Survey {
             export,
             ..
         } = read_cluster(session)?;
-        // The schedulers are asked last, so that they have all tasks that the masters have.
+        // Query the schedulers last, so that they list every task that the masters listed.
         let mut apps = BTreeMap::new();
         for (index, service) in services.iter_mut().enumerate() {
             let listed: Value = service.get(session, "/v2/apps?embed=apps.tasks&embed=tepui")?;
@@ -173,7 +174,7 @@ impl Survey {
         self.apps.get_key_value(self.owners.get(task)?.as_ref()?)
     }
 
-    /// The host of an agent, or its id if that has several.
+    /// The agent's host name, or its id if the host runs several agents.
     pub fn place(&self, machine: usize) -> &str {
         let all = &self.snapshot.machines;
         let own = &self.snapshot.machines[machine];
@@ -183,8 +184,8 @@ impl Survey {
         }
     }
 
-    /// Counts what is reserved for stopped instances as used: no other task gets it. An export
-    /// has these already.
+    /// Counts the reservations of stopped instances as used, since no other task can get them. An
+    /// export already includes them.
     pub fn add_idle_volumes(
         &mut self,
         session: &mut Session<'_, '_>,
@@ -201,11 +202,11 @@ impl Survey {
                 let key = (index, text("appId").to_owned());
                 let mut machines = self.snapshot.machines.iter();
                 let machine = machines.position(|one| one.name == text("agentId"));
-                let Some(machine) = machine.filter(|_| self.apps.contains_key(&key)) else {
+                let (Some(machine), Some(app)) = (machine, self.apps.get(&key)) else {
                     continue;
                 };
-                let task = self.apps[&key].rules.instance(text("role"));
-                // The reservation may be smaller than the present definition.
+                let task = app.rules.instance(text("role"));
+                // The reservation may be smaller than the current definition.
                 if free[machine].fits(&task.shape) {
                     let devices = free[machine].usual_devices(&task.shape);
                     free[machine].take(&task.shape, devices);
@@ -221,7 +222,7 @@ impl Survey {
         Ok(())
     }
 
-    /// Lets the tasks of those apps move that `may_move` accepts, and no others.
+    /// Returns planner terms that move only the tasks of apps that `may_move` accepts.
     pub fn terms(&self, may_move: impl Fn(&App) -> bool) -> Terms {
         let tasks = self.snapshot.running.len();
         let machines = &self.snapshot.machines;

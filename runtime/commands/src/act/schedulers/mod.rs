@@ -1,4 +1,4 @@
-//! Changes of apps and jobs.
+//! Commands that change apps and jobs.
 
 pub mod run;
 mod wait;
@@ -31,11 +31,11 @@ pub struct Common {
     earlier: Vec<serde_json::Value>,
 }
 
-/// Flags of changes that take time.
+/// Flags of commands that start a deployment.
 #[derive(Clone, Copy, Debug, Default, Args)]
 #[command(next_help_heading = "Change")]
-pub struct Patience {
-    /// Replace a deployment of the same app that is under way.
+pub struct DeployFlags {
+    /// Override a deployment of the same app that is in progress.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -46,10 +46,10 @@ pub struct Patience {
 #[derive(Clone, Copy, Debug, Default, Args)]
 #[command(next_help_heading = "Change")]
 pub struct Waiting {
-    /// Return once the scheduler has accepted the change.
+    /// Return as soon as the scheduler accepts the change.
     #[arg(long)]
     no_wait: bool,
-    /// Stop waiting after this time, with exit code 124. The change goes on.
+    /// Stop waiting after this time and exit with code 124. The change continues.
     #[arg(long, value_name = "TIME", value_parser = span, conflicts_with = "no_wait")]
     timeout: Option<Duration>,
 }
@@ -62,11 +62,11 @@ fn span(text: &str) -> Result<Duration, &'static str> {
 /// Flags of `tepui restart`, and of other changes of one app.
 #[derive(Clone, Debug, Default, Args)]
 pub struct OfApp {
-    /// The app's whole id.
+    /// The app's full ID.
     #[arg(value_name = "ID")]
     app: String,
     #[command(flatten)]
-    patience: Patience,
+    deploying: DeployFlags,
     #[command(flatten)]
     pub common: Common,
 }
@@ -76,7 +76,7 @@ pub struct OfApp {
 pub struct Scale {
     #[command(flatten)]
     pub of: OfApp,
-    /// How many instances. 0 suspends the app.
+    /// The number of instances. 0 suspends the app.
     #[arg(help_heading = "Arguments")]
     instances: u32,
 }
@@ -84,9 +84,9 @@ pub struct Scale {
 /// Flags of `tepui rollback`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Rollback {
-    /// A version, as `tepui apps ID` lists them. Without it: the deployment that is under way is
-    /// rolled back, or else the last different version is deployed. Versions that never served are
-    /// skipped.
+    /// The version to roll back to, as listed by `tepui apps ID`. By default, rolls back the
+    /// deployment in progress, or else deploys the last different version. Versions that never
+    /// became ready are skipped.
     #[arg(long = "to", value_name = "VERSION")]
     earlier: Option<String>,
     #[command(flatten)]
@@ -96,11 +96,11 @@ pub struct Rollback {
 /// Flags of `tepui destroy`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Destroy {
-    /// The name is that of a job.
+    /// Treat the name as a job.
     #[arg(long)]
     job: bool,
-    /// Delete the app's persistent volumes, also if its scheduler would keep them for a while.
-    #[arg(long, conflicts_with = "job")]
+    /// Delete the app's persistent volumes now, even if its scheduler would retain them.
+    #[arg(long, visible_alias = "delete-volumes", conflicts_with = "job")]
     wipe: bool,
     #[command(flatten)]
     pub of: OfApp,
@@ -109,7 +109,7 @@ pub struct Destroy {
 /// Flags of `tepui pause`, and of other changes of a deployment that is under way.
 #[derive(Clone, Debug, Default, Args)]
 pub struct OfDeployment {
-    /// The whole id of an app, a pod or a group, or the id of the deployment.
+    /// The full ID of an app, pod or group, or a deployment ID.
     #[arg(value_name = "ID")]
     name: String,
     #[command(flatten)]
@@ -128,7 +128,7 @@ pub struct Resume {
 /// Flags of `tepui promote`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Promote {
-    /// Promote also if not all canaries serve.
+    /// Promote even if some canaries are not ready.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -138,7 +138,8 @@ pub struct Promote {
 /// Flags of `tepui schema`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Schema {
-    /// Only for this kind of definition [default: the keys of a file decide].
+    /// Print the schema for this kind of definition only [default: all kinds, chosen by a file's
+    /// keys].
     #[arg(value_parser = DEFINITION_KINDS)]
     pub kind: Option<String>,
 }
@@ -146,7 +147,7 @@ pub struct Schema {
 /// Flags of changes of one job.
 #[derive(Clone, Debug, Default, Args)]
 pub struct OfJob {
-    /// The job's whole name.
+    /// The job's full name.
     job: String,
     #[command(flatten)]
     pub common: Common,
@@ -171,14 +172,14 @@ pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), F
     }
     let before = view.versions.iter().find(|one| **one < view.app.version);
     let broken = before.filter(|version| view.never_served.contains(version));
-    let mut patience = flags.of.patience;
+    let mut deploying = flags.of.deploying;
     let change = match (&view.deployment, view.rollback_to.clone()) {
         (Some(one), _) if broken.is_none() => Change::Rollback {
             deployment: one.id.clone(),
         },
         // A revert would cancel the deployment for its other apps too.
         (running, Some(version)) if running.iter().all(|one| one.apps.len() == 1) => {
-            patience.force |= running.is_some();
+            deploying.force |= running.is_some();
             Change::Revert { app, version }
         }
         (_, target) => {
@@ -186,8 +187,8 @@ pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), F
             let choose = format!("see `{list}`, and choose a version with --to");
             let text = match (before, target) {
                 (None, _) => format!("{app} has no earlier version"),
-                (_, None) => format!("no other definition of {app} has served: {choose}"),
-                _ => format!("the version before this deployment never served: {choose}"),
+                (_, None) => format!("no other version of {app} ever became ready: {choose}"),
+                _ => format!("the version before this deployment never became ready: {choose}"),
             };
             return Err(Failure::new(code::FAILED, session.shown(&text)));
         }
@@ -195,10 +196,10 @@ pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), F
     if let Some(version) = broken {
         let version = session.shown(version);
         session.hint(format_args!(
-            "Version {version} never served, and is skipped."
+            "Skipping version {version}, which never became ready."
         ));
     }
-    deploy(session, &change, &flags.of.common, patience).map(drop)
+    deploy(session, &change, &flags.of.common, deploying).map(drop)
 }
 
 pub fn destroy(session: &mut Session<'_, '_>, flags: &Destroy) -> Result<(), Failure> {
@@ -241,7 +242,7 @@ fn go_on(session: &mut Session<'_, '_>, flags: &Resume, change: &Change) -> Resu
         session,
         change,
         &flags.of.common,
-        Patience { force, waiting },
+        DeployFlags { force, waiting },
     )
     .map(drop)
 }
@@ -256,27 +257,30 @@ pub fn of_job(
 }
 
 fn of_app(session: &mut Session<'_, '_>, flags: &OfApp, change: &Change) -> Result<(), Failure> {
-    deploy(session, change, &flags.common, flags.patience).map(drop)
+    deploy(session, change, &flags.common, flags.deploying).map(drop)
 }
 
-/// Makes a change, and waits for its deployment if it has one.
-/// Returns whether the deployment waits for a promotion.
+/// Applies a change and waits for its deployment, if any. Returns whether the deployment is waiting
+/// for a promotion.
 fn deploy(
     session: &mut Session<'_, '_>,
     change: &Change,
     common: &Common,
-    Patience { force, waiting }: Patience,
+    DeployFlags { force, waiting }: DeployFlags,
 ) -> Result<bool, Failure> {
-    let Some(done) = make(session, change, common, force)?.filter(|_| !waiting.no_wait) else {
+    let Some(done) = make(session, change, common, force)? else {
         return Ok(false);
     };
+    if waiting.no_wait {
+        return Ok(false);
+    }
     if done.apps.is_empty() && matches!(change, Change::PutApp { .. } | Change::PutPod { .. }) {
         wait::unchanged(session, &common.of, change.name())?;
     }
     wait::deployment(session, &common.of, &done, waiting)
 }
 
-/// Sends a change. `beside` has the keys that are no part of the change itself.
+/// Sends a change. `beside` holds the request's other fields, such as `force` and `dry_run`.
 fn send<T: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     change: &Change,
@@ -290,7 +294,7 @@ fn send<T: DeserializeOwned>(
     beside["framework"] = json!(of.framework.as_deref().unwrap_or_default());
     let answer = session.post("change", &beside.to_string());
     answer.map_err(|failure| match failure.code {
-        // The flags are right: the scheduler has rejected the change.
+        // This is not a usage error: the scheduler rejected the change.
         code::USAGE => Failure::new(code::FAILED, failure.message),
         _ => failure,
     })
@@ -303,12 +307,15 @@ fn without_verdict(mut planned: Planned) -> Planned {
         preview.fits = None;
         let why = "Cannot tell whether it fits together with the definitions before it: \
                    the master has checked it alone.";
+        // The master's own verdict would contradict this one. It has no field of its own, and
+        // every release starts it with this word.
+        preview.effects.retain(|effect| !effect.starts_with("Fits"));
         preview.effects.insert(0, why.into());
     }
     planned
 }
 
-/// Makes a change, if the user agrees. `None` after a dry run.
+/// Applies a change after the user confirms it. Returns `None` after a dry run.
 fn make(
     session: &mut Session<'_, '_>,
     change: &Change,
@@ -374,5 +381,32 @@ fn report(
     match consent.json {
         true => write_json(session, json!(view).to_string().as_bytes()),
         false => session.say(format_args!("{text}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn planned(fits: bool, verdict: &str) -> Planned {
+        let mut planned = Planned::default();
+        planned.preview.fits = Some(fits);
+        planned.preview.effects = vec!["Starts /web.".into(), verdict.into()];
+        planned
+    }
+
+    #[test]
+    fn a_withdrawn_verdict_is_not_printed() {
+        let preview = without_verdict(planned(true, "Fits: there is room for 1 instance.")).preview;
+        assert_eq!(preview.fits, None);
+        assert!(preview.effects[0].starts_with("Cannot tell"));
+        assert_eq!(preview.effects[1..], ["Starts /web."]);
+    }
+
+    #[test]
+    fn what_does_not_fit_alone_keeps_its_verdict() {
+        let preview = without_verdict(planned(false, "Does not fit.")).preview;
+        assert_eq!(preview.fits, Some(false));
+        assert_eq!(preview.effects, ["Starts /web.", "Does not fit."]);
     }
 }

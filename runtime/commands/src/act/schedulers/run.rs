@@ -1,6 +1,6 @@
 //! `tepui run`: a definition from a file, a job that exists, or one command.
 
-use super::{Common, Patience, Waiting, deploy, make, report, send, wait};
+use super::{Common, DeployFlags, Waiting, deploy, make, report, send, wait};
 use crate::failure::{Failure, code};
 use crate::files;
 use crate::session::{API, Session, encoded};
@@ -15,23 +15,23 @@ use tepui_http::secure;
 use tepui_page::schedulers::{Change, Done, Planned, read_yaml};
 use tepui_security::api::{self, Whoami};
 
-/// The most bytes of a definition. Masters accept no longer requests.
+/// The maximum size of a definition. Masters reject larger requests.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The most bytes of a run's standard error that are shown.
+/// The maximum number of bytes shown of a run's standard error.
 const ERROR_BYTES_MAX: u64 = 1 << 20;
 
 /// Flags of `tepui run`.
 #[derive(Clone, Debug, Default, Args)]
 #[command(group(ArgGroup::new("what").required(true).args(["file", "job", "words"])))]
 pub struct Flags {
-    /// JSON or YAML with definitions of apps, pods, groups or jobs. They are deployed in their
-    /// order, and one that exists is replaced. - reads standard input.
+    /// A JSON or YAML file that defines apps, pods, groups or jobs, or - for standard input.
+    /// Definitions are deployed in order, and replace existing ones.
     file: Option<PathBuf>,
-    /// Run this job now, show its output, and end with its exit code.
+    /// Run this job now, show its output, and return its exit code.
     #[arg(long, value_name = "NAME")]
     job: Option<String>,
-    /// Run this command once as a job, show its output, and end with its exit code.
+    /// Run this command once as a job, show its output, and return its exit code.
     #[arg(last = true, value_name = "COMMAND", conflicts_with = "no_wait")]
     words: Vec<String>,
     /// CPUs for the command.
@@ -40,12 +40,12 @@ pub struct Flags {
     /// Memory for the command, in MiB.
     #[arg(long, default_value_t = 128.0, conflicts_with_all = ["file", "job"])]
     mem: f64,
-    /// The user that runs the command, or all apps or the job of the file [default: the file's own,
-    /// else --mesos_user of the scheduler].
+    /// The user that runs the command, or the apps and jobs in the file [default: the user in the
+    /// file, or else the scheduler's --mesos_user].
     #[arg(long, value_name = "NAME", conflicts_with = "job")]
     user: Option<String>,
     #[command(flatten)]
-    patience: Patience,
+    deploying: DeployFlags,
     #[command(flatten)]
     pub common: Common,
 }
@@ -53,12 +53,12 @@ pub struct Flags {
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
     match (&flags.file, &flags.job) {
         (Some(file), _) => run_file(session, file, flags),
-        (None, Some(job)) => run_job(session, job, &flags.common, flags.patience.waiting),
+        (None, Some(job)) => run_job(session, job, &flags.common, flags.deploying.waiting),
         (None, None) => once(session, flags),
     }
 }
 
-/// Ends at the first definition that fails.
+/// Deploys the definitions in a file, stopping at the first that fails.
 fn run_file(session: &mut Session<'_, '_>, file: &Path, flags: &Flags) -> Result<(), Failure> {
     let changes: Vec<Change> = read(file)?
         .into_iter()
@@ -70,16 +70,17 @@ fn run_file(session: &mut Session<'_, '_>, file: &Path, flags: &Flags) -> Result
     };
     // A mistake in a later definition must not leave half of the file deployed.
     for later in &changes[1..] {
-        let beside = json!({ "force": flags.patience.force, "dry_run": true });
+        let beside = json!({ "force": flags.deploying.force, "dry_run": true });
         send::<Planned>(session, later, &common.of, beside).map_err(|failure| {
             let name = session.shown(later.name());
             Failure::new(failure.code, format!("{name}: {}", failure.message))
         })?;
     }
     for (index, change) in changes.iter().enumerate() {
-        // The later ones may need the new version, and a rollback would not undo them.
-        if deploy(session, change, &common, flags.patience)? && index + 1 < changes.len() {
-            let text = "the later definitions are not deployed: promote, and run the file again";
+        // Later definitions may depend on the new version, and a rollback would not undo them.
+        if deploy(session, change, &common, flags.deploying)? && index + 1 < changes.len() {
+            let text = "the remaining definitions were not deployed: promote, then run the file \
+                     again";
             return Err(Failure::new(code::FAILED, text));
         }
         if let Change::PutApp { definition }
@@ -109,7 +110,7 @@ fn with_user(mut change: Change, flags: &Flags) -> Change {
     change
 }
 
-/// Values of other types are left for the scheduler, which names them.
+/// Sets the user of every app in a group. Malformed values are left for the scheduler to report.
 fn set_user_of_apps(group: &mut Value, user: &str) {
     for key in ["apps", "pods", "groups"] {
         let members = group.get_mut(key).and_then(Value::as_array_mut);
@@ -122,7 +123,7 @@ fn set_user_of_apps(group: &mut Value, user: &str) {
     }
 }
 
-/// At least one change.
+/// Reads the definitions in a file. Returns at least one change.
 fn read(file: &Path) -> Result<Vec<Change>, Failure> {
     let invalid = |why: String| Failure::usage(format!("cannot read {}: {why}", file.display()));
     let mut bytes = Vec::new();
@@ -133,10 +134,11 @@ fn read(file: &Path) -> Result<Vec<Change>, Failure> {
     let read = opened.and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
     if read.map_err(|error| invalid(error.to_string()))? as u64 == FILE_BYTES_MAX {
         return Err(invalid(
-            "it has 1 MiB or more; post it to the scheduler's API".into(),
+            "it is 1 MiB or larger; post it to the scheduler's API instead".into(),
         ));
     }
-    let documents = tepui_node::json_file::parse_or(&bytes, read_yaml).map_err(invalid)?;
+    let documents = tepui_node::json_file::parse_or(&bytes, read_yaml)
+        .map_err(|error| invalid(error.to_string()))?;
     let definitions = documents.into_iter().flat_map(|document| match document {
         Value::Array(several) => several,
         one => vec![one],
@@ -152,7 +154,7 @@ fn read(file: &Path) -> Result<Vec<Change>, Failure> {
     }
 }
 
-/// The name of a command's job. It begins as the jobs of the caller must.
+/// Generates a name for a one-off job, with a prefix that the caller is permitted to use.
 fn new_name(session: &mut Session<'_, '_>) -> Result<String, Failure> {
     let job = format!("run-{}-{}", session.now().0, std::process::id());
     if !secure::is_on() {
@@ -202,14 +204,9 @@ fn once(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
     let start = Change::RunJob { job: job.clone() };
     let ended = send(session, &start, of, json!({})).and_then(|done: Done| {
         session.hint(format_args!("{}", session.shown(&done.done)));
-        follow(
-            session,
-            (&job, &done),
-            &flags.common,
-            flags.patience.waiting,
-        )
+        follow(session, &job, &done, &flags.common, flags.deploying.waiting)
     });
-    // After --timeout the run goes on, as the flag promises.
+    // After --timeout the run continues, as the flag's help says.
     if ended
         .as_ref()
         .is_err_and(|failure| failure.code == code::TIMEOUT && !failure.message.is_empty())
@@ -230,7 +227,7 @@ fn run_job(
 ) -> Result<(), Failure> {
     let change = Change::RunJob { job: job.into() };
     match make(session, &change, common, false)? {
-        Some(done) if !waiting.no_wait => follow(session, (job, &done), common, waiting),
+        Some(done) if !waiting.no_wait => follow(session, job, &done, common, waiting),
         _ => Ok(()),
     }
 }
@@ -238,11 +235,12 @@ fn run_job(
 /// Waits for a run, shows its output, and fails with its exit code.
 fn follow(
     session: &mut Session<'_, '_>,
-    started: (&str, &Done),
+    job: &str,
+    done: &Done,
     common: &Common,
     waiting: Waiting,
 ) -> Result<(), Failure> {
-    let (run, framework) = wait::run(session, &common.of, started, waiting)?;
+    let (run, framework) = wait::run(session, &common.of, job, done, waiting)?;
     let last = run.attempts.last();
     if common.consent.json {
         report(session, common.consent, &run, "")?;
@@ -259,7 +257,7 @@ fn follow(
         _ if run.status == "succeeded" => Ok(()),
         Some(exit) => Err(Failure::new(exit, "")),
         None => {
-            let text = format!("the run has ended as {}: {}", run.status, run.note());
+            let text = format!("the run finished as {}: {}", run.status, run.note());
             Err(Failure::new(code::FAILED, session.shown(&text)))
         }
     }

@@ -8,32 +8,34 @@ use crate::things::schedulers::Scheduler;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tepui_page::schedulers::{AppDetail, Deployment, Done, JobDetail, Rollout, Rows, Run, Setback};
+use tepui_page::schedulers::{
+    AppDetail, Deployment, Done, FailedDeployment, JobDetail, Rollout, Rows, Run,
+};
 use tepui_page::time::{Moment, SECOND};
 
-/// The time between two questions.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// After this time without progress, the scheduler's reason is shown. Most waits are shorter.
 const QUIET: u64 = 3 * SECOND;
 
-/// A reason is replaced by another one at most this often: many count down seconds.
+/// The minimum time between two printed reasons. Many reasons contain a countdown.
 const REPEAT: u64 = 15 * SECOND;
 
 /// How long masters or the scheduler may fail to answer, as during an election.
 const OUTAGE_MAX: u64 = 60 * SECOND;
 
-/// How many apps a line of progress names.
+/// The maximum number of apps listed in a progress line.
 const NAMED: usize = 3;
 
-/// What the user has been shown.
+/// The progress that has been printed so far.
 struct Watch {
     end: Option<Moment>,
     progress: String,
     why: String,
     /// When a reason may be shown next.
     why_at: Moment,
-    /// The apps whose launches were delayed because their tasks kept ending.
+    /// The apps whose launches were delayed because their tasks kept exiting.
     crashed: BTreeSet<String>,
 }
 
@@ -50,7 +52,7 @@ impl Watch {
         }
     }
 
-    /// Reads a path, also across an election.
+    /// Reads an API path, retrying during an election.
     fn read<T: DeserializeOwned>(
         &self,
         session: &mut Session<'_, '_>,
@@ -69,7 +71,7 @@ impl Watch {
 
     fn pause(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
         if self.end.is_some_and(|end| session.now() >= end) {
-            let text = "the time of --timeout is over; the scheduler goes on";
+            let text = "--timeout expired; the scheduler continues with the change";
             return Err(Failure::new(code::TIMEOUT, text));
         }
         session.around.world.sleep(PAUSE);
@@ -84,7 +86,8 @@ impl Watch {
         }
         if let Some(why) = why.filter(|why| *why != self.why && now >= self.why_at) {
             session.hint(format_args!("  {}", session.shown(why)));
-            (self.why, self.why_at) = (why.to_string(), Moment(now.0 + REPEAT));
+            self.why = why.to_string();
+            self.why_at = Moment(now.0 + REPEAT);
         }
     }
 }
@@ -102,8 +105,8 @@ fn is_outage(failure: &Failure) -> bool {
     }
 }
 
-/// Fails if the deployment ends in another way than by reaching its goal. Returns whether it
-/// waits for a promotion.
+/// Waits for a deployment, and fails unless it succeeds. Returns whether it is waiting for a
+/// promotion.
 pub fn deployment(
     session: &mut Session<'_, '_>,
     of: &Scheduler,
@@ -116,7 +119,9 @@ pub fn deployment(
     let mut watch = Watch::new(session.now(), waiting);
     if let Some(app) = until_ended(session, of, id, &mut watch)? {
         let [promote, back] = ["promote", "rollback"].map(|verb| of.command(verb, &app));
-        let text = format!("The canaries serve. Go on with `{promote}`, or back with `{back}`.");
+        let text = format!(
+            "The canaries are ready. Continue with `{promote}`, or roll back with `{back}`."
+        );
         session.hint(format_args!("{}", session.shown(&text)));
         return Ok(true);
     }
@@ -126,38 +131,42 @@ pub fn deployment(
         let AppDetail { app, .. } = watch.read(session, &of.path("apps", name))?;
         apps.push((name, app));
     }
-    // A new app of a group has nothing to return to, so only the others show the return.
-    let is_reverted = |last: &Setback| last.deployment_id == *id && last.outcome == "reverted";
-    // All apps of the deployment have the same reason, which names the one that has failed.
+    // A new app in a group has no version to roll back to, so only the other apps record the
+    // rollback.
+    let is_reverted =
+        |last: &FailedDeployment| last.deployment_id == *id && last.outcome == "reverted";
+    // All apps of the deployment store the same reason, which identifies the app that failed.
     apps.sort_by_key(|(_, app)| {
-        let setback = app.progress.setback.as_ref();
-        let is_cause = setback.is_some_and(|last| last.is_caused_by(&app.id));
-        (!setback.is_some_and(is_reverted), !is_cause)
+        let failed_deployment = app.progress.failed_deployment.as_ref();
+        let is_cause = failed_deployment.is_some_and(|last| last.is_caused_by(&app.id));
+        (!failed_deployment.is_some_and(is_reverted), !is_cause)
     });
     for (name, app) in apps {
-        let setback = app.progress.setback.as_ref();
-        if let Some(setback) = setback.filter(|setback| setback.deployment_id == *id) {
-            return Err(outcome(session, of, (name, setback), &mut watch)?);
+        let failed_deployment = app.progress.failed_deployment.as_ref();
+        if let Some(failed_deployment) =
+            failed_deployment.filter(|failed_deployment| failed_deployment.deployment_id == *id)
+        {
+            return Err(outcome(session, of, name, failed_deployment, &mut watch)?);
         }
         let is_replaced = done.version.as_ref().is_some_and(|own| app.version > *own);
-        // The load can have raised the number a moment ago.
+        // The autoscaler may have just raised the instance count.
         let is_fixed = !app.progress.every_agent && app.progress.autoscale.is_none();
         let is_short = is_fixed && app.progress.serving < app.instances;
         let state = session.shown(&format!("{name}: {}", app.summary()));
-        let problem = match () {
-            () if is_replaced => "a later change has replaced this one",
-            () if is_short => "the deployment has ended, but instances are missing",
-            () if watch.crashed.contains(name) => {
+        let problem = if is_replaced {
+            "a later change has replaced this one"
+        } else if is_short {
+            "the deployment finished, but instances are missing"
+        } else {
+            if watch.crashed.contains(name) {
                 let see = session.shown(&of.command("why", name));
                 session.hint(format_args!(
-                    "Deployed, but tasks failed meanwhile. {state}. See `{see}`."
+                    "Deployed, but some tasks failed along the way. {state}. See `{see}`."
                 ));
-                continue;
-            }
-            () => {
+            } else {
                 session.hint(format_args!("Done. {state}."));
-                continue;
             }
+            continue;
         };
         let text = format!("{problem} ({state}): see `{}`", of.command("apps", name));
         return Err(Failure::new(code::FAILED, text));
@@ -165,13 +174,14 @@ pub fn deployment(
     Ok(false)
 }
 
-/// For a definition that has changed nothing: fails if its deployment has failed, and the app has
-/// not recovered. Otherwise a pipeline would pass when it is repeated.
+/// Handles an unchanged definition: fails if its last deployment failed and the app has not
+/// recovered. Otherwise, rerunning a failed pipeline would pass.
 pub fn unchanged(session: &mut Session<'_, '_>, of: &Scheduler, name: &str) -> Result<(), Failure> {
     let AppDetail { app, .. } = session.view(&of.path("apps", name))?;
     let is_short = app.progress.serving < app.instances || app.progress.outdated > 0;
-    let has_failed = |last: &&Setback| last.is_current && last.outcome == "failed" && is_short;
-    let Some(last) = app.progress.setback.as_ref().filter(has_failed) else {
+    let has_failed =
+        |last: &&FailedDeployment| last.is_current && last.outcome == "failed" && is_short;
+    let Some(last) = app.progress.failed_deployment.as_ref().filter(has_failed) else {
         return Ok(());
     };
     let again = of.command("restart", name);
@@ -182,7 +192,8 @@ pub fn unchanged(session: &mut Session<'_, '_>, of: &Scheduler, name: &str) -> R
     Err(Failure::new(code::FAILED, session.shown(&text)))
 }
 
-/// Returns early, with the id of an app, if nothing more happens without a promotion.
+/// Waits until a deployment finishes. Returns early with an app's id if the deployment is waiting
+/// for a promotion.
 fn until_ended(
     session: &mut Session<'_, '_>,
     of: &Scheduler,
@@ -221,34 +232,36 @@ fn until_ended(
         watch.crashed.extend(delayed.map(|app| app.id.clone()));
         let mut apps = one.current.apps.iter();
         let held = apps.find(|app| app.rollout.iter().any(Rollout::needs_promotion));
-        // Other apps of the step can still fail it.
-        if let Some(app) = held.filter(|_| !one.has_phase("canaries") && !one.has_phase("rolling"))
-        {
+        // The canaries of other apps in this step can still fail the deployment.
+        let is_progressing = one.has_phase("canaries") || one.has_phase("rolling");
+        if !is_progressing && let Some(app) = held {
             return Ok(Some(app.id.clone()));
         }
         watch.pause(session)?;
     }
 }
 
-/// How the command ends after a deployment that did not succeed. Waits for a return.
+/// Returns the command's result after an unsuccessful deployment. Waits for the rollback, if any.
 fn outcome(
     session: &mut Session<'_, '_>,
     of: &Scheduler,
-    (name, setback): (&str, &Setback),
+    name: &str,
+    failed_deployment: &FailedDeployment,
     watch: &mut Watch,
 ) -> Result<Failure, Failure> {
     let mut code = code::FAILED;
-    let mut text = setback.text();
-    let successor = setback.successor_id.as_ref();
-    if let Some(id) = successor.filter(|_| setback.outcome == "reverted") {
+    let mut text = failed_deployment.text();
+    if failed_deployment.outcome == "reverted"
+        && let Some(id) = &failed_deployment.successor_id
+    {
         session.hint(format_args!(
-            "The deployment has failed, and is being reverted."
+            "The deployment failed and is being rolled back."
         ));
         until_ended(session, of, id, watch)?;
         let AppDetail { app, .. } = watch.read(session, &of.path("apps", name))?;
-        match app.progress.setback.as_ref() {
+        match app.progress.failed_deployment.as_ref() {
             Some(last) if last.deployment_id == *id => {
-                text += &format!(" The return {}", last.text());
+                text += &format!(" The rollback {}", last.text());
             }
             _ => code = code::REVERTED,
         }
@@ -263,7 +276,8 @@ fn outcome(
 pub fn run(
     session: &mut Session<'_, '_>,
     of: &Scheduler,
-    (job, done): (&str, &Done),
+    job: &str,
+    done: &Done,
     waiting: Waiting,
 ) -> Result<(Run, String), Failure> {
     let mut watch = Watch::new(session.now(), waiting);
@@ -277,9 +291,9 @@ pub fn run(
             let text = format!("the scheduler no longer lists this run: see `{job}`");
             return Err(Failure::new(code::FAILED, text));
         };
-        let progress = match run.attempts.last().filter(|_| run.status == "running") {
-            Some(last) => format!("Running on {}.", last.hostname),
-            None => watch.progress.clone(),
+        let progress = match run.attempts.last() {
+            Some(last) if run.status == "running" => format!("Running on {}.", last.hostname),
+            _ => watch.progress.clone(),
         };
         watch.show(session, progress, view.row.obstacle());
         watch.pause(session)?;

@@ -1,4 +1,4 @@
-//! What the commands that change volumes share.
+//! Shared code of the commands that change volumes.
 
 mod checks;
 mod cleanup;
@@ -37,11 +37,11 @@ fn read_app(
     app: &str,
 ) -> Result<App, Failure> {
     #[derive(Deserialize)]
-    struct Found {
+    struct AppResponse {
         app: App,
     }
     let path = format!("{}?embed=tepui", app_path(app));
-    Ok(service.get::<Found>(session, &path)?.app)
+    Ok(service.get::<AppResponse>(session, &path)?.app)
 }
 
 fn scale(
@@ -50,7 +50,7 @@ fn scale(
     app: &str,
     instances: u32,
 ) -> Result<(), Failure> {
-    // The deployment of this command's former step may not have ended.
+    // The deployment from this command's previous step may still be running.
     let path = format!("{}?force=true", app_path(app));
     let change = json!({ "instances": instances });
     service.call(session, "PUT", &path, &change).map(drop)
@@ -61,19 +61,19 @@ fn ids<'v>(volumes: &[&'v Volume]) -> Vec<&'v str> {
 }
 
 impl Volume {
-    /// Whether it was made for a restore or a move, and is not attached yet.
+    /// Whether the volume was created for a restore or move, and is not attached yet.
     fn is_spare(&self) -> bool {
         matches!(&*self.state, "creating" | "spare")
     }
 
-    /// Whether it has data and no instance. States of later releases count as `kept`.
+    /// Whether the volume has data but no instance. States added by later releases count as `kept`.
     fn is_kept(&self) -> bool {
         !self.is_attached() && !self.is_spare()
     }
 }
 
-/// What happens to a replaced volume, by the scheduler's answer to `GET /v2/volumes`. The text
-/// follows the volume's name.
+/// Describes how long a replaced volume is retained, given the response to `GET /v2/volumes`. The
+/// text follows the volume's name.
 fn retention(listed: &Value) -> String {
     let days = listed["keepSeconds"].as_u64().unwrap_or(0) / DAY_SECONDS;
     let time = counted(days.max(1) as usize, "days");
@@ -82,7 +82,7 @@ fn retention(listed: &Value) -> String {
         Some(false) => "",
         Some(true) | None => ", but is deleted earlier if an app needs its disk space",
     };
-    format!("is kept for {time}{exception}. Until then, `tepui volumes take-back` returns to it.")
+    format!("is kept for {time}{exception}. Until then, `tepui volumes undelete` recovers it.")
 }
 
 impl<'c> Changer<'c, '_, '_> {
@@ -133,18 +133,19 @@ impl<'c> Changer<'c, '_, '_> {
             }
             if is_absent(agent.as_ref()) {
                 effects.push(format!(
-                    "{place} is {}. The new task starts once that agent counts as unreachable. If \
-                     the old task still runs, it ends only when the agent returns.",
+                    "{place} is {}. The new task starts once that agent is marked unreachable. \
+                     If the old task is still running, it stops only when the agent returns.",
                     state_in_words(agent.as_ref())
                 ));
             } else {
-                effects.push("Its task ends.".into());
+                effects.push("Its task is stopped.".into());
             }
         }
         Ok(effects)
     }
 
-    /// The volumes of `app` that `count` others replace: those that are named, or else all.
+    /// Selects the volumes of `app` that `count` new volumes replace: those named by the user, or
+    /// else all.
     fn replaced(
         &self,
         app: &str,
@@ -157,7 +158,7 @@ impl<'c> Changer<'c, '_, '_> {
         }
         let find = |id: &String| {
             let found = own.iter().copied().find(|one| one.id == *id);
-            found.ok_or_else(|| failed(format!("{id} is no volume of an instance of {app}")))
+            found.ok_or_else(|| failed(format!("{id} is not attached to an instance of {app}")))
         };
         match named {
             [] => Ok(own),
@@ -170,7 +171,8 @@ impl<'c> Changer<'c, '_, '_> {
         self.call("DELETE", &path, &Value::Null).map(drop)
     }
 
-    /// After a failure nothing is wiped, because the scheduler may have made the change.
+    /// Attaches volumes to an app. Nothing is wiped after a failure, because the scheduler may have
+    /// applied the change.
     fn attach(
         &mut self,
         volumes: &[&str],
@@ -191,14 +193,14 @@ impl<'c> Changer<'c, '_, '_> {
     fn out_of_reach(&mut self, app: &str) -> BTreeSet<&'c str> {
         let own = attached(self.all, app);
         let mut agents = BTreeSet::from_iter(own.iter().map(|one| &one.agent_id));
-        // If the masters do not answer, the agent may be there.
+        // If the masters do not respond, assume that the agent is reachable.
         agents.retain(|id| self.agent(id).is_ok_and(|agent| is_absent(agent.as_ref())));
         let absent = own.iter().filter(|one| agents.contains(&one.agent_id));
         absent.map(|one| one.id.as_str()).collect()
     }
 
-    /// Waits until the instances of an app serve, and none on a replaced volume. It does not wait
-    /// for volumes that are out of reach, because their tasks can neither start nor end.
+    /// Waits until an app's instances are ready and none runs on a replaced volume. Ignores volumes
+    /// on unreachable agents, where tasks can neither start nor stop.
     fn until_serving(&mut self, id: &str, waiter: &mut Waiter) -> Result<(), Failure> {
         let out_of_reach = self.out_of_reach(id);
         let served = waiter.until(self.session, &mut self.service, |session, service| {
@@ -210,7 +212,7 @@ impl<'c> Changer<'c, '_, '_> {
             own.retain(|one| !is_out_of_reach(one));
             let used = Vec::from_iter(own.iter().filter(|one| one.task_id.is_some()));
             if used.iter().any(|one| !one.is_attached()) {
-                let why = "the task on the replaced volume has not ended";
+                let why = "the task on the replaced volume has not stopped yet";
                 return Ok(Continue(why.into()));
             }
             let app = read_app(session, service, id)?;
@@ -224,7 +226,8 @@ impl<'c> Changer<'c, '_, '_> {
             let why = app.progress.why.clone();
             Ok(Continue(why.unwrap_or_else(|| app.summary())))
         });
-        let advice = format!("{id} has the volume, and the scheduler goes on");
+        let advice =
+            format!("{id} has the volume, and the scheduler continues with the deployment");
         served.map_err(|why| advised(&why, &self.session.shown(&advice)))
     }
 }

@@ -23,12 +23,12 @@ use tepui_page::time::Moment;
 pub struct Flags {
     #[command(subcommand)]
     verb: Option<Verb>,
-    /// Only the volumes of this app, or of the apps in this group.
+    /// Only list the volumes of this app, or of the apps in this group.
     app: Option<String>,
-    /// Write one JSON object a line, and nothing else.
+    /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
-    /// The scheduler's framework, if the cluster has several: its name or id.
+    /// The scheduler's framework name or ID, if the cluster has several schedulers.
     #[arg(
         long,
         value_name = "FRAMEWORK",
@@ -42,14 +42,14 @@ pub struct Flags {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Verb {
-    /// Write the data of a volume to a tar file on this host.
+    /// Back up a volume to a tar file on this host.
     Save(transfer::Save),
-    /// Give an app a new volume with the data of a saved file. Its present volume is kept.
+    /// Restore a backup into a new volume for an app. The current volume is kept.
     Restore {
         app: String,
-        /// A file of `tepui volumes save`.
+        /// A tar file written by `tepui volumes save`.
         file: PathBuf,
-        /// The agent for the new volume. Without it: that of the volume that is replaced.
+        /// The agent for the new volume [default: the agent of the replaced volume].
         #[arg(long, value_name = "AGENT")]
         agent: Option<String>,
         /// The volume to replace, if the app has several.
@@ -58,12 +58,13 @@ enum Verb {
         #[command(flatten)]
         steps: Steps,
     },
-    /// Give a kept or replaced volume back to its app. A destroyed app is created again.
+    /// Recover a kept or replaced volume and attach it to its app. A destroyed app is recreated.
+    #[command(visible_alias = "undelete")]
     TakeBack {
-        /// A volume's id; or an app, for the volumes that it has lost last.
+        /// A volume ID, or an app to recover the volumes most recently detached from it.
         #[arg(value_name = "APP|ID")]
         name: String,
-        /// The volumes to replace, if the app has more than it takes back.
+        /// The volumes to replace, if the app has more volumes than are recovered.
         #[arg(long, value_name = "ID")]
         replace: Vec<String>,
         #[command(flatten)]
@@ -71,25 +72,26 @@ enum Verb {
     },
     /// Stop an instance, copy its volume to another agent, and start it there.
     Move {
-        /// A volume's id, or an app that has one volume.
+        /// A volume ID, or an app that has one volume.
         #[arg(value_name = "APP|ID")]
         name: String,
-        /// The agent: its whole id, host or IP, or host:port.
+        /// The destination agent: full ID, host name, IP address or host:port.
         #[arg(long = "to", value_name = "AGENT")]
         agent: String,
         #[command(flatten)]
         steps: Steps,
     },
-    /// Let an app continue without a volume, which is kept. Its instance starts on an empty one.
+    /// Detach a volume from its app and keep it. The instance starts on an empty volume.
+    #[command(visible_alias = "detach")]
     SetAside {
-        /// The volume's whole id.
+        /// The volume's full ID.
         id: String,
         #[command(flatten)]
         consent: Consent,
     },
-    /// Destroy a volume that no task uses, with its data.
+    /// Delete an unused volume and its data.
     Wipe {
-        /// The volume's whole id.
+        /// The volume's full ID.
         id: String,
         #[command(flatten)]
         consent: Consent,
@@ -99,10 +101,11 @@ enum Verb {
 /// Flags of changes that wait for the scheduler.
 #[derive(Clone, Copy, Debug, Args)]
 struct Steps {
-    /// How long to wait for a new volume, or for the app to stop or to start. Copying has no limit.
+    /// How long to wait for a new volume, or for the app to stop or start. Copying has no time
+    /// limit.
     #[arg(long, value_name = "TIME", value_parser = span, default_value = "5m")]
     timeout: Duration,
-    /// Replace a deployment of the app that is under way.
+    /// Override a deployment of the app that is in progress.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -147,7 +150,7 @@ impl Volume {
         matches!(&*self.state, "used" | "idle")
     }
 
-    /// The use of all its paths, and the share of the fullest one, as in `39M (8%)`.
+    /// The total usage of the volume's paths, and how full the fullest is, as in `39M (8%)`.
     fn used(&self) -> String {
         if self.paths.iter().any(|path| path.missing.is_some()) {
             return String::from("missing");
@@ -166,7 +169,7 @@ impl Volume {
         format!("{} ({percent}%)", mib(sum * 1000))
     }
 
-    /// The agent, as commands accept it.
+    /// The agent's name, in a form that commands accept.
     fn place(&self) -> String {
         match (&self.host, self.agent_port) {
             (Some(host), Some(5051) | None) => host.clone(),
@@ -199,8 +202,10 @@ fn is_chosen(app: &str, flags: &Flags) -> bool {
 }
 
 fn name_deletions(session: &mut Session<'_, '_>, all: &[Deletion], flags: &Flags) {
-    let chosen = all.iter().filter(|one| is_chosen(&one.app_id, flags));
-    for one in chosen.filter(|_| !flags.json) {
+    if flags.json {
+        return;
+    }
+    for one in all.iter().filter(|one| is_chosen(&one.app_id, flags)) {
         let host = one.host.as_deref().unwrap_or("its host");
         let text = format!("{} is deleted as soon as {host} offers it.", one.id);
         session.hint(format_args!("{}", session.shown(&text)));
@@ -211,18 +216,19 @@ fn read(session: &mut Session<'_, '_>, service: &mut Service) -> Result<Vec<Volu
     Ok(service.get::<Listed>(session, "/v2/volumes")?.volumes)
 }
 
-/// Names the volumes that stay after those of an app's instances were wiped. They may be the only
-/// copy of earlier data, so the user decides.
+/// Lists the app's volumes that remain after its attached volumes were wiped. They may be the only
+/// copy of earlier data, so the user decides whether to delete them.
 pub fn name_others(session: &mut Session<'_, '_>, framework: Option<&str>, app: &str) {
     let service = Service::named(session, framework);
-    // The app is gone whatever this finds, and a scheduler of an earlier release has no such list.
+    // Ignore errors: the app is already destroyed, and schedulers of earlier releases cannot list
+    // volumes.
     let all = service.and_then(|mut service| read(session, &mut service));
     let app = absolute(app);
     for one in all.iter().flatten() {
         if one.app_id == app && !one.is_attached() {
             let state = &one.state;
             let wipe = command(&["volumes", "wipe", &one.id]);
-            let text = format!("A {state} volume of {app} stays: `{wipe}` deletes it.");
+            let text = format!("A {state} volume of {app} remains: `{wipe}` deletes it.");
             session.hint(format_args!("{}", session.shown(&text)));
         }
     }
@@ -234,8 +240,8 @@ fn attached<'v>(all: &'v [Volume], app: &str) -> Vec<&'v Volume> {
     all.iter().filter(is_own).collect()
 }
 
-/// The volume with this id, or the only one of this app's instances. If these have none, it is the
-/// only other one of the app.
+/// Resolves a volume id, or an app with exactly one attached volume. If the app has no attached
+/// volume, its only detached volume is used.
 fn one<'v>(all: &'v [Volume], name: &str) -> Result<&'v Volume, Failure> {
     let app = absolute(name);
     let mut found = match all.iter().find(|one| one.id == name) {
@@ -248,14 +254,14 @@ fn one<'v>(all: &'v [Volume], name: &str) -> Result<&'v Volume, Failure> {
     match found[..] {
         [volume] => Ok(volume),
         [] => Err(missing(name)),
-        _ => Err(several(&app, "name one by its id")),
+        _ => Err(several(&app, "specify one by its ID")),
     }
 }
 
 fn missing(name: &str) -> Failure {
     let name = short(name);
     Failure::missing(format!(
-        "there is no volume of or named {name}: see `tepui volumes`"
+        "{name} is neither a volume nor an app with a volume: see `tepui volumes`"
     ))
 }
 
@@ -290,10 +296,13 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
             agent,
             replace,
             steps,
-        } => {
-            let whose = (agent.as_deref(), replace.as_slice());
-            at.restore(&absolute(app), file, whose, *steps)
-        }
+        } => at.restore(
+            &absolute(app),
+            file,
+            agent.as_deref(),
+            replace.as_slice(),
+            *steps,
+        ),
         Verb::TakeBack {
             name,
             replace,
@@ -302,7 +311,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         Verb::Move { name, agent, steps } => match one(&all, name)? {
             volume if volume.is_attached() => at.relocate(volume, agent, *steps),
             volume => Err(failed(format!(
-                "{} is {}: only the volume of an instance can move",
+                "{} is {}: only a volume that is attached to an instance can be moved",
                 volume.id, volume.state
             ))),
         },

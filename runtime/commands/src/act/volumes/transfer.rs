@@ -22,21 +22,22 @@ use tepui_core::ids::AgentId;
 use tepui_http::Link;
 use tepui_node::http::client::Expect;
 use tepui_node::http::records::Records;
-use tepui_node::net::socket::Patience;
+use tepui_node::net::socket::TcpTimeouts;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 const CHUNK_BYTES: usize = 256 << 10;
 const CHUNKS_MAX: usize = 4;
 
-/// The longest reason of an agent that is read.
+/// The maximum size of an error message read from an agent.
 const REASON_BYTES_MAX: usize = 64 << 10;
 
-/// The scheduler reports a new volume, or the end of a task, a moment before its agent is done.
+/// How long to retry while the agent is not ready. The scheduler reports a new volume or a stopped
+/// task slightly before the agent has finished.
 const SETTLING: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// How long an agent may send nothing of an archive.
+/// The idle timeout while downloading an archive.
 const STALL: Duration = Duration::from_secs(120);
 
 /// The first bytes of compressed files, each with the program that unpacks them.
@@ -56,14 +57,15 @@ const USTAR: Range<usize> = 257..262;
 /// Flags of `tepui volumes save`.
 #[derive(Clone, Debug, Args)]
 pub struct Save {
-    /// A volume's id, or an app that has one volume.
+    /// A volume ID, or an app that has one volume.
     #[arg(value_name = "APP|ID")]
     name: String,
     file: PathBuf,
-    /// Save it although a task uses it. Files that change meanwhile may not fit together.
+    /// Save the volume even if a task is using it. Files that change during the copy may be
+    /// inconsistent.
     #[arg(long)]
     live: bool,
-    /// Replace a file that exists.
+    /// Overwrite the file if it exists.
     #[arg(short, long)]
     force: bool,
 }
@@ -109,7 +111,7 @@ impl Endpoint {
         let sending = async {
             let wire = tepui_http::secure::connect(&self.address, &Expect::Agent).await?;
             // The agent answers only when its disk has all data. A lost host is noticed by TCP.
-            let _ = Patience::HTTP.apply(wire.tcp());
+            let _ = TcpTimeouts::HTTP.apply(wire.tcp());
             let request = Request::builder().method(method).uri(&self.path);
             let request = request.body(body).map_err(io::Error::other)?;
             let link = Link::over(wire, &self.address).await?;
@@ -163,7 +165,7 @@ impl Endpoint {
         let mut size = 0;
         // An archive ends with zeros. After a failure, the agent sends a zero and the reason.
         let mut reason = Vec::new();
-        let stalled = |_| self.broken("it sends nothing");
+        let stalled = |_| self.broken("the agent stopped sending data");
         while let Some(frame) = timeout(STALL, body.frame()).await.map_err(stalled)? {
             let chunk = frame
                 .map_err(|error| self.broken(error))?
@@ -189,7 +191,7 @@ impl Endpoint {
         let put = async || {
             let (chunks, body) = mpsc::channel(CHUNKS_MAX);
             let read = async move {
-                // If the agent takes no more, its answer has the reason.
+                // If the agent stops reading, its response contains the reason.
                 let pass = async |chunk| match chunks.send(chunk).await {
                     Ok(()) => Ok(()),
                     Err(_) => std::future::pending().await,
@@ -210,13 +212,13 @@ impl Endpoint {
     }
 }
 
-/// Refuses what cannot be a saved volume. Only the agent checks all of the file.
+/// Rejects a file that is obviously not a saved volume. The agent validates the rest.
 pub fn check_archive(path: &Path) -> Result<(), Failure> {
     let shown = path.display();
     let cannot_read = |error| unreadable(path, &error);
     // The file is read again if the agent is not ready, which a pipe would not allow.
     if !path.metadata().map_err(cannot_read)?.is_file() {
-        return Err(failed(format!("{shown} is no file")));
+        return Err(failed(format!("{shown} is not a regular file")));
     }
     let mut header = Vec::new();
     let mut file = File::open(path).map_err(cannot_read)?.take(HEADER_BYTES);
@@ -273,7 +275,9 @@ pub fn save(
     let unwritable = |error: io::Error| failed(format!("cannot write {}: {error}", path.display()));
     match path.symlink_metadata() {
         // The file is renamed into its place, which would replace a device or a link.
-        Ok(found) if !found.is_file() => return Err(unwritable(io::Error::other("it is no file"))),
+        Ok(found) if !found.is_file() => {
+            return Err(unwritable(io::Error::other("it is not a regular file")));
+        }
         Ok(_) if !flags.force => {
             let text = format!("{} exists: add --force to replace it", path.display());
             return Err(Failure::new(code::REFUSED, text));

@@ -43,7 +43,7 @@ struct DeploymentsPage<'a> {
     view: &'a Rows<Deployment>,
 }
 
-/// How many of the wanted instances serve, are unhealthy, and are still to be replaced.
+/// Draws a bar of the ready, unhealthy and outdated instances, relative to the wanted count.
 fn bar(parts: [u32; 3], wanted: u32) -> Safe<String> {
     let [serving, unhealthy, outdated] = parts.map(i64::from);
     let parts = [("used", serving), ("bad", unhealthy), ("old", outdated)];
@@ -85,9 +85,8 @@ fn milli(amount: impl h::Plain<f64>) -> i64 {
 impl Links<'_> {
     fn of_deployment(&self, one: &Deployment) -> Vec<Button> {
         let button = |label, act, key, name: &str, object: &Object| {
-            let right = (Verb::UpdateApps, object);
             let parameters = [("do", act), (key, name)];
-            self.button(label, right, &["change"], &parameters)
+            self.button(label, Verb::UpdateApps, object, &["change"], &parameters)
         };
         let app = one.apps.first().map_or("", String::as_str);
         let of_app = |label, act| button(label, act, "app", app, &Object::App(app.to_string()));
@@ -103,22 +102,26 @@ impl Links<'_> {
     }
 
     fn of_volumes(&self, app: &str, ids: &str) -> Vec<Button> {
-        let right = (Verb::UpdateApps, &Object::App(app.to_string()));
-        let buttons = [("Take back…", "take-back"), ("Delete…", "delete-volumes")];
+        let object = Object::App(app.to_string());
+        let buttons = [("Recover…", "take-back"), ("Delete…", "delete-volumes")];
         let buttons = buttons.map(|(label, act)| {
             let parameters = [("do", act), ("app", app), ("volumes", ids)];
-            self.button(label, right, &["change"], &parameters)
+            self.button(label, Verb::UpdateApps, &object, &["change"], &parameters)
         });
         buttons.into()
     }
 }
 
 impl Page<'_> {
-    /// Whether another part of the page has this sentence.
+    /// Whether another part of the page already shows this sentence.
     fn has_shown(&self, why: &str) -> bool {
         let progress = &self.view.app.progress;
-        let setback = progress.setback.iter().flat_map(|last| &last.reason);
-        let mut reasons = setback.chain(progress.autoscale.iter().flat_map(|load| &load.why));
+        let failed_deployment = progress
+            .failed_deployment
+            .iter()
+            .flat_map(|last| &last.reason);
+        let mut reasons =
+            failed_deployment.chain(progress.autoscale.iter().flat_map(|load| &load.why));
         if reasons.any(|reason| why.ends_with(reason.as_str())) {
             return true;
         }
@@ -142,7 +145,11 @@ impl Page<'_> {
         let address = format!("/ui/act?do=kill&amp;task={}", h::link::encoded(&name));
         let tasks = self.links.context.cluster.tasks();
         let known = tasks.get(&self.view.scheduler.framework_id, task_id);
-        known.filter(|_| may).map(|_| Safe(address))
+        if may && known.is_some() {
+            Some(Safe(address))
+        } else {
+            None
+        }
     }
 
     fn is_current(&self, version: &str) -> bool {
@@ -162,7 +169,7 @@ impl Page<'_> {
 }
 
 pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
-    served(context, selected(context, Api::Marathon), |to| {
+    served(context, Api::Marathon, selected(context), |to| {
         let wanted = Wanted::of(&context.parameters);
         if context.is_json && context.parameters.get("definitions") == "true" {
             let rows = schedulers::definitions(to, Api::Marathon, &wanted)?;
@@ -178,13 +185,15 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
         let buttons = vec![
             links.button(
                 "Deployments",
-                (Verb::ViewApps, &Object::All),
+                Verb::ViewApps,
+                &Object::All,
                 &["deployments"],
                 &[],
             ),
             links.button(
                 "New app…",
-                (Verb::UpdateApps, &Object::All),
+                Verb::UpdateApps,
+                &Object::All,
                 &["define", "app"],
                 &[],
             ),
@@ -201,7 +210,7 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
 }
 
 pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
-    served(context, selected(context, Api::Marathon), |to| {
+    served(context, Api::Marathon, selected(context), |to| {
         let mut view = schedulers::app(to, context.name(0))?;
         if !context.is_json || context.parameters.get("changes") == "true" {
             schedulers::describe_versions(to, &mut view)?;
@@ -212,14 +221,19 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
         let links = Links::new(context, &view.scheduler);
         let id = view.app.id.as_str();
         let object = Object::App(view.app.id.clone());
-        let right = (Verb::UpdateApps, &object);
         let change = |label, act, instances| {
             let parameters = [("do", act), ("app", id), ("instances", instances)];
-            links.button(label, right, &["change"], &parameters)
+            links.button(label, Verb::UpdateApps, &object, &["change"], &parameters)
         };
-        let mut buttons = vec![links.button("Edit…", right, &["define", "app"], &[("app", id)])];
+        let mut buttons = vec![links.button(
+            "Edit…",
+            Verb::UpdateApps,
+            &object,
+            &["define", "app"],
+            &[("app", id)],
+        )];
         if view.app.progress.status == "delayed" {
-            buttons.push(change("Try now…", "reset-delay", ""));
+            buttons.push(change("Retry now…", "reset-delay", ""));
         }
         if view.app.instances > 0 || view.app.word() == "sleeping" {
             buttons.push(change("Restart…", "restart", ""));
@@ -237,7 +251,7 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
 }
 
 pub fn deployments(context: &Context<'_>) -> Result<Answer, Refusal> {
-    served(context, selected(context, Api::Marathon), |to| {
+    served(context, Api::Marathon, selected(context), |to| {
         let view = schedulers::deployments(to, context.parameters.get("id"))?;
         let links = Links::new(context, &view.scheduler);
         Ok(context.show(&view, || DeploymentsPage {

@@ -1,4 +1,5 @@
-//! Changes of apps and jobs. The first request shows what will happen, the second one does it.
+//! Forms for changes to apps and jobs. The first request shows a preview, and the second applies
+//! the change.
 
 use super::{Links, exact, sentence, served};
 use crate::act::Preview;
@@ -21,7 +22,7 @@ struct Form<'a> {
     problem: Option<&'a str>,
 }
 
-/// What the client sends beside the change itself.
+/// The request's fields other than the change itself.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Sent {
@@ -67,7 +68,8 @@ fn from_form(context: &Context<'_>) -> Result<(Change, Sent), serde_json::Error>
     let body = Parameters::parse(context.request.body);
     let sent = Sent {
         framework: context.parameters.get("framework").to_string(),
-        // The form says so if a deployment is replaced, and `expect` covers that.
+        // Forcing is safe: the preview says if a deployment is overridden, and `expect` verifies
+        // that.
         force: true,
         dry_run: context.request.method == Method::Get || body.get("confirmed") != "yes",
         expect: body.get("expect").to_string(),
@@ -85,7 +87,7 @@ pub fn change(context: &Context<'_>) -> Result<Answer, Refusal> {
     let invalid = |error| Refusal::Invalid(format!("The change is invalid: {error}."));
     let (change, sent) = read.map_err(invalid)?;
     change.allowed(context)?;
-    served(context, (change.api(), &sent.framework), |to| {
+    served(context, change.api(), &sent.framework, |to| {
         let scheduler = to.scheduler().clone();
         let links = Links::new(context, &scheduler);
         let mut plan = change.plan(to, sent.force)?;
@@ -98,9 +100,9 @@ pub fn change(context: &Context<'_>) -> Result<Answer, Refusal> {
             () if sent.dry_run => (200, None),
             () if !is_same => (
                 409,
-                Some("This has changed since you saw it. Please look again."),
+                Some("This has changed since you saw it. Please review it again."),
             ),
-            () if !is_typed => (400, Some("The name that you typed is not the same.")),
+            () if !is_typed => (400, Some("The name that you typed does not match.")),
             () => {
                 let done = plan.carry_out(to)?;
                 let is_gone = matches!(change, Change::Destroy { .. } | Change::DeleteJob { .. });
@@ -124,7 +126,7 @@ pub fn change(context: &Context<'_>) -> Result<Answer, Refusal> {
     })
 }
 
-/// The page of what is changed; or its list, if it may not exist.
+/// The URL of the changed app or job, or of its list if it may not exist.
 pub(super) fn page(links: &Links<'_>, change: &Change, may_be_absent: bool) -> String {
     let list = change.api().things();
     let name = change.name();
@@ -159,7 +161,8 @@ pub(super) fn form(
             Value::String(text) => (name.clone(), text.clone()),
             other => (name.clone(), other.to_string()),
         });
-    // By its id, so that the change goes to the scheduler that the preview is from.
+    // Select the scheduler by id, so that the change goes to the scheduler that produced the
+    // preview.
     let scheduler = match links.scheduler.others.is_empty() {
         true => &links.scheduler.selector,
         false => &links.scheduler.framework_id,

@@ -41,7 +41,7 @@ pub fn job(context: &Context<'_>) -> Result<Answer, Refusal> {
 fn define(context: &Context<'_>, api: Api, thing: &str) -> Result<Answer, Refusal> {
     let name = context.parameters.get(thing);
     let is_sent = context.request.method == Method::Post;
-    served(context, selected(context, api), |to| {
+    served(context, api, selected(context), |to| {
         let scheduler = to.scheduler().clone();
         let links = Links::new(context, &scheduler);
         let form = Parameters::parse(context.request.body);
@@ -70,7 +70,7 @@ fn define(context: &Context<'_>, api: Api, thing: &str) -> Result<Answer, Refusa
                 return Ok(change::form(&links, &change, 200, &planned.preview, None).into());
             }
             Some(Ok((_, planned))) => (planned, String::new()),
-            // The reader must not lose the text, also if the scheduler is away for a moment.
+            // Keep the user's text, even if the scheduler is briefly unavailable.
             Some(Err(Stop::Refused(
                 Refusal::Invalid(text) | Refusal::Failed(text) | Refusal::NotFound(text, _),
             ))) => (Planned::default(), text),

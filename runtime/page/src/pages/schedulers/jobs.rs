@@ -76,7 +76,7 @@ impl CalendarPage<'_> {
         slots.map(|slot| format!("M{slot} 0v20")).collect()
     }
 
-    /// The line at the present moment. Empty if the calendar shows another time.
+    /// The line that marks the current time. Empty if the calendar shows another period.
     fn present(&self) -> String {
         match (self.view.from..self.view.to).contains(&self.frame.now) {
             true => format!("M{} 0v20", self.view.slot(self.frame.now)),
@@ -121,7 +121,7 @@ impl GraphPage<'_> {
         ends.max().unwrap_or(0) + 2
     }
 
-    /// The links that only a success follows, or all others, as one path with arrowheads.
+    /// Draws either the on-success links or all other links, as one SVG path with arrowheads.
     fn arrows(&self, on_success: bool) -> Safe<String> {
         let is_wanted = |child: usize| (self.view.nodes[child].after == "after") == on_success;
         let links = self.view.links.iter().filter(|link| is_wanted(link.1));
@@ -153,7 +153,7 @@ fn fitted(name: &str) -> String {
 }
 
 pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
-    served(context, selected(context, Api::Chronos), |to| {
+    served(context, Api::Chronos, selected(context), |to| {
         let wanted = Wanted::of(&context.parameters);
         if context.is_json && context.parameters.get("definitions") == "true" {
             let rows = schedulers::definitions(to, Api::Chronos, &wanted)?;
@@ -161,7 +161,7 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
         }
         let view = schedulers::jobs(to, &wanted)?;
         let links = Links::new(context, &view.scheduler);
-        let button = |label, verb, path| links.button(label, (verb, &Object::All), path, &[]);
+        let button = |label, verb, path| links.button(label, verb, &Object::All, path, &[]);
         let buttons = vec![
             button("Calendar", Verb::ViewJobs, &["calendar"][..]),
             button("Graph", Verb::ViewJobs, &["graph"]),
@@ -178,7 +178,7 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
 }
 
 pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
-    served(context, selected(context, Api::Chronos), |to| {
+    served(context, Api::Chronos, selected(context), |to| {
         let name = context.name(0);
         let view = schedulers::job(to, name)?;
         let links = Links::new(context, &view.scheduler);
@@ -186,15 +186,21 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
         let change = |label, verb, act| {
             links.button(
                 label,
-                (verb, &object),
+                verb,
+                &object,
                 &["change"],
                 &[("do", act), ("job", name)],
             )
         };
-        let right = (Verb::UpdateJobs, &object);
         let mut buttons = vec![
             change("Run now…", Verb::RunJobs, "run-job"),
-            links.button("Edit…", right, &["define", "job"], &[("job", name)]),
+            links.button(
+                "Edit…",
+                Verb::UpdateJobs,
+                &object,
+                &["define", "job"],
+                &[("job", name)],
+            ),
             match view.row.disabled {
                 true => change("Enable…", Verb::UpdateJobs, "enable"),
                 false => change("Disable…", Verb::UpdateJobs, "disable"),
@@ -214,7 +220,7 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
 }
 
 pub fn calendar(context: &Context<'_>) -> Result<Answer, Refusal> {
-    // The present is in the second column, so that the last results are in sight.
+    // Put the current time in the second column, so that the latest results are visible.
     let (span, length, column) = match context.parameters.get("span") {
         "week" => ("week", 7 * DAY, DAY),
         "hour" => ("hour", HOUR, 10 * MINUTE),
@@ -226,7 +232,7 @@ pub fn calendar(context: &Context<'_>) -> Result<Answer, Refusal> {
             Refusal::Invalid(format!("{text} is not a time, such as 2026-12-17T12:00Z."))
         })?,
     };
-    served(context, selected(context, Api::Chronos), |to| {
+    served(context, Api::Chronos, selected(context), |to| {
         let view = schedulers::calendar(to, from, Moment(from.0 + length))?;
         let links = Links::new(context, &view.scheduler);
         Ok(context.show(&view, || CalendarPage {
@@ -239,11 +245,11 @@ pub fn calendar(context: &Context<'_>) -> Result<Answer, Refusal> {
 }
 
 pub fn graph(context: &Context<'_>) -> Result<Answer, Refusal> {
-    served(context, selected(context, Api::Chronos), |to| {
+    served(context, Api::Chronos, selected(context), |to| {
         let view = schedulers::graph(to, context.parameters.get("job"))?;
         let links = Links::new(context, &view.scheduler);
         Ok(context.show(&view, || GraphPage {
-            frame: links.below(Api::Chronos, "Parents and children"),
+            frame: links.below(Api::Chronos, "Job dependencies"),
             links,
             view: &view,
         })?)

@@ -26,10 +26,11 @@ struct Absent<'a> {
     api: Api,
 }
 
-/// Answers with the help of a scheduler. Without one, says how to start it.
+/// Runs a handler that needs a scheduler. If there is none, explains how to start one.
 fn served<'a>(
     context: &Context<'a>,
-    (api, selector): (Api, &str),
+    api: Api,
+    selector: &str,
     answer: impl FnOnce(&mut Connection<'a>) -> Result<Answer, Stop>,
 ) -> Result<Answer, Refusal> {
     let Some(mut connection) = Connection::open(context, api, selector) else {
@@ -42,16 +43,19 @@ fn served<'a>(
     }
 }
 
-/// The scheduler that the parameter `framework` selects.
-fn selected<'c>(context: &'c Context<'_>, api: Api) -> (Api, &'c str) {
-    (api, context.parameters.get("framework"))
+/// The name or id of the requested scheduler. Empty for the default one.
+fn selected<'c>(context: &'c Context<'_>) -> &'c str {
+    context.parameters.get("framework")
 }
 
 fn absent(context: &Context<'_>, api: Api, selector: &str) -> Result<Answer, Refusal> {
     let things = api.things();
     if !selector.is_empty() {
         let text = format!("There is no scheduler of {things} named {selector}.");
-        return Err(Refusal::NotFound(text, "Look at the frameworks.".into()));
+        return Err(Refusal::NotFound(
+            text,
+            "See the list of frameworks.".into(),
+        ));
     }
     if context.is_json {
         let command = api.command();
@@ -71,7 +75,7 @@ const fn heading(api: Api) -> &'static str {
     }
 }
 
-/// Addresses that stay with one scheduler.
+/// Builds URLs that keep the current scheduler selected.
 #[derive(Clone, Copy)]
 struct Links<'a> {
     context: &'a Context<'a>,
@@ -83,7 +87,7 @@ impl<'a> Links<'a> {
         Links { context, scheduler }
     }
 
-    /// Not escaped for HTML.
+    /// Builds a URL, without escaping it for HTML.
     fn address(&self, parts: &[&str], parameters: &[(&str, &str)]) -> String {
         let address = with_query(&h::link::to(parts).0, parameters);
         with_query(&address, &[("framework", &self.scheduler.selector)])
@@ -105,7 +109,7 @@ impl<'a> Links<'a> {
         self.with(&["jobs", name], &[])
     }
 
-    /// A list with the filter that it has now, but for one parameter.
+    /// The URL of a list with its current filter and one parameter changed.
     fn list(&self, page: &str, name: &str, value: impl std::fmt::Display) -> Safe<String> {
         let value = value.to_string();
         let kept = ["q", "label", "status"].into_iter();
@@ -116,7 +120,8 @@ impl<'a> Links<'a> {
         self.with(&[page], &all)
     }
 
-    /// The master may have no record of the task. Its page then asks the agents.
+    /// The URL of a task's page. If the master has no record of the task, that page searches the
+    /// agents.
     fn task(&self, id: &str) -> Option<Safe<String>> {
         let is_valid = (1..=super::sandboxes::ID_BYTES_MAX).contains(&id.len());
         is_valid.then(|| h::link::task(&self.scheduler.framework_id, id))
@@ -125,7 +130,8 @@ impl<'a> Links<'a> {
     fn button(
         &self,
         label: &'static str,
-        (verb, object): (Verb, &Object),
+        verb: Verb,
+        object: &Object,
         path: &[&str],
         parameters: &[(&str, &str)],
     ) -> Button {
@@ -143,7 +149,7 @@ impl<'a> Links<'a> {
     }
 }
 
-/// A sentence of a scheduler. These are often longer than other texts may be.
+/// Escapes a scheduler's message, with a higher length limit than other strings.
 fn sentence(text: impl AsRef<str>) -> Safe<String> {
     Safe(h::whole(start(text.as_ref(), SENTENCE_MAX)).0.to_string())
 }
@@ -155,8 +161,8 @@ fn pretty(definition: &serde_json::Value) -> Safe<String> {
     Safe(format!("{}{sign}", h::whole(shown).0))
 }
 
-/// JSON for a field of a form. Pages replace invisible characters, which would change the value, so
-/// they are written as JSON's escapes.
+/// Escapes JSON for a form field. Invisible characters become JSON escapes, because the HTML
+/// escaper would replace them and change the value.
 fn exact(json: &str) -> Safe<String> {
     let mut text = String::with_capacity(json.len());
     for c in json.chars() {
@@ -176,7 +182,7 @@ fn when(text: &str, now: impl h::Plain<Moment>) -> Safe<String> {
     instant(text).map_or_else(|| Safe(String::new()), |at| clock(at, now))
 }
 
-/// With seconds if it is near: jobs can run several times a minute.
+/// Formats a time, with seconds if it is close to now, since jobs can run several times a minute.
 fn clock(at: impl h::Plain<Moment>, now: impl h::Plain<Moment>) -> Safe<String> {
     let at = at.plain();
     let now = now.plain();

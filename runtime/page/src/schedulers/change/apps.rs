@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// Settings inside others that are absent unless a definition has them.
+/// Nested settings that have no default, and so are absent unless a definition sets them.
 const INNER_WITHOUT_DEFAULT: [(&str, &[&str]); 3] = [
     (
         "rollout",
@@ -81,7 +81,7 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
     let locks = locks(&id, forced, running)?;
     let is_locked = !locks.is_empty();
     if is_locked && !force && !may_take_over(change, current.as_ref(), &locks) {
-        let text = format!("A deployment of {id} is under way. Wait for it, or use --force.");
+        let text = format!("A deployment of {id} is in progress. Wait for it, or use --force.");
         return Err(Refusal::Invalid(text).into());
     }
     let call = with(if is_locked { "true" } else { "false" }, "");
@@ -92,26 +92,26 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
     plan.is_paused = additions["paused"] == true;
     say_outcome(&mut plan, change, additions["unchanged"] == true);
     if is_locked {
-        plan.say("A deployment is under way. It ends where it is, and this one takes over.");
+        plan.say("A deployment is in progress. It stops where it is, and this one takes over.");
     }
     let current = current.unwrap_or_default();
-    say_effects(&mut plan, to, change, (&current, forced))?;
+    say_effects(&mut plan, to, change, &current, forced)?;
     plan.planned.only_adds &= !is_locked && plan.planned.preview.ends == 0;
     plan.expect(&(current["version"].as_str(), is_locked));
     Ok(plan)
 }
 
-/// Corrects the sentence that reports the change, if it changes nothing or stays paused.
+/// Adjusts the result message if the change has no effect, or its deployment stays paused.
 fn say_outcome(plan: &mut Plan, change: &Change, is_unchanged: bool) {
     let id = absolute(change.name());
     if plan.is_paused {
         let resume = command(["resume", &id]);
-        let paused = format!("The upgrade stays paused until `{resume}`.");
+        let paused = format!("The rolling update stays paused until `{resume}`.");
         if let Some(done) = &mut plan.call.done {
             *done = format!("{done} {paused}");
         }
         plan.say(format!(
-            "{paused} Missing instances start in the last version that served."
+            "{paused} Missing instances start with the last working version."
         ));
     }
     let kind = match change {
@@ -125,12 +125,13 @@ fn say_outcome(plan: &mut Plan, change: &Change, is_unchanged: bool) {
     }
 }
 
-/// `current` is the app that the change names, or null.
+/// Adds the change's effects to the preview. `current` is the app's current JSON, or null.
 fn say_effects(
     plan: &mut Plan,
     to: &mut Connection<'_>,
     change: &Change,
-    (current, dry_run): (&Value, &Reply),
+    current: &Value,
+    dry_run: &Reply,
 ) -> Result<(), Stop> {
     let id = absolute(change.name());
     let old = definition(current.clone());
@@ -159,18 +160,19 @@ fn say_effects(
             plan.say("Requests no longer wake it.");
         }
         Change::Scale { instances: 1.., .. } if old["autoscale"].is_object() => {
-            plan.say("It scales by load, so this is only the number that it starts from.");
+            plan.say("It is autoscaled, so this only sets its initial instance count.");
         }
         Change::Destroy { wipe, .. } if !persistent(&old).is_empty() => {
             volumes::say_fate(plan, to, *wipe)?;
         }
         _ => {}
     }
-    super::fit::of_app(plan, to, change, (current, replaced));
+    super::fit::of_app(plan, to, change, current, replaced);
     Ok(())
 }
 
-/// The change, with a definition that differs from `current` only where something changes.
+/// Normalizes the change's definition, so that it differs from `current` only where something
+/// really changes.
 fn comparable(change: &Change, current: Option<&Value>) -> Change {
     let mut change = change.clone();
     let (Change::PutApp { definition: new } | Change::PutPod { definition: new }, Some(current)) =
@@ -191,7 +193,7 @@ fn comparable(change: &Change, current: Option<&Value>) -> Change {
             _ => {}
         }
     }
-    // The scheduler keeps the number that the load needs, unless the file has another one now.
+    // The scheduler keeps the autoscaled count, unless the file's `instances` has changed.
     let defined = current["tepui"]["autoscale"]["definedInstances"].as_u64();
     let at = instances_at(new);
     let scales = new["autoscale"].is_object();
@@ -219,8 +221,9 @@ fn replaced(dry_run: &Reply) -> Result<Vec<String>, Refusal> {
     Ok(restarts.map(|one| one.app).collect())
 }
 
-/// Whether a change that ends all instances needs no `--force`. The deployment of an app that
-/// cannot start never ends. One that other apps share is only replaced if this app does not run.
+/// Whether a change that stops all instances may override a deployment without `--force`. This is
+/// allowed because the deployment of an app that cannot start never finishes. A deployment shared
+/// with other apps is overridden only if this app is not running.
 fn may_take_over(change: &Change, app: Option<&Value>, locks: &[Deployment]) -> bool {
     let is_down = |app: &Value| match app["healthChecks"][0].is_null() {
         true => app["tasksRunning"] == 0,
@@ -233,8 +236,8 @@ fn may_take_over(change: &Change, app: Option<&Value>, locks: &[Deployment]) -> 
     ends_all && (locks.iter().all(|one| one.apps.len() == 1) || app.is_some_and(is_down))
 }
 
-/// The deployments that concern `id` or an app that the dry run changes. A dry run itself succeeds
-/// in spite of them.
+/// The deployments that lock `id` or an app that the dry run changes. The dry run itself ignores
+/// locks.
 fn locks(id: &str, dry_run: &Reply, running: &Reply) -> Result<Vec<Deployment>, Refusal> {
     let DryRun { steps } = dry_run.read()?;
     let actions = steps.iter().flat_map(|step| &step.actions);
@@ -297,7 +300,7 @@ fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> P
     plan
 }
 
-/// Says what each action of a dry run does. `current` is the app that the change names, or null.
+/// Describes each action of a dry run. `current` is the app's current JSON, or null.
 fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, current: &Value) -> Result<(), Stop> {
     let DryRun { steps } = reply.read()?;
     let actions: Vec<Action> = steps.into_iter().flat_map(|step| step.actions).collect();
@@ -313,7 +316,7 @@ fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, current: &Value) -
         let (ends, effect) = match (action.as_str(), before, after) {
             ("ScaleApplication", Some(before), Some(after)) if after < before => {
                 let count = counted(before - after, "instance");
-                (before - after, format!("Ends {count} of {app}."))
+                (before - after, format!("Stops {count} of {app}."))
             }
             ("ScaleApplication", Some(before), Some(after)) if after == before => continue,
             ("ScaleApplication", before, Some(after)) => {
@@ -321,7 +324,7 @@ fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, current: &Value) -
                 (0, format!("Starts {count} of {app}."))
             }
             ("ScaleApplication", ..) if plan.planned.only_adds => (0, format!("Starts {app}.")),
-            ("ScaleApplication", ..) => (0, format!("Starts or ends instances of {app}.")),
+            ("ScaleApplication", ..) => (0, format!("Starts or stops instances of {app}.")),
             ("RestartApplication", ..) if matches!(change, Change::Rollback { .. }) => (
                 1,
                 format!("Replaces the instances of {app} that have the new definition."),
@@ -341,7 +344,7 @@ fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, current: &Value) -
             }
             ("StopApplication", ..) => (
                 before.unwrap_or(1),
-                format!("Ends all instances of {app}, and removes it."),
+                format!("Stops all instances of {app}, and removes it."),
             ),
             _ => continue,
         };
@@ -354,18 +357,19 @@ fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, current: &Value) -
     }
     if effects.len() > NAMED {
         let more = effects.drain(NAMED..).count();
-        effects.push(format!("And {more} more of such changes."));
+        effects.push(format!("And {more} more changes."));
     }
-    // Where the load has chosen another number than the defined one, a scaling has no steps.
+    // If the autoscaled count differs from the defined one, scaling can produce no steps.
     let rescales = matches!(change, Change::Scale { .. }) && before != after;
     if effects.is_empty() && !rescales {
-        effects.push("No instance starts or ends.".to_string());
+        effects.push("No instance starts or stops.".to_string());
     }
     plan.planned.preview.effects.extend(effects);
     Ok(())
 }
 
-/// The fewest and the most instances during an upgrade, as a sentence after another one.
+/// Describes the minimum and maximum number of instances during a rolling update, with a leading
+/// space.
 fn limits([old, new]: [&Value; 2], instances: u64) -> Option<String> {
     let has_volumes = !persistent(old).is_empty() || !persistent(new).is_empty();
     let given = |key: &str, default| new["upgradeStrategy"][key].as_f64().unwrap_or(default);
@@ -374,14 +378,16 @@ fn limits([old, new]: [&Value; 2], instances: u64) -> Option<String> {
     let healthy = given("minimumHealthCapacity", if has_volumes { 0.5 } else { 1.0 });
     let least = part(healthy).div_ceil(1000);
     let most = instances.saturating_add(part(given("maximumOverCapacity", 1.0)) / 1000);
-    // Without room for one new instance, the upgrade could not begin. One with volumes needs those
-    // of an old instance, which therefore ends first.
+    // The update needs to be able to start at least one new instance. An instance with volumes
+    // reuses those of an old instance, which must therefore stop first.
     let (least, most) = match has_volumes {
         false => (least, most.max(least + 1)),
         true => (least.min(instances.checked_sub(1)?), instances),
     };
     if has_volumes && instances == 1 {
-        return Some(" It is down meanwhile: the old instance ends first.".to_string());
+        return Some(
+            " It is down during the update, because the old instance stops first.".to_string(),
+        );
     }
     let peak = |key: &str| {
         let [old, new] = [old, new].map(|app| app[key].as_f64().unwrap_or(0.0));
@@ -391,15 +397,18 @@ fn limits([old, new]: [&Value; 2], instances: u64) -> Option<String> {
     let mem = h::mib(peak("mem")).0;
     let mem = mem.replace('\u{a0}', " ");
     Some(format!(
-        " Meanwhile at least {least} will serve, and up to {most} will run at once, with up to \
-         {cpus} and {mem}."
+        " During the update, at least {least} will be ready and up to {most} will run at once, \
+         using up to {cpus} and {mem}."
     ))
 }
 
 fn reset_delay(id: &str) -> Plan {
     let call = Call::new("DELETE", format!("{}/delay", path("queue", id)), None);
     let mut plan = Plan::new(["End", "Ended"], &format!("the delay of app {id}"), call);
-    plan.say("Missing instances start now. The next failure is followed by the shortest delay.");
+    plan.say(
+        "Missing instances start now. After the next failure, the backoff starts from the \
+             shortest delay.",
+    );
     plan
 }
 

@@ -1,4 +1,4 @@
-//! Adds to a preview its question about room, and the command that rehearses the change.
+//! Adds a capacity check to a preview, and the command that rehearses the change.
 
 use super::{Change, Plan};
 use crate::act::{AppQuestion, RoomQuestion};
@@ -11,7 +11,8 @@ pub(super) fn of_app(
     plan: &mut Plan,
     to: &Connection<'_>,
     change: &Change,
-    (current, replaced): (&Value, Vec<String>),
+    current: &Value,
+    replaced: Vec<String>,
 ) {
     let id = absolute(change.name());
     let (arguments, question) = match change {

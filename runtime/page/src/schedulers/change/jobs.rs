@@ -14,28 +14,28 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Sto
         return define(to, name, definition);
     }
     let current = job(to, name)?;
-    let open = counted(current.runs.len(), "open run");
+    let open = counted(current.runs.len(), "active run");
     let own = format!("/scheduler/job/{}", encoded(name));
     let mut plan;
     match change {
         Change::RunJob { .. } => {
             let call = Call::new("POST", format!("{own}/runs"), None);
             plan = Plan::new(["Run", "Started"], &what, call);
-            plan.say("It runs once, now. Its schedule stays as it is.");
+            plan.say("It runs once, now. Its schedule is unchanged.");
             if !current.children.is_empty() {
                 let children = current.children.join(", ");
-                plan.say(format!("The result counts for its children: {children}."));
+                plan.say(format!("The result can trigger its children: {children}."));
             }
         }
         Change::Abort { .. } if current.runs.is_empty() => {
-            return Err(Refusal::Invalid(format!("Job {name} has no open run.")).into());
+            return Err(Refusal::Invalid(format!("Job {name} has no active run.")).into());
         }
         Change::Abort { .. } => {
             let path = format!("/scheduler/task/kill/{}", encoded(name));
             let what = format!("the runs of {what}");
             plan = Plan::new(["Kill", "Killed"], &what, Call::new("DELETE", path, None));
             plan.say(format!(
-                "Ends {open} without a retry. Later runs start as usual."
+                "Kills {open} without retrying. Later runs start as usual."
             ));
             plan.planned.preview.ends = current.runs.len();
         }
@@ -43,7 +43,7 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Sto
             plan = Plan::new(["Delete", "Deleted"], &what, Call::new("DELETE", own, None));
             plan.say("Its definition and its history are removed.");
             if !current.runs.is_empty() {
-                plan.say(format!("Ends {open}."));
+                plan.say(format!("Kills {open}."));
             }
             if !current.children.is_empty() {
                 let children = current.children.join(", ");
@@ -64,7 +64,7 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Sto
                 ),
                 false => (
                     ["Enable", "Enabled"],
-                    "Its runs start again when they are due.",
+                    "It runs again at its scheduled times.",
                 ),
             };
             plan = Plan::new(words, &what, put(&definition));
@@ -127,7 +127,7 @@ fn define(to: &mut Connection<'_>, name: &str, definition: &Value) -> Result<Pla
     }
     let effect = match plan.planned.next_runs.first() {
         _ if definition["disabled"] == true => "It is disabled, and does not run.".to_string(),
-        Some(first) => format!("It is next due at {first}."),
+        Some(first) => format!("Its next run is at {first}."),
         None if !text("schedule").is_empty() => {
             "Its schedule has no later scheduled time.".to_string()
         }

@@ -1,4 +1,4 @@
-//! What operators can change of apps and jobs, and what each change will do.
+//! The changes that operators can make to apps and jobs, and their previews.
 
 mod apps;
 mod fit;
@@ -42,8 +42,8 @@ const WITHOUT_DEFAULT: [&str; 17] = [
     "volumes",
 ];
 
-const REPLACES: &str = "It exists already. Its whole definition is replaced, and settings that are \
-                        left out return to their defaults.";
+const REPLACES: &str = "It already exists. Its whole definition is replaced, and omitted \
+                        settings are reset to their defaults.";
 
 /// A change of apps or jobs. In JSON, `{"do":"scale","app":"/web","instances":3}`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -66,7 +66,7 @@ pub enum Change {
         app: String,
         instances: u32,
     },
-    /// Replace all instances, as the app's upgrade strategy allows.
+    /// Replace all instances, following the app's `upgradeStrategy`.
     Restart {
         app: String,
     },
@@ -75,18 +75,18 @@ pub enum Change {
         app: String,
         version: String,
     },
-    /// End all instances, and remove the app.
+    /// Stop all instances and remove the app.
     Destroy {
         app: String,
-        /// Delete its volumes, also if the scheduler would keep them.
+        /// Delete its volumes, even if the scheduler would keep them.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         wipe: bool,
     },
-    /// Let a deployment go on after its canaries. As in the next two, `app` can also be a group or
-    /// the id of the deployment.
+    /// Promote the canaries and continue the deployment. As for `Pause` and `Resume`, `app` can
+    /// also be a group or a deployment id.
     Promote {
         app: String,
-        /// Also if not all canaries serve.
+        /// Promote even if some canaries are not ready.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         early: bool,
     },
@@ -96,7 +96,8 @@ pub enum Change {
     Resume {
         app: String,
     },
-    /// Give volumes back to their app. As in the next one, commas separate their ids.
+    /// Recover volumes and attach them to their app. As for `DeleteVolumes`, the ids are separated
+    /// by commas.
     TakeBack {
         app: String,
         volumes: String,
@@ -105,15 +106,15 @@ pub enum Change {
         app: String,
         volumes: String,
     },
-    /// End the delay after failures.
+    /// Reset the launch backoff after failures.
     ResetDelay {
         app: String,
     },
-    /// End a deployment, and deploy the definitions from before it.
+    /// Stop a deployment and redeploy the previous definitions.
     Rollback {
         deployment: String,
     },
-    /// End a deployment, and keep its definitions.
+    /// Stop a deployment and keep its definitions.
     Cancel {
         deployment: String,
     },
@@ -130,7 +131,7 @@ pub enum Change {
     Enable {
         job: String,
     },
-    /// End the open runs, without retries.
+    /// Kill the active runs, without retries.
     Abort {
         job: String,
     },
@@ -152,7 +153,7 @@ pub struct Planned {
     /// Names the keys of a definition that the scheduler will ignore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
-    /// The scheduler's sentences about settings that are valid, but probably not meant.
+    /// The scheduler's warnings about settings that are valid, but probably unintended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hints: Vec<String>,
 }
@@ -160,7 +161,7 @@ pub struct Planned {
 /// A change that the scheduler has accepted.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Done {
-    /// One sentence.
+    /// A sentence that describes what was done.
     pub done: String,
     /// The deployment that carries it out.
     pub deployment: Option<String>,
@@ -168,7 +169,7 @@ pub struct Done {
     pub version: Option<String>,
     /// Some of the apps that the deployment starts, scales or restarts.
     pub apps: Vec<String>,
-    /// The id of the run that it opened, or null.
+    /// The id of the run that the change started, or null.
     pub run: Value,
 }
 
@@ -179,7 +180,7 @@ pub(crate) struct Plan {
     /// Requests that follow `call`.
     further: Vec<Call>,
     apps: Vec<String>,
-    /// The deployment that goes on, if the change starts none.
+    /// The deployment that continues, if the change does not start a new one.
     continued: Done,
     /// Whether the deployment begins paused.
     is_paused: bool,
@@ -226,7 +227,7 @@ impl Change {
         }
     }
 
-    /// The right that the change needs.
+    /// The permission that the change requires.
     #[must_use]
     pub const fn verb(&self) -> Verb {
         match self {
@@ -278,7 +279,7 @@ impl Change {
         }
     }
 
-    /// Fails if the caller lacks the right.
+    /// Fails if the caller lacks the permission.
     pub(crate) fn allowed(&self, context: &Context<'_>) -> Result<(), Refusal> {
         match context.may(self.verb(), &self.object()) {
             true => Ok(()),
@@ -314,7 +315,8 @@ impl Change {
 }
 
 impl Plan {
-    /// `words` are the question's verb and its past tense, `what` is the rest of both sentences.
+    /// Creates a plan. `verb` starts the confirmation question, `past` starts the result message,
+    /// and `what` completes both.
     fn new([verb, past]: [&str; 2], what: &str, mut call: Call) -> Plan {
         let what = start(what, 300);
         call.done = Some(format!("{past} {what}."));
@@ -337,7 +339,7 @@ impl Plan {
         }
     }
 
-    /// `hints` is the scheduler's list of texts. A former release sends none.
+    /// Adds the scheduler's `hints`, a list of strings. Earlier releases send none.
     fn warn(&mut self, hints: &Value) {
         let hints = hints
             .as_array()
@@ -394,7 +396,7 @@ impl Plan {
         }
         match differences.count() {
             0 => {}
-            more => self.say(format!("And {more} more of such settings.")),
+            more => self.say(format!("And {more} more settings.")),
         }
     }
 
@@ -405,7 +407,7 @@ impl Plan {
         replies.iter().try_for_each(|reply| reply.check())?;
         // Several changes are answered without a body.
         let body: Value = replies[0].parse().unwrap_or_default();
-        // The answer for a pod is the pod.
+        // For a pod, the response body is the pod itself.
         let text = |key: &str| {
             body["tepui"][key]
                 .as_str()
@@ -414,7 +416,7 @@ impl Plan {
         };
         let deployment = text("deploymentId");
         let first = body["deployments"][0]["id"].as_str().map(str::to_string);
-        // Clients wait for the deployment, and a paused one needs another command first.
+        // Return no deployment if it is paused, or clients would wait for it indefinitely.
         let deployment = match self.is_paused {
             true => None,
             false => self.continued.deployment.or(deployment).or(first),

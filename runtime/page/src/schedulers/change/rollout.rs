@@ -1,4 +1,4 @@
-//! Promotes, pauses and resumes deployments, and says how an upgrade will proceed.
+//! Promotes, pauses and resumes deployments, and describes how a rolling update will proceed.
 
 use super::{Change, Done, NAMED, Plan};
 use crate::answer::Refusal;
@@ -19,18 +19,18 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Sto
             } else {
                 "promote"
             },
-            "The remaining instances are replaced, as the upgrade strategy allows.",
+            "The remaining instances are replaced according to the app's upgradeStrategy.",
         ),
         Change::Pause { .. } => (
             ["Pause", "Paused"],
             "pause",
-            "No further instance is replaced until you resume it. Lost instances start from the \
-             last version that served.",
+            "No more instances are replaced until you resume it. Lost instances restart with the \
+             last working version.",
         ),
         _ => (
             ["Resume", "Resumed"],
             "resume",
-            "It goes on where it was paused.",
+            "It continues from where it was paused.",
         ),
     };
     let path = format!("/v2/deployments/{}/{verb}", encoded(&one.id));
@@ -40,7 +40,7 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Sto
         plan.say(format!("Now {}: {}.", app.id, app.summary()));
     }
     if matches!(change, Change::Promote { .. }) && one.has_phase("paused") {
-        // To wait for its end would be to wait for another command.
+        // Do not wait for the deployment: it cannot finish until someone resumes it.
         let resume = command(["resume", change.name()]);
         plan.say(format!("It stays paused until `{resume}`."));
     } else if !matches!(change, Change::Pause { .. }) {
@@ -68,9 +68,9 @@ fn find(to: &mut Connection<'_>, name: &str) -> Result<Deployment, Stop> {
             "No deployment is",
             "`tepui apps` shows the state of each app.",
         ),
-        Err(_) => ("Several deployments are", "Name one app."),
+        Err(_) => ("Several deployments are", "Specify one app."),
     };
-    Err(Refusal::NotFound(format!("{count} under way for {id}."), next.to_string()).into())
+    Err(Refusal::NotFound(format!("{count} in progress for {id}."), next.to_string()).into())
 }
 
 /// Says what the `rollout` of a definition does when its instances are replaced.
@@ -79,11 +79,11 @@ pub(super) fn say_course(plan: &mut Plan, id: &str, definition: &Value) {
     let time = |key: &str| rollout[key].as_f64().map(seconds);
     if let Some(count @ 1..) = rollout["canaries"].as_u64() {
         let then = match time("autoPromoteSeconds") {
-            Some(time) => format!("follows when they have served for {time}"),
+            Some(time) => format!("follows once they have been ready for {time}"),
             None => format!("waits for `{}`", command(["promote", id])),
         };
         let count = counted(count, "new instance");
-        plan.say(format!("Begins with canaries: {count}. The rest {then}."));
+        plan.say(format!("Starts with canaries: {count}. The rest {then}."));
     }
     say_deadline(plan, definition);
 }
@@ -92,11 +92,11 @@ pub(super) fn say_deadline(plan: &mut Plan, definition: &Value) {
     let rollout = &definition["rollout"];
     if let Some(time) = rollout["deadlineSeconds"].as_f64().map(seconds) {
         let then = match rollout["autoRevert"] == false {
-            true => "the old instances that are left stay",
-            false => "the last version that served returns",
+            true => "the remaining old instances keep running",
+            false => "the app is rolled back to the last working version",
         };
         plan.say(format!(
-            "Fails if no further new instance begins to serve for {time}. Then {then}."
+            "Fails if {time} pass without another new instance becoming ready. Then {then}."
         ));
     }
 }

@@ -1,4 +1,4 @@
-//! Changes of persistent volumes, and what changes of their apps do to them.
+//! Changes to persistent volumes, and the effects of app changes on them.
 
 use super::{Change, NAMED, Plan};
 use crate::answer::Refusal;
@@ -17,11 +17,11 @@ const DELETED_MAX: usize = 100;
 pub(super) fn plan(change: &Change, ids: &str, to: &mut Connection<'_>) -> Result<Plan, Stop> {
     let app = absolute(change.name());
     let all = Volumes::read(to)?.volumes;
-    // The right was checked for this app, so volumes of others do not count.
+    // The permission was checked for this app only, so ignore the volumes of other apps.
     let all: Vec<&Volume> = all.iter().filter(|one| one.app == app).collect();
     let find = |id: &str| {
         let text = format!("{app} has no volume {}.", start(id, 100));
-        let unknown = Refusal::NotFound(text, "Look at the list of apps.".to_string());
+        let unknown = Refusal::NotFound(text, "See the list of apps.".to_string());
         all.iter().copied().find(|one| one.id == id).ok_or(unknown)
     };
     let named: Vec<&Volume> = ids.split(',').map(find).collect::<Result<_, _>>()?;
@@ -33,7 +33,8 @@ pub(super) fn plan(change: &Change, ids: &str, to: &mut Connection<'_>) -> Resul
         .collect();
     let mut plan;
     if let Change::TakeBack { .. } = change {
-        // With more of them, only a user can choose. The scheduler then says so.
+        // If the app has more volumes than are recovered, the user must choose which to replace.
+        // The scheduler's error says so.
         let replaced = if own.len() > named.len() {
             &[][..]
         } else {
@@ -41,13 +42,13 @@ pub(super) fn plan(change: &Change, ids: &str, to: &mut Connection<'_>) -> Resul
         };
         let body = json!({ "volumes": Value::from_iter(ids.split(',')), "replace": replaced });
         let call = Call::new("POST", "/v2/volumes/attach".to_string(), Some(&body));
-        plan = Plan::new(["Take back", "Took back"], &what, call);
+        plan = Plan::new(["Recover", "Recovered"], &what, call);
         if replaced.is_empty() {
-            plan.say("If the app does not exist, it is created from the definition that it had.");
+            plan.say("If the app does not exist, it is recreated with its last definition.");
         }
         for id in replaced.iter().take(NAMED) {
             plan.say(format!(
-                "Volume {id} makes way, and is kept. Its task ends."
+                "Volume {id} is replaced, and kept. Its task is stopped."
             ));
         }
         plan.apps.push(app.clone());
@@ -62,7 +63,7 @@ pub(super) fn plan(change: &Change, ids: &str, to: &mut Connection<'_>) -> Resul
         let first = calls.next().expect("a split yields at least one part");
         plan = Plan::new(["Delete", "Deleted"], &what, first);
         plan.further = calls.collect();
-        plan.say("The data is deleted forever.");
+        plan.say("The data is permanently deleted.");
         plan.planned.preview.typed = Some(app.clone());
     }
     for one in named.iter().take(NAMED) {
@@ -87,7 +88,7 @@ pub(super) fn say_fate(plan: &mut Plan, to: &mut Connection<'_>, wipe: bool) -> 
     plan.say(match () {
         () if keep > 0.0 => format!(
             "Its persistent volumes are kept for {}, until {} UTC{exception}. Until then you can \
-             take them back.",
+             recover them.",
             seconds(keep),
             until.near(to.now()),
         ),
@@ -99,7 +100,7 @@ pub(super) fn say_fate(plan: &mut Plan, to: &mut Connection<'_>, wipe: bool) -> 
     Ok(())
 }
 
-/// Says so if an app with volumes gets another size.
+/// Describes the effects of resizing an app that has volumes.
 pub(super) fn say_resizing(plan: &mut Plan, old: &Value, new: &Value) {
     let sizes = |app: &Value| {
         let volumes = persistent(app).into_iter().map(|one| one["size"].as_f64());
@@ -109,8 +110,8 @@ pub(super) fn say_resizing(plan: &mut Plan, old: &Value, new: &Value) {
     };
     if !persistent(old).is_empty() && sizes(old) != sizes(new) {
         plan.say(
-            "Each instance is resized on its agent, and keeps its volumes. What it needs in \
-             addition is reserved before it ends; without room, it goes on as it is.",
+            "Each instance is resized on its agent, and keeps its volumes. The extra resources \
+             are reserved before it stops; if they are not available, it keeps running unchanged.",
         );
     }
     let mut both = persistent(old).into_iter().zip(persistent(new));

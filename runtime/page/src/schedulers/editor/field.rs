@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
     Text,
-    /// A text that can have several lines.
+    /// A multi-line string.
     Script,
     Number,
-    /// One of these texts, or none.
+    /// One of these strings, or none.
     Choice(&'static [&'static str]),
-    /// A list of texts, separated by commas.
+    /// A list of strings, separated by commas.
     Names,
     /// A list of objects, of which only this key is shown; separated by spaces.
     Each(&'static str),
@@ -47,7 +47,7 @@ fn plain(value: &Value) -> String {
     }
 }
 
-/// A text that is no number stays a text, so that the scheduler reports it.
+/// Parses a number. Anything else stays a string, so that the scheduler reports the error.
 fn number(text: &str) -> Value {
     text.parse().map_or_else(|_| json!(text), Value::Number)
 }
@@ -77,7 +77,7 @@ impl Field {
         };
         match self.kind {
             Kind::Script => plain(value).replace("\r\n", "\n"),
-            // A field of one line drops the ends of lines, which would count as an edit.
+            // A single-line input drops newlines, which would otherwise look like an edit.
             Kind::Text | Kind::Number => plain(value).replace(['\r', '\n'], " "),
             Kind::Choice(choices) => {
                 let found = choices.iter().find(|choice| value == **choice);
@@ -208,8 +208,8 @@ fn items(before: Option<&Value>, key: &str, text: &str) -> Value {
     items.collect()
 }
 
-/// Sets a value, and creates what leads to it. An empty value is removed, and so is each object or
-/// list that becomes empty by that. The step `0` is the first item of a list.
+/// Sets a value, creating its parents. An empty value is removed, along with any object or list
+/// that this leaves empty. The path segment `0` is the first item of a list.
 fn set(place: &mut Value, path: &[&str], value: Value) {
     let Some((&step, rest)) = path.split_first() else {
         *place = value;

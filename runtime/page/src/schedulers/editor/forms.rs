@@ -44,8 +44,8 @@ const APP: &[Field] = &[
     ),
     field(["instances", "Instances", "1"], "/instances", Number),
     field(["cpus", "CPUs", "1"], "/cpus", Number),
-    field(["mem", "Memory, MiB", "128"], "/mem", Number),
-    field(["disk", "Disk, MiB", "0"], "/disk", Number),
+    field(["mem", "Memory (MiB)", "128"], "/mem", Number),
+    field(["disk", "Disk (MiB)", "0"], "/disk", Number),
     field(
         ["image", "Image", "e.g. nginx:1.27"],
         "/container/docker/image",
@@ -63,7 +63,7 @@ const APP: &[Field] = &[
         Each("port"),
     ),
     field(
-        ["mapped", "Ports in the container", "e.g. 80 443"],
+        ["mapped", "Container ports", "e.g. 80 443"],
         "/container/portMappings",
         Each("containerPort"),
     ),
@@ -73,22 +73,22 @@ const APP: &[Field] = &[
         Choice(HEALTH),
     ),
     field(
-        ["path", "Path of the health check", "/"],
+        ["path", "Health check path", "/"],
         "/healthChecks/0/path",
         Text,
     ),
     field(
-        ["check", "Command of the health check", "e.g. test -f ready"],
+        ["check", "Health check command", "e.g. test -f ready"],
         "/healthChecks/0/command/value",
         Text,
     ),
     field(
-        ["interval", "Check every, s", "60"],
+        ["interval", "Check interval (s)", "60"],
         "/healthChecks/0/intervalSeconds",
         Number,
     ),
     field(
-        ["grace", "Grace period, s", "300"],
+        ["grace", "Grace period (s)", "300"],
         "/healthChecks/0/gracePeriodSeconds",
         Number,
     ),
@@ -123,28 +123,28 @@ const APP: &[Field] = &[
         Constraints,
     ),
     field(
-        ["least", "Share that serves in an upgrade", "1"],
+        ["least", "Minimum ready share during updates", "1"],
         "/upgradeStrategy/minimumHealthCapacity",
         Number,
     ),
     field(
-        ["over", "Share that is added in an upgrade", "1"],
+        ["over", "Maximum extra share during updates", "1"],
         "/upgradeStrategy/maximumOverCapacity",
         Number,
     ),
     field(
-        ["cpus-limit", "Limit of CPUs", "as requested"],
+        ["cpus-limit", "CPU limit", "as requested"],
         "/resourceLimits/cpus",
         Number,
     ),
     field(
-        ["mem-limit", "Limit of memory, MiB", "as requested"],
+        ["mem-limit", "Memory limit (MiB)", "as requested"],
         "/resourceLimits/mem",
         Number,
     ),
 ];
 
-/// Its containers are only in the JSON.
+/// The fields of a pod. Its containers can only be edited in the JSON.
 const POD: &[Field] = &[
     field(["id", "Id", "e.g. /shop/web"], "/id", Text),
     field(
@@ -157,36 +157,36 @@ const POD: &[Field] = &[
     field(["labels", "Labels", "e.g. team=shop"], "/labels", Map),
 ];
 
-/// Apps and pods have these.
+/// The rollout and autoscaling fields, shared by apps and pods.
 const CHANGES: &[Field] = &[
     field(
-        ["deadline", "Deadline, s", "never"],
+        ["deadline", "Progress deadline (s)", "never"],
         "/rollout/deadlineSeconds",
         Number,
     ),
     field(["canaries", "Canaries", "0"], "/rollout/canaries", Number),
     field(
-        ["promote", "Promote after, s", "by command"],
+        ["promote", "Promote after (s)", "manually"],
         "/rollout/autoPromoteSeconds",
         Number,
     ),
     field(
-        ["fewest", "Autoscale: fewest", "1; 0 sleeps"],
+        ["fewest", "Autoscale: minimum", "1; 0 scales to zero"],
         "/autoscale/minInstances",
         Number,
     ),
     field(
-        ["most", "Autoscale: most", "off"],
+        ["most", "Autoscale: maximum", "off"],
         "/autoscale/maxInstances",
         Number,
     ),
     field(
-        ["load", "Wanted share of CPU", "e.g. 0.7"],
+        ["load", "Target CPU utilization", "e.g. 0.7"],
         "/autoscale/cpu",
         Number,
     ),
     field(
-        ["rate", "Wanted requests a second", "e.g. 50"],
+        ["rate", "Target requests per second", "e.g. 50"],
         "/autoscale/requestsPerSecond",
         Number,
     ),
@@ -209,14 +209,14 @@ const JOB: &[Field] = &[
     field(
         [
             "parents",
-            "Parents, in place of a schedule",
+            "Parent jobs, instead of a schedule",
             "e.g. export, clean",
         ],
         "/parents",
         Names,
     ),
     field(
-        ["on", "Result of the parents that starts it", "success"],
+        ["on", "Parent result that triggers it", "success"],
         "/on",
         Choice(&["success", "failure", "any"]),
     ),
@@ -231,8 +231,8 @@ const JOB: &[Field] = &[
         Choice(&["none", "one", "all"]),
     ),
     field(["cpus", "CPUs", "0.1"], "/cpus", Number),
-    field(["mem", "Memory, MiB", "128"], "/mem", Number),
-    field(["disk", "Disk, MiB", ""], "/disk", Number),
+    field(["mem", "Memory (MiB)", "128"], "/mem", Number),
+    field(["disk", "Disk (MiB)", ""], "/disk", Number),
     field(["retries", "Retries", "2"], "/retries", Number),
     field(["epsilon", "May start late by", "PT60S"], "/epsilon", Text),
     field(
@@ -242,7 +242,7 @@ const JOB: &[Field] = &[
     ),
     field(["user", "User", "e.g. nobody"], "/runAsUser", Text),
     field(
-        ["owner", "Owner's address", "e.g. ops@example.org"],
+        ["owner", "Owner's email", "e.g. ops@example.org"],
         "/owner",
         Text,
     ),

@@ -15,13 +15,13 @@ use crate::answer::Parameters;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-/// A field with its text.
+/// A field with its displayed value.
 #[derive(Clone, Debug, Serialize)]
 pub struct Filled {
     #[serde(flatten)]
     pub field: &'static Field,
     pub value: String,
-    /// The text that matches the JSON.
+    /// The value that corresponds to the JSON, used to detect an edit.
     pub was: String,
 }
 
@@ -31,18 +31,18 @@ impl Filled {
     }
 }
 
-/// Both sides of the editor.
+/// The editor's state: the form and the JSON.
 #[derive(Clone, Debug, Serialize)]
 pub struct Editor {
     pub fields: Vec<Filled>,
     /// The JSON as text.
     pub text: String,
-    /// An error if `text` is no JSON object.
+    /// The parsed definition, or an error if `text` is not a JSON object.
     #[serde(skip)]
     pub definition: Result<Value, String>,
 }
 
-/// Whether a value says the same as no value.
+/// Whether a value is equivalent to an absent one.
 pub(super) fn is_empty(value: &Value) -> bool {
     match value {
         Value::Null => true,
@@ -97,7 +97,7 @@ impl Editor {
         // Browsers send the ends of lines as CR LF.
         let text = |name: &str| form.get(name).replace("\r\n", "\n");
         let parsed = serde_json::from_str(form.get("definition"));
-        // The form of a pod stays while its JSON has a mistake.
+        // Keep showing the pod form while the JSON has a syntax error.
         let has_containers = |_| form.get("definition").contains("\"containers\"");
         let fields =
             forms::of(api, parsed.as_ref().map_or_else(has_containers, is_pod)).map(|field| {

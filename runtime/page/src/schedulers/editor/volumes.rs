@@ -23,7 +23,7 @@ pub(super) fn volume(text: &str, before: Option<&Value>) -> Value {
         return same.clone();
     }
     if text.starts_with('{') {
-        // What is invalid stays a text, so that the scheduler reports it.
+        // Invalid JSON stays a string, so that the scheduler reports the error.
         return serde_json::from_str(text).unwrap_or_else(|_| json!(text));
     }
     let mut parts = text.splitn(3, ':');

@@ -41,7 +41,7 @@ pub fn csv(jobs: Vec<Arc<JobStatus>>, is_extended: bool) -> Response {
     list::joined(TEXT, nodes.chain(links))
 }
 
-/// For Graphviz.
+/// Formats the graph in Graphviz's DOT language.
 pub fn dot(jobs: Vec<Arc<JobStatus>>) -> Response {
     let links = links(jobs.clone(), |parent, child| {
         format!("  \"{parent}\" -> \"{child}\";\n")

@@ -1,5 +1,5 @@
-//! Answers that grow with the number of jobs. They are formatted while the client reads them:
-//! 100,000 jobs are 100 MB of JSON.
+//! Responses whose size grows with the number of jobs. They are streamed, since 100,000 jobs are
+//! 100 MB of JSON.
 
 use super::JSON;
 use axum::body::Body;
@@ -10,7 +10,8 @@ use serde_json::Value;
 use std::convert::Infallible;
 use std::iter::{once, repeat_with};
 
-/// The usual size of one chunk. An answer that is shorter has a length, and can be compressed.
+/// The target size of a chunk. A shorter response is sent whole, with a length, and can be
+/// compressed.
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// `open`, the items with commas between them, and `close`.
@@ -28,13 +29,13 @@ pub fn json<T: Send + 'static>(
     joined(JSON, pieces.chain(once(close.to_owned())))
 }
 
-/// All pieces, one after the other.
+/// Streams the concatenation of all pieces.
 pub fn joined(
     kind: &'static str,
     pieces: impl Iterator<Item = String> + Send + 'static,
 ) -> Response {
     let mut pieces = pieces.fuse();
-    // Empty at the end.
+    // Returns the next chunk, which is empty after the last piece.
     let mut next = move || {
         let mut chunk = String::new();
         while chunk.len() < CHUNK_BYTES

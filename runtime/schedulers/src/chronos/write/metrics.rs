@@ -17,7 +17,7 @@ fn figures(all: &Metrics) -> [(&'static str, &'static str, f64); 13] {
     [
         ("defined", "Jobs that exist.", all.jobs as f64),
         ("queued", "Runs that wait for an offer.", all.queued as f64),
-        ("running", "Attempts that are going.", all.running as f64),
+        ("running", "Attempts in progress.", all.running as f64),
         (
             "succeeded_total",
             "Runs that succeeded.",
@@ -113,7 +113,7 @@ fn counters(status: &JobStatus) -> String {
     members.join(",")
 }
 
-/// In milliseconds, as in Chronos.
+/// Formats a job's run times in milliseconds, as in Chronos.
 fn times(status: &JobStatus) -> String {
     let times = status.statistics();
     let [mean, p50, p75, p95, p98, p99] = [

@@ -1,4 +1,4 @@
-//! From what the scheduler shows to JSON and text.
+//! Formats the scheduler's state as JSON and text.
 
 pub mod graph;
 mod job;

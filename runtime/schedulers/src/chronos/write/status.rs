@@ -1,4 +1,4 @@
-//! What a job is doing, has done and waits for. Only [`summary`] is Chronos' own.
+//! A job's current activity, history and waiting reasons. Only [`summary`] is part of Chronos' API.
 
 use serde_json::{Value, json};
 use std::ops::Range;

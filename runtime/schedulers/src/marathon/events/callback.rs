@@ -10,8 +10,8 @@ use tepui_http::{Http, Request, Url};
 const ATTEMPTS_MAX: u32 = 3;
 
 /// Reads a URL that may contain `user:password@`. Returns it with the headers for JSON requests.
-pub fn address(text: &str) -> Result<(Url, HeaderMap), String> {
-    let (url, login) = Url::with_login(text)?;
+pub(crate) fn address(text: &str) -> Result<(Url, HeaderMap), String> {
+    let (url, login) = Url::with_login(text).map_err(|error| error.to_string())?;
     let json = HeaderValue::from_static("application/json");
     let mut headers = HeaderMap::from_iter([(header::CONTENT_TYPE, json)]);
     headers.extend(login.map(|login| (header::AUTHORIZATION, login)));
@@ -50,7 +50,7 @@ async fn post(http: &Http, url: &Url, headers: &HeaderMap, body: Bytes) -> Resul
     let status = response.map_err(|failure| failure.reason)?.status;
     // Any other status means that the receiver saw the event. Sending it again would not help.
     match status.is_server_error() {
-        true => Err(format!("it answers {status}")),
+        true => Err(format!("it returned {status}")),
         false => Ok(()),
     }
 }

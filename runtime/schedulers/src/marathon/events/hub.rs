@@ -17,7 +17,7 @@ use tokio::task::AbortHandle;
 /// The most streams that may be open at once.
 pub const STREAMS_MAX: usize = 256;
 
-/// Marathon has no such type, so only a stream that names it receives it.
+/// An event type that Marathon lacks, so it is sent only to streams that request it explicitly.
 pub const VOLUME_DELETED: &str = "volume_deleted_event";
 
 /// Which events a stream asked for.
@@ -26,7 +26,7 @@ pub struct Filter {
     /// All types if it is empty.
     pub types: BTreeSet<String>,
     pub plans: PlanFormat,
-    /// The rights of a client that may not see all apps.
+    /// The permissions of a client that may not see all apps.
     pub limited: Option<Arc<Rights>>,
 }
 
@@ -179,7 +179,8 @@ impl Hub {
         }
         for (mailbox, _) in callbacks.values() {
             let json = full.get_or_init(|| render(PlanFormat::Full));
-            // Receivers read the state again at each event, so the newest one must arrive.
+            // Receivers reread the state on each event, so make sure that the newest event is
+            // delivered.
             if !mailbox.push(json.clone()) {
                 counts.callback_overflows += 1;
                 mailbox.clear();

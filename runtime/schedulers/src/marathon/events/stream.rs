@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_node::access::Caller;
 
-/// An empty line is sent after this much silence. Proxies and clients close silent connections.
+/// The interval of heartbeats (empty lines), since proxies and clients close idle connections.
 const HEARTBEAT: Duration = Duration::from_secs(10);
 
 /// Waiting events are joined into one write up to this size.
@@ -32,11 +32,12 @@ struct Reader {
 pub fn open(
     hub: &Arc<Hub>,
     query: &Query,
-    (caller, client): (&Caller, &str),
+    caller: &Caller,
+    client: &str,
     hangup: Hangup,
 ) -> Result<Response, Error> {
     let filter = Filter {
-        limited: (!caller.sees_all()).then(|| Arc::clone(&caller.known().rights)),
+        limited: (!caller.sees_all()).then(|| Arc::clone(&caller.identity().rights)),
         types: query.all("event_type").map(str::to_owned).collect(),
         plans: match query.text("plan-format") {
             Some("light") => PlanFormat::Light,

@@ -1,5 +1,5 @@
-//! The scheduler's events as Marathon's. marathon-python fails on a type that it does not know, so
-//! our own type is sent only to streams that name it.
+//! Translates the scheduler's events to Marathon's. marathon-python fails on unknown types, so
+//! Tepui's own type is sent only to streams that request it.
 
 use super::hub::{Hub, PlanFormat, VOLUME_DELETED};
 use crate::marathon::write::task::condition;

@@ -32,14 +32,14 @@ pub struct Import<'a> {
 type Change = (Value, Row);
 
 impl<'a> Import<'a> {
-    pub async fn read(
+    pub(crate) async fn read(
         source: &Source,
         target: Server,
         flags: &'a Flags,
     ) -> Result<Import<'a>, String> {
         let source = Definitions::of(source.read(&["/v2/groups"]).await?);
         let source = source.ok_or("--marathon: its JSON has neither 'apps' nor 'groups'")?;
-        // Marathon would ignore the parameter dryRun, and create the applications.
+        // Verify the target first: a real Marathon would ignore `dryRun` and create the apps.
         let info = target.get(&["/v2/info"]).await?;
         if !info["buildref"]
             .as_str()
@@ -56,7 +56,7 @@ impl<'a> Import<'a> {
         })
     }
 
-    pub async fn apply(&self, rows: &mut Vec<Row>) -> Result<(), String> {
+    pub(crate) async fn apply(&self, rows: &mut Vec<Row>) -> Result<(), String> {
         // Groups come first, because their dependencies order the start of their applications.
         self.create_groups(rows).await?;
         self.create_pods(rows).await?;
@@ -80,8 +80,8 @@ impl<'a> Import<'a> {
         Ok(())
     }
 
-    /// Every Marathon assigns the same service ports. A load balancer can give a port to only one
-    /// application.
+    /// Refuses apps whose service ports are already taken. Every Marathon assigns the same ports,
+    /// and a load balancer can give a port to only one app.
     fn refuse_taken_ports(&self, changes: &mut Vec<Change>, rows: &mut Vec<Row>) {
         let taken = self.here.own_ports(&self.source);
         changes.retain(|(app, row)| {
@@ -96,8 +96,8 @@ impl<'a> Import<'a> {
         });
     }
 
-    /// Replaces the rows of refused resumes by changes that only set the number of instances. The
-    /// old cluster is stopped by now, so these applications would otherwise run nowhere.
+    /// Falls back to only scaling up the apps whose new definitions were refused on `--resume`. The
+    /// old cluster is already stopped, so they would otherwise run nowhere.
     fn keep_definitions(&self, rows: &mut Vec<Row>) -> Vec<Change> {
         let keep = |row: &Row| {
             let here = self.here.apps.get(&row.name)?;
@@ -121,7 +121,8 @@ impl<'a> Import<'a> {
         kept
     }
 
-    /// An application would start at once if its dependency did not exist.
+    /// Refuses the dependents of refused apps, which would otherwise start without their
+    /// dependency.
     fn refuse_dependents(&self, changes: &mut Vec<Change>, rows: &mut Vec<Row>) {
         let is_refused = |row: &&Row| row.kind == "app" && row.verdict == Verdict::Refused;
         let refused = rows.iter().filter(is_refused);
@@ -155,7 +156,7 @@ impl<'a> Import<'a> {
             let below = format!("{id}/");
             let first_below = self.source.apps.range(below.clone()..).next();
             let has_apps = first_below.is_some_and(|(app, _)| app.starts_with(&below));
-            // An application creates the groups above it.
+            // Creating an app also creates its parent groups.
             if id == "/" || !self.is_chosen(id) || (has_apps && !has_dependencies) {
                 continue;
             }
@@ -241,8 +242,8 @@ impl<'a> Import<'a> {
         Some((app, Row::new("app", id, Verdict::Created, note)))
     }
 
-    /// Sends all changes as one deployment, so that dependencies order the start. A list that is
-    /// refused is halved until the refused applications are found. Returns the accepted changes.
+    /// Sends all changes as one deployment, so that dependencies determine the start order. A
+    /// refused list is bisected to find the refused apps. Returns the accepted changes.
     async fn send(
         &self,
         changes: Vec<Change>,
@@ -259,11 +260,11 @@ impl<'a> Import<'a> {
                 &list[..],
             ) {
                 (Ok(hints), _) => {
-                    // The request after the dry run has the same hints.
-                    for (_, row) in list.iter_mut().filter(|_| dry_run == self.flags.dry_run) {
-                        let start = format!("{}: ", row.name);
-                        for hint in hints.iter().filter_map(|hint| hint.strip_prefix(&start)) {
-                            row.note = format!("{}; {}", row.note, hint.trim_end_matches('.'));
+                    // Take the hints only once, since the real request repeats those of the dry
+                    // run.
+                    if dry_run == self.flags.dry_run {
+                        for (_, row) in &mut list {
+                            add_hints(row, &hints);
                         }
                     }
                     accepted.append(&mut list);
@@ -282,10 +283,18 @@ fn instances_of(app: &Value) -> u64 {
     app["instances"].as_u64().unwrap_or(1)
 }
 
+/// Appends the hints about the row's app to its note.
+fn add_hints(row: &mut Row, hints: &[String]) {
+    let start = format!("{}: ", row.name);
+    for hint in hints.iter().filter_map(|hint| hint.strip_prefix(&start)) {
+        row.note = format!("{}; {}", row.note, hint.trim_end_matches('.'));
+    }
+}
+
 /// The application without its status.
 fn definition_of(app: &Value) -> Option<Value> {
     let mut keys = app.as_object()?.clone();
-    // Marathon 0.13 stores an empty command for an image's own.
+    // Marathon 0.13 stores an empty command to mean the image's own command.
     keys.retain(|key, value| !STATUS_KEYS.contains(&key.as_str()) && (key != "cmd" || value != ""));
     Some(Value::Object(keys))
 }

@@ -53,7 +53,7 @@ impl Definitions {
         owners
     }
 
-    /// One of `apps` on which `app` depends: by itself or by a group above it.
+    /// Finds one of `apps` that `app` depends on, directly or through a parent group.
     pub fn dependency_among<'a>(
         &self,
         app: &Value,

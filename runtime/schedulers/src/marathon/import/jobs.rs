@@ -18,7 +18,7 @@ pub struct Import<'a> {
 }
 
 impl<'a> Import<'a> {
-    pub async fn read(
+    pub(crate) async fn read(
         source: &Source,
         target: Server,
         flags: &'a Flags,
@@ -37,7 +37,7 @@ impl<'a> Import<'a> {
         })
     }
 
-    pub async fn apply(&self, rows: &mut Vec<Row>) -> Result<(), String> {
+    pub(crate) async fn apply(&self, rows: &mut Vec<Row>) -> Result<(), String> {
         let mut present: BTreeSet<&str> = self.here.keys().map(String::as_str).collect();
         for name in parents_first(&self.source) {
             let job = &self.source[name];
@@ -95,7 +95,7 @@ impl<'a> Import<'a> {
         if self.flags.suspended || is_disabled(job) {
             return format!("disabled; {when}");
         }
-        // Chronos moves the start of a schedule after each run, so it has not run a past one.
+        // Chronos advances a schedule's start after each run, so a start in the past was never run.
         let Some(due) = crate::chronos::skipped_start(job, verdict == Verdict::Resumed) else {
             return when;
         };

@@ -1,7 +1,7 @@
-//! `tepui import`: creates the applications of a Marathon and the jobs of a Chronos here.
+//! `tepui import`: copies the apps of a Marathon and the jobs of a Chronos to this cluster.
 //!
-//! The old schedulers are only read. What exists here already is not replaced, so the command can
-//! be repeated. Only `--resume` replaces definitions: those that are suspended here.
+//! The old schedulers are only read. Existing definitions are not replaced, so the command is safe
+//! to repeat. The exception is `--resume`, which replaces definitions that are suspended here.
 
 mod apps;
 mod definitions;
@@ -19,31 +19,32 @@ use table::{Row, Verdict};
 #[command(rename_all = "snake_case")]
 #[command(group = ArgGroup::new("source").multiple(true).required(true))]
 pub struct Flags {
-    /// The Marathon to read, as http://[USER:PASSWORD@]HOST:8080; or a file with its answer to GET
-    /// /v2/groups or /v2/apps.
+    /// The Marathon to import from: http://[USER:PASSWORD@]HOST:8080, or a file with its response
+    /// to GET /v2/groups or /v2/apps.
     #[arg(long, value_name = "URL", group = "source")]
     marathon: Option<String>,
-    /// The Chronos to read, as http://[USER:PASSWORD@]HOST:4400; or a file with its list of jobs.
+    /// The Chronos to import from: http://[USER:PASSWORD@]HOST:4400, or a file with its list of
+    /// jobs.
     #[arg(long, value_name = "URL", group = "source")]
     chronos: Option<String>,
-    /// The `tepui service` that receives the applications.
+    /// The `tepui service` to import the apps into.
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8080")]
     to_service: String,
-    /// The `tepui cron` that receives the jobs.
+    /// The `tepui cron` to import the jobs into.
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:4400")]
     to_cron: String,
     /// Show what would be created or refused, and change nothing.
     #[arg(long, alias = "dry-run")]
     dry_run: bool,
-    /// Create applications with 0 instances and jobs disabled, so that nothing runs twice.
+    /// Create apps with 0 instances and jobs disabled, so that nothing runs twice.
     #[arg(long)]
     suspended: bool,
-    /// Also start what is suspended here and not in the source: these applications and jobs
-    /// get the source's whole definition, with its number of instances or its schedule.
+    /// Also start the apps and jobs that are suspended here but not in the source. They get the
+    /// source's whole definition, including its instance count or schedule.
     #[arg(long, conflicts_with = "suspended")]
     resume: bool,
-    /// Import only applications in this group or with this id, and jobs whose names begin with this
-    /// text. May be repeated.
+    /// Import only the apps in this group or with this ID, and the jobs whose names start with this
+    /// prefix. May be repeated.
     #[arg(long, value_name = "PREFIX")]
     only: Vec<String>,
 }
@@ -71,7 +72,7 @@ pub fn run(flags: &Flags) -> u8 {
         Err(error) => Err(format!("cannot start: {error}")),
     };
     if result.is_ok() || !rows.is_empty() {
-        // The exit code tells the result also if the reader closed the output.
+        // The exit code still reports the result if standard output is closed.
         let _ = std::io::stdout().write_all(table::render(&rows, flags.dry_run).as_bytes());
     }
     if let Err(message) = &result {
@@ -81,7 +82,7 @@ pub fn run(flags: &Flags) -> u8 {
 }
 
 async fn import(flags: &Flags, rows: &mut Vec<Row>) -> Result<(), String> {
-    // Read all four first, so that a wrong address changes nothing.
+    // Read from both sources and both targets first, so that a wrong address changes nothing.
     let mut apps = None;
     if let Some(source) = &flags.marathon {
         let target = Server::new("--to_service", &flags.to_service)?.in_cluster();

@@ -18,7 +18,7 @@ pub enum Source {
 }
 
 impl Source {
-    pub fn new(flag: &'static str, text: &str) -> Result<Source, String> {
+    pub(crate) fn new(flag: &'static str, text: &str) -> Result<Source, String> {
         Ok(match text.contains("://") {
             true => Source::Server(Box::new(Server::new(flag, text)?)),
             false => Source::File(PathBuf::from(text)),
@@ -26,7 +26,7 @@ impl Source {
     }
 
     /// The content of the file, or the server's answer for the first of `paths` that it has.
-    pub async fn read(&self, paths: &[&str]) -> Result<Value, String> {
+    pub(crate) async fn read(&self, paths: &[&str]) -> Result<Value, String> {
         match self {
             Source::Server(server) => server.get(paths).await,
             Source::File(path) => {
@@ -53,7 +53,7 @@ pub struct Server {
 pub type Refusal = String;
 
 impl Server {
-    pub fn new(flag: &'static str, url: &str) -> Result<Server, String> {
+    pub(crate) fn new(flag: &'static str, url: &str) -> Result<Server, String> {
         let (base, mut headers) = address(url).map_err(|error| format!("{flag}: {error}"))?;
         headers.insert(header::ACCEPT, HeaderValue::from_static("application/json"));
         let tls = tepui_http::connector(None).map_err(|error| error.to_string())?;
@@ -72,13 +72,13 @@ impl Server {
     }
 
     /// The answer for the first of `paths` that the server has.
-    pub async fn get(&self, paths: &[&str]) -> Result<Value, String> {
+    pub(crate) async fn get(&self, paths: &[&str]) -> Result<Value, String> {
         let mut problems = Vec::new();
         for path in paths {
             let (status, body) = self.send(Method::GET, path, Bytes::new()).await?;
             problems.push(match (status, serde_json::from_slice(&body)) {
                 (StatusCode::OK, Ok(value)) => return Ok(value),
-                (StatusCode::OK, Err(_)) => format!("GET {path} is not answered with JSON"),
+                (StatusCode::OK, Err(_)) => format!("GET {path} did not return JSON"),
                 (StatusCode::UNAUTHORIZED, _) => {
                     return Err(self.failed(&format!(
                         "it needs a login: use http://USER:PASSWORD@HOST:PORT, or for a secure \
@@ -87,7 +87,7 @@ impl Server {
                     )));
                 }
                 (StatusCode::FORBIDDEN, _) => return Err(self.failed(&reason(status, &body))),
-                _ => format!("GET {path} is answered with {status}"),
+                _ => format!("GET {path} returned {status}"),
             });
         }
         Err(self.failed(&format!("{}. Check the address.", problems.join("; "))))
@@ -95,7 +95,7 @@ impl Server {
 
     /// Sends a change, and returns the hints in its answer. The outer error means that the import
     /// cannot continue.
-    pub async fn change(
+    pub(crate) async fn change(
         &self,
         method: Method,
         path: &str,
@@ -127,7 +127,10 @@ impl Server {
         body: Bytes,
     ) -> Result<(StatusCode, Vec<u8>), String> {
         let target = format!("{}{path}", self.base.target.trim_end_matches('/'));
-        let url = self.base.with_target(&target)?;
+        let url = self
+            .base
+            .with_target(&target)
+            .map_err(|error| error.to_string())?;
         let headers = self.headers.clone();
         let request = Request {
             method,

@@ -24,7 +24,7 @@ pub struct Row {
 
 impl Row {
     pub fn new(kind: &'static str, name: &str, verdict: Verdict, note: impl Into<String>) -> Row {
-        // The texts come from other servers, and must not control the terminal.
+        // These strings come from other servers, so strip terminal control characters.
         let plain = |text: &str| text.replace(char::is_control, " ");
         Row {
             kind,

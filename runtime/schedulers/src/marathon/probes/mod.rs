@@ -1,4 +1,4 @@
-//! Makes the health and readiness checks that the scheduler requests.
+//! Runs the health and readiness checks that the scheduler requests.
 
 mod tls;
 
@@ -13,8 +13,8 @@ use tepui_services::{Output, Probe, ProbeOutcome, ProbeProtocol, ProbeResult, Re
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
-/// The most probes that run at once. Their results then take at most half of the instance's places
-/// for requests.
+/// The maximum number of concurrent probes. Their results then use at most half of the instance's
+/// request queue.
 const RUNNING_MAX: usize = 512;
 
 /// If more probes wait, they are dropped, and the scheduler requests them again later.
@@ -133,9 +133,10 @@ impl Prober {
             port: target.port,
             target: String::new(),
         };
-        // A request line cannot contain spaces, control characters or other than ASCII.
+        // A request line cannot contain spaces, control characters or non-ASCII characters.
         const INVALID: &AsciiSet = &CONTROLS.add(b' ');
-        let url = url.with_target(&utf8_percent_encode(target.path, INVALID).to_string())?;
+        let path = utf8_percent_encode(target.path, INVALID).to_string();
+        let url = url.with_target(&path).map_err(|error| error.to_string())?;
         let stream: Box<dyn Stream> = match url.secure {
             false => Box::new(stream),
             true => Box::new(tls::connect(&self.tls, &url.host, stream).await?),

@@ -1,5 +1,5 @@
 //! TLS for health checks. As in Marathon, the certificate is not verified: a task's certificate
-//! rarely names the agent that it happens to run on, and a check sends no secrets.
+//! rarely names its current agent, and a check sends no secrets.
 
 use rustls::pki_types::ServerName;
 use tepui_http::{Stream, TlsConnector};
@@ -9,7 +9,7 @@ pub fn unverified() -> TlsConnector {
     tepui_http::unverified(None).expect("without files, TLS can always be prepared")
 }
 
-pub async fn connect(
+pub(crate) async fn connect(
     tls: &TlsConnector,
     host: &str,
     stream: TcpStream,

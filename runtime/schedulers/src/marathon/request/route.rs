@@ -1,7 +1,7 @@
-//! What a path names.
+//! Parses a path into a route.
 //!
-//! Ids contain slashes, and words such as `tasks` follow them, so axum's patterns cannot tell the
-//! routes apart. Empty segments are ignored: clients append `/a/b` to `/v2/apps/`.
+//! Ids contain slashes and can be followed by words such as `tasks`, so axum's patterns cannot tell
+//! the routes apart. Empty segments are ignored, because clients append `/a/b` to `/v2/apps/`.
 
 use crate::instance::unescaped;
 

@@ -17,7 +17,7 @@ struct Condition {
 }
 
 impl Selector {
-    pub fn parse(text: &str) -> Result<Selector, String> {
+    pub(crate) fn parse(text: &str) -> Result<Selector, String> {
         let mut parser = Parser(text.chars().peekable());
         let mut conditions = Vec::new();
         if parser.peek().is_some() {

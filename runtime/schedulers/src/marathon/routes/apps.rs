@@ -5,7 +5,7 @@ use super::pending::PendingChange;
 use super::rights::sees;
 use crate::marathon::error::Error;
 use crate::marathon::request::{Embed, Query, Selector};
-use crate::marathon::write::adaptive::has_setback;
+use crate::marathon::write::adaptive::has_failed_deployment;
 use crate::marathon::write::alerts::Alerts;
 use crate::marathon::write::hints::Advice;
 use crate::marathon::write::silent::SilentAgents;
@@ -51,14 +51,15 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
     let group = existing("Group", group)?;
     let filter = Filter::of(&call.query)?;
     let embed = Embed::of_lists().with(&call.query);
-    let status = call
-        .query
-        .text("status")
-        .filter(|_| embed.tepui)
-        .map(str::to_owned);
+    let status = if embed.tepui {
+        call.query.text("status").map(str::to_owned)
+    } else {
+        None
+    };
     let offset = call.query.number("offset", 0)?;
     let limit = call.query.number("limit", usize::MAX)?;
-    // A list by status is read by those who look for what needs an operator.
+    // `tepui status` and the overview list apps by status, so such a list also carries hints and
+    // alerts.
     let caller = call.caller.clone();
     let sees_all = call.caller.sees_all();
     let advises = status.is_some() && group.is_root() && sees_all;
@@ -123,7 +124,7 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
 fn has_status(view: &AppView, own: &str, words: &str) -> bool {
     // There are seven words. The bound limits the work for a very long parameter.
     let mut words = words.split(',').take(7);
-    words.any(|word| word == own || word == "setback" && has_setback(view))
+    words.any(|word| word == own || word == "setback" && has_failed_deployment(view))
 }
 
 pub async fn show(call: &Call, id: &str) -> Answer {
@@ -197,7 +198,10 @@ pub async fn update(call: &Call, id: &str, mode: Mode) -> Answer {
     let changed = call.change(PendingChange::Updates { apps, mode }).await?;
     // The definition may have this number already, while autoscaling has chosen another one.
     let scaled = changed.apps.iter().find(|one| one.app.autoscale.is_some());
-    if let Some(one) = scaled.filter(|_| only_scales && call.is_dry_run() == Ok(false)) {
+    if only_scales
+        && call.is_dry_run() == Ok(false)
+        && let Some(one) = scaled
+    {
         call.ask(Request::Rescale(one.app.id.clone())).await?;
     }
     call.deployed(&changed, changed.created.then_some(location), None)

@@ -1,4 +1,5 @@
-//! `/v2/balancers`: load balancers for which kills wait. Marathon has no such path.
+//! `/v2/balancers`: the load balancers that must remove a task before it is killed. Marathon has no
+//! such path.
 
 use super::call::{Answer, Call, json};
 use crate::marathon::write;
@@ -25,7 +26,7 @@ pub async fn report(call: &Call) -> Answer {
         let root = problems.root(body);
         let name = root.at("name").required().string().unwrap_or_default();
         let removed = root.at("removed").strings();
-        // An invalid id names no task, like the id of a task that has ended.
+        // Ignore an invalid id, just like the id of a task that has finished.
         let removed = removed
             .iter()
             .filter_map(|id| TaskId::new(id).ok())

@@ -47,7 +47,7 @@ impl Call {
         self.head.headers.get(name)?.to_str().ok()
     }
 
-    /// The client's address, for events only: the client can choose it.
+    /// The client's address. Use it only in events, because the client can forge it.
     pub fn client(&self) -> String {
         let forwarded = self
             .header("x-forwarded-for")
@@ -71,13 +71,14 @@ impl Call {
     ) -> Result<T, Error> {
         let body = self.body.clone();
         let read = move || {
-            let json = tepui_node::json_file::parse(&body).map_err(Error::malformed)?;
+            let json = tepui_node::json_file::parse(&body)
+                .map_err(|error| Error::malformed(error.to_string()))?;
             read(&json).map_err(Error::from)
         };
         aside(self.body.len(), read).await?
     }
 
-    /// `read` runs in the scheduler's loop.
+    /// Reads the scheduler's state. `read` runs in the scheduler's loop.
     pub async fn read<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Services, Now) -> T + Send + 'static,
@@ -93,8 +94,8 @@ impl Call {
         self.query.flag("dryRun", false)
     }
 
-    /// For requests that have no dry run. Ignoring the parameter would do what the client wants to
-    /// avoid.
+    /// Rejects `dryRun` on requests that do not support it. Ignoring it would make the very change
+    /// that the client wants to avoid.
     pub fn refuse_dry_run(&self) -> Result<(), Error> {
         match self.is_dry_run()? {
             true => Err(Error::bad_request(
@@ -130,11 +131,11 @@ impl Call {
         }
         // A change of labels restarts no task, so it causes no status event. Send `api_post_event`
         // for groups and rollbacks too, or marathon-lb would miss the change.
-        let others = changed
-            .deployment
-            .apps
-            .iter()
-            .filter(|_| changed.apps.is_empty());
+        let others = if changed.apps.is_empty() {
+            changed.deployment.apps.iter()
+        } else {
+            [].iter()
+        };
         let definitions = changed.apps.iter().chain(others.flat_map(|app| &app.after));
         if !dry_run {
             self.announce_pods(&changed);
@@ -181,7 +182,7 @@ impl Call {
         }
     }
 
-    /// Refuses a change that adds a setting which an instance of the former release would drop.
+    /// Refuses a change that adds a setting which an instance of an earlier release would drop.
     async fn refuse_newest_settings(
         &self,
         change: PendingChange,
@@ -292,7 +293,7 @@ fn refuse_if_older(has_older_nodes: bool) -> Result<(), Error> {
     }
 }
 
-/// The id of an app or a group that must exist. An invalid id names nothing.
+/// Parses the id of an app or group that must exist. An invalid id is reported as not found.
 pub fn existing(kind: &str, id: &str) -> Result<PathId, Error> {
     PathId::parse(id).map_err(|_| Error::unknown(kind, tepui_http::excerpt(id)))
 }
@@ -320,7 +321,12 @@ pub async fn aside<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Error> {
     let done = crate::instance::aside(bytes, work).await;
-    done.map_err(|_| Error::new(StatusCode::SERVICE_UNAVAILABLE, "This instance is ending."))
+    done.map_err(|_| {
+        Error::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "This instance is shutting down.",
+        )
+    })
 }
 
 /// The setting that a change adds, and that the release 0.2.0 cannot follow.
@@ -333,11 +339,11 @@ fn setting_added_in_0_3(before: Option<&App>, after: &App) -> Option<&'static st
 /// The first setting that a change adds, and that a release before 0.2.0 cannot follow.
 fn added_setting(before: Option<&App>, after: &App) -> Option<&'static str> {
     let sizes = |app: &App| (app.cpus, app.mem, app.disk, app.persistent_volumes());
-    // The former release would kill the task, and never find room in its reservation.
+    // An earlier release would kill the task, and the resized task would never fit its reservation.
     if before.is_some_and(|before| before.is_resident() && sizes(before) != sizes(after)) {
         return Some("another size");
     }
-    // An app that has such a setting already can still be scaled and mended.
+    // An app that already has such a setting can still be scaled and updated.
     let present = before.map(App::newest_settings).unwrap_or_default();
     let mut wanted = after.newest_settings().into_iter();
     wanted.find(|name| !present.contains(name))

@@ -26,7 +26,10 @@ pub async fn list(call: &Call, id: Option<&str>) -> Answer {
                 .all(|app| sees(&caller, &app.id))
         });
         let current = |view: &DeploymentView| -> Vec<AppView> {
-            let step = view.deployment.steps.get(view.step).filter(|_| embed.tepui);
+            if !embed.tepui {
+                return Vec::new();
+            }
+            let step = view.deployment.steps.get(view.step);
             step.into_iter()
                 .flatten()
                 .filter_map(|action| services.app(&action.app))

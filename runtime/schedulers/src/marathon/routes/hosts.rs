@@ -1,7 +1,7 @@
-//! Keeps a team from bringing its own certificate for a host name of another team.
+//! Prevents a team from supplying its own certificate for another team's host name.
 //!
-//! A running balancer leaves each name with its first certificate, but a new one cannot tell which
-//! that was.
+//! A running load balancer keeps the first certificate for each name, but a newly started one
+//! cannot tell which was first.
 
 use crate::rights::{TLS_SECRET, secret_name};
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ impl Hosts {
         Hosts(apps.map(|view| view.definition).collect())
     }
 
-    pub fn check(&self, caller: &Caller, id: &PathId, new: &TaskSpec) -> Result<(), String> {
+    pub(crate) fn check(&self, caller: &Caller, id: &PathId, new: &TaskSpec) -> Result<(), String> {
         let labels = new
             .labels
             .iter()
@@ -47,7 +47,7 @@ impl Hosts {
             return Ok(());
         }
         let apps = || self.0.iter().map(|definition| &*definition.app);
-        // Otherwise any team could block this app's upgrades by naming its host.
+        // Otherwise any team could block updates of this app by claiming its host name.
         let own = apps().filter(|app| app.id == *id);
         for (host, _) in own
             .flat_map(|app| hosts(&app.labels))

@@ -24,7 +24,7 @@ pub fn leads(api: &Api) -> Answer {
         true => leader(api),
         false => Err(Error::new(
             StatusCode::SERVICE_UNAVAILABLE,
-            "This instance does not lead.",
+            "This instance is not the leader.",
         )),
     }
 }
@@ -93,7 +93,11 @@ fn config(json: &mut Object<'_>, api: &Api, host: &str) {
     json.put("webui_url", &settings.webui_url);
     json.put(
         "mesos_role",
-        Some(config.role.as_str()).filter(|_| !config.role.is_any()),
+        if config.role.is_any() {
+            None
+        } else {
+            Some(config.role.as_str())
+        },
     );
     json.put("mesos_user", &settings.user);
     json.put("task_launch_timeout", config.launch_timeout.as_millis());

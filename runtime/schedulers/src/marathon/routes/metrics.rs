@@ -1,5 +1,5 @@
-//! `/metrics`. Each instance answers itself, so that a follower can be monitored. Only the leader
-//! reports apps and tasks.
+//! `/metrics`. It is not forwarded, so that followers can be monitored too. Only the leader reports
+//! apps and tasks.
 
 use super::Api;
 use axum::http::header;

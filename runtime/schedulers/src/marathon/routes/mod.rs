@@ -70,7 +70,7 @@ pub fn router(instance: Instance<Services>, events: Arc<Events>, settings: Setti
     forwarded.layer(from_fn_with_state(api, on_any_instance))
 }
 
-/// Answers what is about this instance, and passes the rest on to the leader.
+/// Handles requests about this instance locally, and forwards the rest to the leader.
 async fn on_any_instance(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     let reads = matches!(*request.method(), Method::GET | Method::HEAD);
     let mut response = match Route::of(request.uri().path()) {

@@ -64,7 +64,7 @@ pub async fn of_one(call: &Call, id: &str, part: &PodPart) -> Answer {
     }
     let id = existing("Pod", id)?;
     let deletes = call.head.method == Method::DELETE;
-    // This comes first, so that the answer does not tell whether another team's pod exists.
+    // Check this first, so that the response does not reveal whether another team's pod exists.
     if !sees(&call.caller, &id) {
         call.require(Action::ViewApps, &id)?;
     }
@@ -133,7 +133,7 @@ async fn kill(call: &Call, view: &AppView, ids: &[String], is_one: bool) -> Answ
     };
     Ok(json(match killed.first() {
         Some(one) if is_one => write::object(|json| pod_status::instance(json, one)),
-        // It has ended since the snapshot.
+        // The instance has stopped since the snapshot was taken.
         None if is_one => return Err(Error::unknown("Instance", &ids[0])),
         _ => write::array(&killed, |json, one| pod_status::instance(json, one)),
     }))

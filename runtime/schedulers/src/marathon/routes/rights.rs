@@ -1,4 +1,4 @@
-//! Who may call which route, and see and change which apps.
+//! Authorization for Marathon's API: who may call each route, and view or change each app.
 
 use super::Api;
 use super::call::Call;
@@ -58,7 +58,8 @@ pub const PATHS: [&str; 39] = [
     "/metrics/prometheus",
 ];
 
-/// What the gate demands. [`Call::check`] and the handlers decide on the apps.
+/// The permission that the request gate requires. [`Call::check`] and the handlers check the
+/// individual apps.
 pub fn need(head: &Parts) -> Option<Need> {
     let reads = matches!(head.method, Method::GET | Method::HEAD);
     Some(match Route::of(head.uri.path())? {
@@ -74,9 +75,11 @@ pub fn need(head: &Parts) -> Option<Need> {
         | Route::Leader
         | Route::Info
         | Route::Plugins => return None,
-        // A balancer needs all apps, and can only delay kills, and scale within their bounds.
+        // A load balancer must see all apps. It can only delay kills, and scale apps within their
+        // bounds.
         Route::Balancers => Need::Whole(Action::ViewApps),
-        // The right to kill tasks is not enough for these, so a refusal must not name it.
+        // The permission to kill tasks is not enough for these routes, so a refusal must not
+        // suggest it.
         Route::Volumes | Route::Volume(_) | Route::SetAside(_) | Route::Attach if !reads => {
             Need::Partly(Action::UpdateApps)
         }
@@ -109,13 +112,13 @@ pub fn need(head: &Parts) -> Option<Need> {
         | Route::PodStatuses
         | Route::Pod(..) => match reads {
             true => Need::Partly(Action::ViewApps),
-            // Each verb that changes apps may kill tasks.
+            // Every permission that changes apps includes killing tasks.
             false => Need::Partly(Action::KillTasks),
         },
     })
 }
 
-/// The name that a pattern covers if it covers everything in the group.
+/// The name that a permission pattern must match to cover everything in the group.
 fn all_in(group: &PathId) -> String {
     format!("{}/%", group.as_str().trim_end_matches('/'))
 }
@@ -141,7 +144,8 @@ fn prune(caller: &Caller, group: &mut Group) -> bool {
 }
 
 impl Call {
-    /// Removes what the caller may not see. Refuses a group of which that is all, but for the root.
+    /// Removes what the caller may not see. Refuses the request if nothing is left, except for the
+    /// root group.
     pub fn prune(&self, group: &mut Group) -> Result<(), Error> {
         match prune(&self.caller, group) || group.id.is_root() {
             true => Ok(()),
@@ -151,18 +155,18 @@ impl Call {
 
     pub fn require(&self, action: Action, id: &PathId) -> Result<(), Error> {
         let decided = self.caller.decide(action, &Object::app(id.as_str()));
-        decided.map_err(forbidden)
+        decided.map_err(|refusal| forbidden(refusal.message))
     }
 
     pub fn require_group(&self, action: Action, id: &PathId) -> Result<(), Error> {
         let decided = self.caller.decide(action, &Object::app(&all_in(id)));
-        decided.map_err(forbidden)
+        decided.map_err(|refusal| forbidden(refusal.message))
     }
 
     /// Audits a request that the gate has let through for administrators only.
     pub fn require_admin(&self) -> Result<(), Error> {
         let decided = self.caller.decide(Action::Administer, &Object::CLUSTER);
-        decided.map_err(forbidden)
+        decided.map_err(|refusal| forbidden(refusal.message))
     }
 
     pub fn require_tasks(&self, action: Action, tasks: &Selection) -> Result<(), Error> {
@@ -181,8 +185,8 @@ impl Call {
         self.require(Action::UpdateApps, &id)
     }
 
-    /// Checks the ids that a change names. This comes first, so that no error of the scheduler
-    /// tells anything about the apps of others.
+    /// Checks the permissions for the ids in a change. This runs first, so that scheduler errors
+    /// cannot reveal anything about other teams' apps.
     pub async fn check(&self, change: &PendingChange) -> Result<(), Error> {
         let action = Action::UpdateApps;
         let change = match change {
@@ -208,7 +212,7 @@ impl Call {
         }
     }
 
-    /// Checks that the caller may change all apps of a deployment. These never change.
+    /// Checks that the caller may change all apps of a deployment. That set of apps never changes.
     pub async fn check_deployment(&self, id: &tepui_services::DeploymentId) -> Result<(), Error> {
         if self.caller.is_open() {
             return Ok(());
@@ -236,7 +240,7 @@ impl Call {
     }
 }
 
-/// Decides whether a caller with limited rights may do all that a change would do.
+/// Decides whether a caller with limited permissions may cause all the effects of a change.
 pub struct Guard {
     caller: Caller,
     hosts: Hosts,
@@ -245,15 +249,15 @@ pub struct Guard {
 
 impl Guard {
     pub fn rights(&self) -> Arc<Rights> {
-        Arc::clone(&self.caller.known().rights)
+        Arc::clone(&self.caller.identity().rights)
     }
 
-    pub fn check(&self, affected: &Affected) -> Result<(), String> {
+    pub(crate) fn check(&self, affected: &Affected) -> Result<(), String> {
         match affected {
             Affected::App { id, outlines } => self.check_app(id, outlines),
-            Affected::Roles => self
-                .check_app(&PathId::root(), &[])
-                .map_err(|why| format!("Choosing roles needs the right to change all apps: {why}")),
+            Affected::Roles => self.check_app(&PathId::root(), &[]).map_err(|why| {
+                format!("Choosing roles requires the permission to change all apps: {why}")
+            }),
         }
     }
 
@@ -261,7 +265,8 @@ impl Guard {
         let object = Object::app(id.as_str());
         // `Call::check` has audited the change, so only a refusal gets a line here.
         if !self.caller.may(Action::UpdateApps, &object) {
-            return self.caller.decide(Action::UpdateApps, &object);
+            let decided = self.caller.decide(Action::UpdateApps, &object);
+            return decided.map_err(|refusal| refusal.message);
         }
         for outline in outlines {
             may_launch(

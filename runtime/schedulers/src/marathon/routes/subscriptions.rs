@@ -14,10 +14,12 @@ pub fn stream(call: &Call) -> Answer {
     let stream = events::open(
         hub,
         &call.query,
-        (&call.caller, &call.client()),
+        &call.caller,
+        &call.client(),
         hangup.unwrap_or_default(),
     )?;
-    // Streams are closed when the term ends. One that was opened later would stay silent forever.
+    // Streams are closed when the term ends. A stream opened after that would never receive an
+    // event.
     match call.api.instance.leads() {
         true => Ok(stream),
         false => Err(Unavailable::NotLeading.into()),
@@ -44,7 +46,7 @@ pub async fn change(call: &Call, adds: bool) -> Answer {
     if adds && let Err(error) = events::address(url) {
         return Err(Error::invalid_at("/callbackUrl", error));
     }
-    // A task of its own, so that deliveries follow the stored list also if the client disconnects.
+    // Spawn a task, so that deliveries are updated even if the client disconnects.
     let api = Arc::clone(&call.api);
     let stored = tokio::spawn(async move {
         let answer = api.instance.ask(request).await;

@@ -1,4 +1,4 @@
-//! Old and new spellings, partial updates, and answers that are sent back.
+//! Old and new field forms, partial updates, and responses that are posted back.
 
 use super::Api;
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ const DEFAULTS: &str = r#"{
     "tasksStaged": 0, "tasksRunning": 0, "tasksHealthy": 0, "tasksUnhealthy": 0
 }"#;
 
-/// Together they use every field.
+/// Sample apps that together use every field.
 fn samples() -> Vec<Value> {
     let mapping = json!({ "containerPort": 80, "protocol": "udp,tcp", "name": "www" });
     vec![

@@ -20,7 +20,7 @@ use tepui_core::resources::Role;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
 use tepui_core::time::{Now, Time, Wall};
-use tepui_node::access::{Caller, Known};
+use tepui_node::access::{Caller, Identity};
 use tepui_services::{Config, Services};
 
 struct Api(Router);
@@ -40,7 +40,7 @@ impl Api {
 
     fn of(instance: crate::instance::Instance<Services>) -> Api {
         let router = crate::marathon::start(instance, Settings::default());
-        Api(router.layer(axum::Extension(Caller::of(Known::open()))))
+        Api(router.layer(axum::Extension(Caller::of(Identity::open()))))
     }
 
     fn instance() -> crate::instance::Instance<Services> {

@@ -1,6 +1,6 @@
-//! The pages and discovery declare the keys of an app again, with defaults for those that are
-//! missing. `readers.json` has these keys. Their tests read that file, and this one compares it
-//! with what is written, so a key that is renamed on one side fails a test.
+//! The web UI and service discovery declare an app's keys separately, with defaults for missing
+//! keys. `readers.json` lists those keys. Their tests read that file, and this test compares it
+//! with what the API writes, so renaming a key on one side fails a test.
 
 use super::super::request::Embed;
 use super::super::write::{object, status::Context};

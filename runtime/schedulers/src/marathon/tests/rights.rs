@@ -1,4 +1,4 @@
-//! A caller with rights to one group.
+//! A caller with permissions on one group.
 
 use super::Api;
 use crate::marathon::{PATHS, Settings, request::Route};
@@ -7,7 +7,7 @@ use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tepui_core::access::{Rights, Verb};
-use tepui_node::access::{Caller, How, Known};
+use tepui_node::access::{Caller, How, Identity};
 
 /// The same scheduler for an administrator, and for the team of `/shop`.
 pub(super) fn both(verb: Verb) -> (Api, Api) {
@@ -19,14 +19,14 @@ pub(super) fn both(verb: Verb) -> (Api, Api) {
         secrets: vec!["shop/%".into()],
         ..Rights::default()
     };
-    let team = Known {
+    let team = Identity {
         name: "shop".into(),
         how: How::Token,
         rights: Arc::new(rights),
         token: None,
     };
     let of = |known| Api(router.clone().layer(Extension(Caller::of(known))));
-    (of(Known::open()), of(team))
+    (of(Identity::open()), of(team))
 }
 
 fn app(id: &str) -> Value {

@@ -1,4 +1,4 @@
-//! What `rollout` and `autoscale` are doing.
+//! Formats the state of `rollout` and `autoscale`.
 
 use super::{Number, Object, Timestamp};
 use std::time::Duration;
@@ -70,7 +70,7 @@ fn setback(json: &mut Object<'_>, view: &AppView, last: &Setback) {
 
 /// Whether the app's last deployment has failed and the app was not changed since, or a secret
 /// that has made one fail was not corrected.
-pub fn has_setback(view: &AppView) -> bool {
+pub fn has_failed_deployment(view: &AppView) -> bool {
     let is_open = view.setback.iter().any(|last| {
         let has_failed = matches!(last.outcome, Outcome::Failed | Outcome::Reverted(_));
         has_failed && last.is_current(view.definition.version)

@@ -15,7 +15,7 @@ pub fn started(json: &mut Object<'_>, deployment: &Deployment) {
     json.put("deploymentId", deployment.id.as_str());
 }
 
-/// With `as_apps`, here and below, pods are not told from apps.
+/// Writes a deployment's steps. With `as_apps`, here and below, pods are written as apps.
 pub fn steps(json: &mut Object<'_>, deployment: &Deployment, as_apps: bool) {
     json.objects("steps", &deployment.steps, |json, actions| {
         step(json, deployment, actions, as_apps);
@@ -76,10 +76,12 @@ pub fn plan(json: &mut Object<'_>, deployment: &Deployment, with_definitions: bo
         return;
     }
     let mut root = |key, side: fn(&AppDifference) -> Option<&Arc<Definition>>| {
-        let apps = deployment
-            .apps
-            .iter()
-            .filter(|_| deployment.apps.len() <= PLAN_APPS_MAX);
+        let is_too_large = deployment.apps.len() > PLAN_APPS_MAX;
+        let apps = if is_too_large {
+            [].iter()
+        } else {
+            deployment.apps.iter()
+        };
         json.object(key, |json| {
             json.put("id", "/");
             let (pods, apps): (Vec<_>, Vec<_>) =

@@ -17,7 +17,11 @@ pub fn group(
     json.put("version", Timestamp::from(own.version));
     json.put_some("enforceRole", own.enforce_role.then_some(true));
     let of_kind = |is_pod| (own.apps.iter()).filter(move |one| one.app.pod.is_some() == is_pod);
-    let pods = of_kind(true).filter(|_| embed.pods);
+    let pods: Vec<_> = if embed.pods {
+        of_kind(true).collect()
+    } else {
+        Vec::new()
+    };
     json.objects("pods", pods, |json, one| pod::definition(json, one));
     // An empty list in place of one that was not requested would remove the members if the client
     // sent the answer back.

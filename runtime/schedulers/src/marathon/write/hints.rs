@@ -7,7 +7,8 @@ use tepui_services::{App, AppView, Group, PathId};
 
 const HINTS_MAX: usize = 50;
 
-/// A longer list of failing apps is left out, because a part of it would clear the others.
+/// The maximum length of the list of failing apps. A longer list is omitted, because a partial list
+/// would mark the remaining apps as healthy.
 const FAILING_MAX: usize = 1_000;
 
 #[derive(Debug)]
@@ -62,7 +63,7 @@ fn unknown_dependencies(root: &Group, apps: &[&App]) -> Vec<(PathId, String)> {
     let hints = all.filter_map(|(id, dependencies)| {
         let missing = dependencies.iter().find(|one| !ids.contains(one))?;
         let text = format!("{id} depends on {missing}, which does not exist");
-        // A group has no page, so its first app stands for it.
+        // A group has no page in the web UI, so attach the hint to its first app.
         let below = format!("{id}/");
         let is_own = |app: &&&App| app.id == *id || app.id.as_str().starts_with(&below);
         Some((apps.iter().find(is_own)?.id.clone(), text))

@@ -27,7 +27,8 @@ pub fn status(json: &mut Object<'_>, view: &AppView, why: Option<&str>) {
     );
 }
 
-/// Only changes are stored, so all three are the time of the last one.
+/// Writes Marathon's three timestamps. Only changes are stored, so all three are the time of the
+/// last change.
 fn times(json: &mut Object<'_>, at: Wall) {
     for key in ["statusSince", "lastUpdated", "lastChanged"] {
         json.put(key, Timestamp(at));
@@ -121,10 +122,11 @@ fn containers(json: &mut Object<'_>, task: &Task, pod: &Pod) {
                 json.put("value", (alive == Some(true)).to_string());
                 json.put_some(
                     "reason",
-                    health
-                        .last_failure_cause
-                        .as_ref()
-                        .filter(|_| alive != Some(true)),
+                    if alive == Some(true) {
+                        None
+                    } else {
+                        health.last_failure_cause.as_ref()
+                    },
                 );
                 json.put("lastUpdated", Timestamp(at));
                 json.put("lastChanged", Timestamp(at));
@@ -135,7 +137,9 @@ fn containers(json: &mut Object<'_>, task: &Task, pod: &Pod) {
             json.objects("endpoints", pod.ports_of(index), |json, port| {
                 json.put("name", app.ports[port].name.as_deref().unwrap_or_default());
                 json.put_some("allocatedHostPort", assigned[port]);
-                json.put_some("healthy", alive.filter(|_| checked == Some(port as u32)));
+                if checked == Some(port as u32) {
+                    json.put_some("healthy", alive);
+                }
             });
             task::check_result(json, status.check);
             if status.state.is_over() {

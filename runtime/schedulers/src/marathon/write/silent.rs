@@ -1,7 +1,8 @@
-//! Instances on agents with which the leading master has no contact.
+//! Instances on agents that the leading master cannot contact.
 //!
-//! A scheduler is told only when an agent is marked unreachable. The master's own pages name the
-//! silent agents in the parameter `silentAgents`, so that no answer counts their tasks as running.
+//! A scheduler is notified only when an agent is marked unreachable. Until then, the master's web
+//! UI passes unresponsive agents in the parameter `silentAgents`, so that responses do not count
+//! their tasks as running.
 
 use crate::marathon::request::Query;
 use std::collections::BTreeSet;

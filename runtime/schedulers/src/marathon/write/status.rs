@@ -8,7 +8,7 @@ use tepui_core::model::TaskState;
 use tepui_core::time::{Now, Wall};
 use tepui_services::{AppView, Failure, LoadView, PathId, RolloutView, Services, Task};
 
-/// The masters count failures for as long.
+/// How long a failure counts as recent. The masters use the same period.
 const LATELY_MILLIS: i64 = 10 * 60 * 1000;
 
 /// What an answer with apps needs beside their views.
@@ -16,9 +16,10 @@ const LATELY_MILLIS: i64 = 10 * 60 * 1000;
 pub struct Context {
     embed: Embed,
     now: Wall,
-    /// Only the apps that are not as they are defined, and only for `embed=tepui`.
+    /// The apps whose instances do not match their definition. Only filled in for `embed=tepui`.
     unsettled: BTreeMap<PathId, Unsettled>,
-    /// Only for `embed=tepui`, and for apps with one of the two.
+    /// The state of `rollout` and `autoscale`, for apps that have either. Only filled in for
+    /// `embed=tepui`.
     adaptive: BTreeMap<PathId, (Option<RolloutView>, Option<LoadView>)>,
 }
 
@@ -30,7 +31,7 @@ struct Unsettled {
 }
 
 impl Context {
-    /// Runs in the scheduler's loop.
+    /// Collects the context. Runs in the scheduler's loop.
     pub fn read(services: &Services, now: Now, embed: Embed, apps: &[AppView]) -> Context {
         let mut unsettled = BTreeMap::new();
         if embed.tepui {
@@ -57,13 +58,19 @@ impl Context {
                 }
             }
         }
-        let ids = apps.iter().map(|view| &view.definition.app.id);
-        let adaptive = ids.filter(|_| embed.tepui).filter_map(|id| {
-            let both = (services.rollout(now, id), services.load(now, id));
-            (both != (None, None)).then(|| (id.clone(), both))
-        });
+        let mut adaptive = BTreeMap::new();
+        if embed.tepui {
+            for view in apps {
+                let id = &view.definition.app.id;
+                let rollout = services.rollout(now, id);
+                let load = services.load(now, id);
+                if rollout.is_some() || load.is_some() {
+                    adaptive.insert(id.clone(), (rollout, load));
+                }
+            }
+        }
         Context {
-            adaptive: adaptive.collect(),
+            adaptive,
             embed,
             now: now.wall,
             unsettled,
@@ -78,7 +85,8 @@ impl Context {
             };
             let (why, queued) = match self.unsettled.remove(id) {
                 None => (alert.text.clone(), None),
-                // The scheduler's own reason is only the launches that have failed for this one.
+                // The scheduler's own reason would only repeat the launch failures that the missing
+                // data caused.
                 Some(other) if alert.is_missing => (alert.text.clone(), other.queued),
                 Some(other) => (format!("{} {}", alert.text, other.why), other.queued),
             };
@@ -89,11 +97,12 @@ impl Context {
     /// About how many bytes these apps take.
     pub fn size(&self, apps: &[AppView]) -> usize {
         let reads_tasks = self.embed.tasks || self.embed.task_stats || self.embed.tepui;
-        let tasks = apps
-            .iter()
-            .filter(|_| reads_tasks)
-            .map(|view| view.tasks.len());
-        apps.len() * 1200 + tasks.sum::<usize>() * 400
+        let tasks: usize = if reads_tasks {
+            apps.iter().map(|view| view.tasks.len()).sum()
+        } else {
+            0
+        };
+        apps.len() * 1200 + tasks * 400
     }
 
     pub fn app(&self, json: &mut Object<'_>, view: &AppView) {
@@ -111,8 +120,14 @@ impl Context {
             });
         }
         if embed.readiness {
-            let tasks = view.tasks.values().filter(|_| view.deployment.is_some());
-            let results = tasks.filter_map(|task| task.readiness.as_ref());
+            let mut results = Vec::new();
+            if view.deployment.is_some() {
+                results.extend(
+                    view.tasks
+                        .values()
+                        .filter_map(|task| task.readiness.as_ref()),
+                );
+            }
             json.objects("readinessCheckResults", results, task::readiness);
         }
         if embed.tasks {
@@ -120,10 +135,8 @@ impl Context {
                 task::task(json, one, &view.definition.app, embed.tepui);
             });
         }
-        if let Some(last) = view
-            .last_failure
-            .as_ref()
-            .filter(|_| embed.last_task_failure)
+        if embed.last_task_failure
+            && let Some(last) = &view.last_failure
         {
             json.object("lastTaskFailure", |json| {
                 failure(json, &view.definition.app.id, last);
@@ -241,7 +254,7 @@ impl Context {
     }
 }
 
-/// Whether fewer instances serve than the app should have.
+/// Whether the app has fewer ready instances than it should.
 fn is_short(view: &AppView) -> bool {
     let app = &view.definition.app;
     let serving = view.tasks.values().filter(|task| task.is_serving()).count();

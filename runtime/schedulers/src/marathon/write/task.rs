@@ -27,7 +27,11 @@ pub fn task(json: &mut Object<'_>, task: &Task, current: &App, with_tepui: bool)
     // Load balancers use a task if all listed results are good, so either all checks are listed or
     // none.
     let has_results = task.health.iter().any(|health| health.alive.is_some());
-    let results = task.health.iter().filter(|_| has_results);
+    let results = if has_results {
+        task.health.iter()
+    } else {
+        [].iter()
+    };
     json.objects("healthCheckResults", results, |json, result| {
         health(json, task, result);
     });
@@ -153,7 +157,7 @@ pub fn table(apps: &[AppView]) -> String {
                 .values()
                 .filter(|task| task.state() == TaskState::Running)
         };
-        // Writing to a String cannot fail.
+        // Results of `write!` are ignored below, since writing to a `String` cannot fail.
         if app.ports.is_empty() {
             let _ = write!(text, "{}\t ", app.id.flat());
             running().for_each(|task| text.extend(["\t", &task.agent.hostname]));

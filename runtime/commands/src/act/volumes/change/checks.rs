@@ -27,14 +27,14 @@ pub struct Demand<'a> {
     pub wiped: &'a [&'a Volume],
 }
 
-/// Whether neither the masters nor this command can reach an agent.
+/// Whether an agent is unreachable or no longer in the cluster.
 pub fn is_absent(agent: Option<&AgentRow>) -> bool {
     agent.is_none_or(|agent| {
         agent.state.is_away() || matches!(agent.state, AgentState::Down | AgentState::Gone)
     })
 }
 
-/// An agent's state, to follow "is".
+/// Describes an agent's state, in words that can follow "is".
 pub fn state_in_words(agent: Option<&AgentRow>) -> String {
     match agent {
         Some(agent) if agent.state == AgentState::DiskFull => "out of disk space".into(),
@@ -53,7 +53,8 @@ fn size(volume: &Volume) -> i64 {
 }
 
 impl Changer<'_, '_, '_> {
-    /// An app as the scheduler writes it. Fails if a deployment locks it, unless `force` is set.
+    /// Returns the app's JSON from the scheduler. Fails if a deployment locks the app, unless
+    /// `force` is set.
     pub(super) fn unlocked(&mut self, app: &str, force: bool) -> Result<Value, Failure> {
         let path = format!("{}?embed=tepui", app_path(app));
         let found = self.call("GET", &path, &Value::Null)?["app"].take();
@@ -89,7 +90,7 @@ impl Changer<'_, '_, '_> {
         }
     }
 
-    /// The agent for a new volume. Only one that is in use sends offers.
+    /// Resolves the agent for a new volume. It must be active, since other agents send no offers.
     pub(super) fn target(
         &mut self,
         id: &str,
@@ -194,7 +195,7 @@ fn refuse_without_disk_space(
     if demand.starts_instance {
         needed += milli(demand.definition["disk"].as_f64().unwrap_or(0.0));
     }
-    // Volumes with a task are a part of what the agent has given.
+    // Volumes that have a task are already counted in the agent's allocated resources.
     let holds_space = |one: &&Volume| {
         one.agent_id == *agent.agent_id
             && one.task_id.is_none()
@@ -210,7 +211,7 @@ fn refuse_without_disk_space(
     let is_own_spare = |one: &&&Volume| one.is_spare() && one.app_id == demand.app;
     let advice = match unused.iter().find(is_own_spare) {
         Some(spare) => format!(
-            "Unless another command is filling the spare there, `{}` frees its space",
+            "Unless another command is filling the spare volume there, `{}` frees its space",
             command(&["volumes", "wipe", &spare.id])
         ),
         None => "Choose another agent, or wipe a volume that `tepui volumes` lists".into(),

@@ -1,6 +1,6 @@
-//! The beginning and the end of a move or a restore. However the command ends, its spare is either
-//! attached or wiped, and its app gets its instances back. After `kill -9`, the next command for
-//! the app does that.
+//! Setup and cleanup of a move or restore. However the command exits, its spare volume is either
+//! attached or wiped, and the app is scaled back up. After `kill -9`, the next command for the app
+//! does this cleanup.
 
 use super::checks::is_absent;
 use super::record::{Progress, Record, Source, Stopped};
@@ -14,20 +14,20 @@ use std::ops::ControlFlow::Break;
 use std::path::Path;
 use std::time::Duration;
 
-/// For how long a request that starts the app again is repeated, for example during an election.
-const RESTART_PATIENCE: Duration = Duration::from_secs(30);
+/// How long to retry the request that scales the app back up, for example during an election.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What killed commands of this user have left for one app.
+/// What this user's killed commands left behind for one app.
 pub struct Leftovers<'v> {
     app: String,
     records: Vec<Record>,
-    /// Their spares whose data is also somewhere else.
+    /// Spare volumes that are safe to wipe, because their data also exists elsewhere.
     pub spares: Vec<&'v Volume>,
-    /// Set if the app is still scaled down for one of them.
+    /// Set if a killed command left the app scaled down.
     pub stopped: Option<Stopped>,
 }
 
-/// A move or a restore that has begun.
+/// A move or restore in progress.
 pub struct Attempt {
     pub waiter: Waiter,
     pub progress: Progress,
@@ -45,7 +45,8 @@ impl Leftovers<'_> {
         self.spares.is_empty() && self.stopped.is_none()
     }
 
-    /// The lines of a confirmation. They also name the app's other spares in `all`.
+    /// Returns the lines for the confirmation prompt, including the app's other spare volumes in
+    /// `all`.
     pub fn effects(&self, all: &[Volume]) -> Vec<String> {
         let mut effects = Vec::new();
         let is_own_spare = |one: &&Volume| one.app_id == self.app && one.is_spare();
@@ -53,26 +54,28 @@ impl Leftovers<'_> {
             let place = spare.place();
             if self.spares.iter().any(|wiped| wiped.id == spare.id) {
                 effects.push(format!(
-                    "The spare that an interrupted command has left on {place} is wiped."
+                    "The spare volume that an interrupted command left on {place} is wiped."
                 ));
             } else {
                 let wipe = command(&["volumes", "wipe", &spare.id]);
                 effects.push(format!(
-                    "Another spare takes space on {place}. If nothing needs it, `{wipe}` frees it."
+                    "Another spare volume uses space on {place}. If it is not needed, `{wipe}` \
+                     frees it."
                 ));
             }
         }
         if let Some(stopped) = &self.stopped {
             let instances = counted(stopped.instances as usize, "instances");
             effects.push(format!(
-                "An interrupted move has scaled {} down. It returns to {instances}.",
+                "An interrupted move scaled {} down. It is scaled back to {instances}.",
                 self.app
             ));
         }
         effects
     }
 
-    /// A refused command changes nothing, so the user must know that the app is still down.
+    /// Adds a note to a refusal that the app is still scaled down, since a refused command changes
+    /// nothing.
     pub fn added_to(&self, refusal: Failure) -> Failure {
         match &self.stopped {
             Some(stopped) => {
@@ -86,7 +89,8 @@ impl Leftovers<'_> {
 }
 
 impl Attempt {
-    /// Call this after each change of the progress, and before the request that it announces.
+    /// Saves the progress. Call this after every update, before sending the request that the update
+    /// describes.
     pub fn store(&mut self) {
         if let Some(record) = &mut self.record {
             // The command can do its work without a record, and has printed how to clean up.
@@ -102,7 +106,7 @@ impl Attempt {
         }
     }
 
-    /// `None` unless the app is scaled down.
+    /// Returns advice on how to restart the app, or `None` if it is not scaled down.
     pub fn how_to_start(&self) -> Option<String> {
         let stopped = self.progress.stopped.as_ref()?;
         Some(how_to_start(&self.progress.app, stopped))
@@ -143,7 +147,7 @@ impl<'c> Changer<'c, '_, '_> {
         Ok(leftovers)
     }
 
-    /// If the source of a spare is lost, the spare may be the only copy.
+    /// Whether the source of a spare volume still exists. If not, the spare may be the only copy.
     fn still_exists(&mut self, source: &Source) -> Result<bool, Failure> {
         let id = match source {
             Source::File(path) => return Ok(Path::new(path).is_file()),
@@ -157,8 +161,8 @@ impl<'c> Changer<'c, '_, '_> {
         }
     }
 
-    /// Wipes the spares of `leftovers`, and runs `work`. Then it starts the instances that either
-    /// has stopped. Returns a waiter that still notices signals.
+    /// Wipes the spare volumes in `leftovers`, runs `work`, and then restarts any instances that
+    /// were stopped for the copy. Returns a waiter that still catches signals.
     pub(super) fn attempt(
         &mut self,
         leftovers: Leftovers<'_>,
@@ -211,7 +215,8 @@ impl<'c> Changer<'c, '_, '_> {
         }
     }
 
-    /// The scheduler also destroys volumes of stopped instances, so this checks the state again.
+    /// Wipes a spare volume. Checks its state first, because the same call also destroys the
+    /// volumes of stopped instances.
     pub(super) fn wipe_spare(&mut self, id: &str) -> Result<(), Failure> {
         let all = read(self.session, &mut self.service)?;
         if all.iter().any(|one| one.id == id && one.is_spare()) {
@@ -224,12 +229,12 @@ impl<'c> Changer<'c, '_, '_> {
         let Some(stopped) = attempt.progress.stopped.clone() else {
             return Ok(());
         };
-        let end = after(self.session, RESTART_PATIENCE);
+        let end = after(self.session, RESTART_TIMEOUT);
         until(self.session, end, |session| {
             match scale_up(session, &mut self.service, &attempt.progress.app, &stopped) {
                 Ok(()) => Ok(Break(Ok(()))),
                 Err(why) if why.code == code::MISSING => Ok(Break(Err(why))),
-                // A closed terminal sends several signals, so they end only the repetitions.
+                // A closing terminal sends several signals, so a signal only stops the retries.
                 Err(why) if attempt.waiter.check(&self.service).is_err() => Ok(Break(Err(why))),
                 Err(why) => Err(why),
             }
@@ -240,7 +245,7 @@ impl<'c> Changer<'c, '_, '_> {
     }
 }
 
-/// Does nothing if a user has scaled the app otherwise.
+/// Scales the app back up, unless a user has scaled it in the meantime.
 fn scale_up(
     session: &mut Session<'_, '_>,
     service: &mut Service,

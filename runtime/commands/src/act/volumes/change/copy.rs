@@ -1,6 +1,6 @@
-//! `restore` and `move`. Data is copied only into a spare, which then replaces the app's volume in
-//! one step of the scheduler. So the app has the whole old data or the whole new data, wherever a
-//! command ends.
+//! `restore` and `move`. Data is only ever copied into a spare volume, which the scheduler then
+//! swaps in atomically. Wherever the command is interrupted, the app has either all the old data or
+//! all the new data.
 
 use super::super::transfer::{Endpoint, Origin, check_archive};
 use super::checks::{Demand, is_absent, state_in_words};
@@ -45,15 +45,16 @@ impl<'c> Changer<'c, '_, '_> {
         &mut self,
         app: &str,
         file: &Path,
-        (agent, named): (Option<&str>, &[String]),
+        agent: Option<&str>,
+        named: &[String],
         mut steps: Steps,
     ) -> Result<(), Failure> {
         check_archive(file)?;
         let leftovers = self.leftovers(app)?;
-        // The deployment with which an interrupted move has stopped the app may not have ended.
+        // The deployment that stopped the app for an interrupted move may still be running.
         steps.force |= leftovers.stopped.is_some();
         let Restore { target, replaced } = self
-            .check_restore(app, (agent, named), &leftovers, steps)
+            .check_restore(app, agent, named, &leftovers, steps)
             .map_err(|why| leftovers.added_to(why))?;
         let place = &target.hostname;
         let mut effects = vec![format!("A new volume on {place} gets the file's data.")];
@@ -84,7 +85,8 @@ impl<'c> Changer<'c, '_, '_> {
     fn check_restore(
         &mut self,
         app: &str,
-        (agent, named): (Option<&str>, &[String]),
+        agent: Option<&str>,
+        named: &[String],
         leftovers: &Leftovers<'_>,
         steps: Steps,
     ) -> Result<Restore<'c>, Failure> {
@@ -117,7 +119,7 @@ impl<'c> Changer<'c, '_, '_> {
         let agent =
             agents::named_as_target(self.session, agent).map_err(|why| leftovers.added_to(why))?;
         if *agent.agent_id == old.agent_id {
-            let text = format!("The volume of {app} is on {} already.", agent.hostname);
+            let text = format!("The volume of {app} is already on {}.", agent.hostname);
             return self.only_clean_up(app, leftovers, steps, &text);
         }
         let order = self
@@ -142,10 +144,10 @@ impl<'c> Changer<'c, '_, '_> {
             });
             let spare =
                 filled.map_err(|why| advised(&why, &format!("The data stays on {from}")))?;
-            // The deployment that has stopped the instance may not have ended.
+            // The deployment that stopped the instance may still be running.
             this.attach_spare(attempt, &spare, &[old], true)
         })?;
-        let back = "`tepui volumes take-back` returns it to the former volume";
+        let back = "`tepui volumes undelete` switches back to the previous volume";
         (self.until_serving(app, &mut waiter)).map_err(|why| advised(&why, back))?;
         let idle = match order.stopped {
             Some(_) => "",
@@ -182,18 +184,19 @@ impl<'c> Changer<'c, '_, '_> {
         steps: Steps,
     ) -> Result<Move<'v>, Failure> {
         let app = &*old.app_id;
-        // The deployment with which an interrupted move has stopped the app may not have ended.
+        // The deployment that stopped the app for an interrupted move may still be running.
         let force = steps.force || leftovers.stopped.is_some();
         let definition = self.unlocked(app, force)?;
         if !definition["tepui"]["autoscale"].is_null() {
             // A request could wake the app on its old volume, and its writes would not be copied.
             let stop = command(&["scale", app, "0"]);
-            let text = format!("{app} scales by its load: suspend it first, with `{stop}`");
+            let text = format!("{app} is autoscaled: suspend it first with `{stop}`");
             return Err(failed(text));
         }
         let instances = instances(&definition);
         let wanted = (leftovers.stopped.as_ref()).map_or(instances, |one| one.instances);
-        // The instances that continue. One more could start on the volume while it is copied.
+        // Count the instances that keep running. Any extra instance could start on the volume
+        // during the copy.
         let others = attached(self.all, app).into_iter();
         let running = others.filter(|one| one.id != old.id && one.task_id.is_some());
         let remaining = instances.min(running.count() as u32);
@@ -220,7 +223,7 @@ impl<'c> Changer<'c, '_, '_> {
         })
     }
 
-    /// Fails unless the agent of a volume sends its data to this user.
+    /// Fails unless this user can download the volume from its agent.
     fn readable(&mut self, volume: &Volume) -> Result<Endpoint, Failure> {
         let agent = self.settled_agent(&volume.agent_id)?;
         if is_absent(agent.as_ref()) {
@@ -237,8 +240,8 @@ impl<'c> Changer<'c, '_, '_> {
         Ok(source)
     }
 
-    /// Makes a spare, and lets `fill` write to it. Returns its id. If anything fails, the spare is
-    /// wiped.
+    /// Creates a spare volume, lets `fill` write to it, and returns its id. Wipes the spare on
+    /// failure.
     fn with_spare(
         &mut self,
         attempt: &mut Attempt,
@@ -294,7 +297,7 @@ impl<'c> Changer<'c, '_, '_> {
         self.scale_down(order)?;
         let version = read_app(self.session, &mut self.service, app)?.version;
         attempt.store_version(Some(&version));
-        let why = "the task on the volume has not ended";
+        let why = "the task on the volume has not stopped yet";
         self.until_volume(&old.id, why, &mut attempt.waiter, |one| {
             one.task_id.is_none()
         })?;
@@ -303,7 +306,7 @@ impl<'c> Changer<'c, '_, '_> {
         self.tell(&format!("Copying from {from} to {to}."));
         let origin = Origin::Volume(&order.source);
         attempt.waiter.run(&self.service, spare.fill(&origin))?;
-        // The source agent has watched for tasks only until it had read the data.
+        // The source agent checks for tasks only while it reads the data, so check the app again.
         if read_app(self.session, &mut self.service, app)?.version != version {
             return Err(failed(format!("{app} was changed during the copy")));
         }
@@ -315,7 +318,8 @@ impl<'c> Changer<'c, '_, '_> {
         let app = &order.old.app_id;
         let mut instances = order.instances;
         let remaining = (order.stopped.as_ref()).map_or(instances, |one| one.remaining);
-        // If the app has no further instance, a task on the volume is being killed already.
+        // If the app is already scaled down far enough, the task on the volume is already being
+        // killed.
         if remaining < instances
             && let Some(task) = &order.old.task_id
         {
@@ -331,7 +335,7 @@ impl<'c> Changer<'c, '_, '_> {
         Ok(())
     }
 
-    /// Waits until a volume is as `holds` requires. `why` is the reason for the wait.
+    /// Waits until `holds` is true of a volume. `why` is the reason shown during the wait.
     fn until_volume(
         &mut self,
         id: &str,

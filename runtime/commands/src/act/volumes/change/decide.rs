@@ -1,4 +1,4 @@
-//! Decisions about a volume that copy nothing: `take-back`, `set-aside` and `wipe`.
+//! Volume commands that copy no data: `take-back`, `set-aside` and `wipe`.
 
 use super::super::{Listed, Steps, Volume, attached, missing, several};
 use super::checks::{is_absent, state_in_words};
@@ -18,18 +18,20 @@ use tepui_page::act::Preview;
 const DELETION_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl<'c> Changer<'c, '_, '_> {
-    /// The volumes that `take-back NAME` means: one by its id, or those that an app has lost last.
+    /// Selects the volumes for `take-back NAME`: one volume by id, or those most recently detached
+    /// from an app.
     fn taken(&self, name: &str) -> Result<Vec<&'c Volume>, Failure> {
         let is_meant = |one: &&Volume| one.id == name || one.app_id == absolute(name);
         let mut taken = Vec::from_iter(self.all.iter().filter(is_meant));
         let app = &taken.first().ok_or_else(|| missing(name))?.app_id;
         taken.retain(|one| one.is_kept());
         if taken.iter().any(|one| one.state == "unknown") {
-            // The time at which such a volume was found says nothing about its data.
+            // The time when an unknown volume was discovered says nothing about the age of its
+            // data.
             taken.retain(|one| one.state == "unknown");
             return match taken.len() {
                 1 => Ok(taken),
-                _ => Err(several(app, "name one by its id")),
+                _ => Err(several(app, "specify one by its ID")),
             };
         }
         let Some(latest) = taken.iter().map(|one| one.kept_since).max() else {
@@ -76,7 +78,7 @@ impl<'c> Changer<'c, '_, '_> {
         if replaced.iter().any(|one| one.task_id.is_some()) {
             self.require_agents_of(&taken)?;
         }
-        let returns = |one: &&Volume| format!("{} on {} returns.", one.id, one.place());
+        let returns = |one: &&Volume| format!("{} on {} is recovered.", one.id, one.place());
         let mut effects = Vec::from_iter(taken.iter().map(returns));
         if is_unknown {
             effects.push(format!("The other unknown volumes of {app} are kept."));
@@ -86,19 +88,25 @@ impl<'c> Changer<'c, '_, '_> {
         }
         effects.extend(self.replacing(&replaced)?);
         if replaced.is_empty() && !is_unknown {
-            effects.push(format!("If {app} does not exist, it is created as it was."));
+            effects.push(format!(
+                "If {app} does not exist, it is recreated with its last definition."
+            ));
         }
         let count = counted(taken.len(), "volumes");
-        let title = format!("Take back {count} of {app}?");
+        let title = format!("Recover {count} of {app}?");
         if !self.agrees(title, effects, steps.consent)? {
             return Ok(());
         }
-        // An app that waits for this decision may never end its deployment without it.
+        // Force the change, because the app's deployment may be blocked until its unknown volumes
+        // are resolved.
         self.attach(&ids(&taken), &replaced, steps.force || is_unknown)?;
-        let mut text = format!("Took back {count} of {app}.");
+        let mut text = format!("Recovered {count} of {app}.");
         let all = super::read(self.session, &mut self.service)?;
         if (all.iter()).any(|one| one.app_id == *app && one.state == "unknown") {
-            text.push_str(" It waits for your decision on its other unknown volumes.");
+            text.push_str(
+                " The app is waiting until you recover, set aside or wipe its other unknown \
+                     volumes.",
+            );
         } else {
             self.until_serving(app, &mut Waiter::new(steps.timeout))?;
         }
@@ -109,7 +117,7 @@ impl<'c> Changer<'c, '_, '_> {
         let id = &volume.id;
         let app = &volume.app_id;
         let mut effects = vec![format!(
-            "The volume is kept until you wipe it. `tepui volumes take-back {id}` returns to it."
+            "The volume is kept until you wipe it. `tepui volumes undelete {id}` recovers it."
         )];
         let mut typed = None;
         if volume.is_attached() {
@@ -148,7 +156,7 @@ impl<'c> Changer<'c, '_, '_> {
         let place = volume.place();
         let preview = Preview {
             title: format!("Wipe the {state} volume of {app} on {place}?"),
-            effects: vec!["Its data is deleted. This cannot be taken back.".into()],
+            effects: vec!["Its data is deleted. This cannot be undone.".into()],
             typed: Some(app.clone()),
             ..Preview::default()
         };

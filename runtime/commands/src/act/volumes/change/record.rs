@@ -1,8 +1,8 @@
-//! What a move or a restore has done so far, in a file on the user's host.
+//! Records the progress of a move or restore in a file on the user's host.
 //!
-//! The scheduler cannot tell whether a spare is still being filled, or why an app was scaled down.
-//! So each command locks its record while it runs. A record without a lock belongs to a command
-//! that was killed, and the next command for that app completes its cleanup.
+//! The scheduler cannot tell whether a spare volume is still being filled, or why an app was scaled
+//! down. Each command therefore locks its record while it runs. An unlocked record belongs to a
+//! command that was killed, and the next command for that app completes its cleanup.
 
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
@@ -10,13 +10,13 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// How the names of records begin, in the directory of the user's settings.
+/// The file name prefix of records in the user's settings directory.
 const PREFIX: &str = "volume-change-";
 
-/// The most that is read of a record. It has one line for each step of a command.
+/// The maximum number of bytes read from a record, which has one line per step.
 const BYTES_MAX: u64 = 1 << 20;
 
-/// One line of a record. The last complete line is valid.
+/// One line of a record. The last complete line holds the current state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Progress {
     pub framework_id: String,
@@ -39,10 +39,10 @@ pub enum Source {
 /// How an app was scaled down for a copy.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Stopped {
-    /// The number of instances before that.
+    /// The instance count before the app was scaled down.
     pub instances: u32,
     pub remaining: u32,
-    /// The app's version afterwards. `None` while the command itself changes the app.
+    /// The app's version after it was scaled down. `None` while the command is changing the app.
     pub version: Option<String>,
 }
 
@@ -107,7 +107,7 @@ impl Record {
     }
 
     pub fn remove(self) {
-        // A record that stays does no harm: the next command compares it with the cluster.
+        // A leftover record is harmless: the next command checks it against the cluster.
         let _ = fs::remove_file(&self.path);
     }
 }

@@ -1,4 +1,4 @@
-//! Waits that end after `--timeout`, or when the user interrupts the command.
+//! Waiting that stops at `--timeout`, or when the user interrupts the command.
 
 use crate::act::service::{Service, after, failed, until};
 use crate::exec::signals::EndSignals;
@@ -16,7 +16,7 @@ pub struct Waiter {
 }
 
 impl Waiter {
-    /// Signals end the process as usual.
+    /// Creates a waiter that does not catch signals, so they terminate the process as usual.
     pub fn new(timeout: Duration) -> Waiter {
         Waiter {
             timeout,
@@ -24,7 +24,8 @@ impl Waiter {
         }
     }
 
-    /// From now on, signals only make waits fail, so that the command can clean up.
+    /// Creates a waiter that catches signals. A signal then only fails the wait, so that the
+    /// command can clean up.
     pub fn catching_signals(timeout: Duration, service: &Service) -> Result<Waiter, Failure> {
         let signals = service.runtime.block_on(async { EndSignals::listen() });
         Ok(Waiter {
@@ -59,7 +60,7 @@ impl Waiter {
         })
     }
 
-    /// As [`until`].
+    /// Like [`until`], but also fails when a signal arrives.
     pub fn until<T>(
         &mut self,
         session: &mut Session<'_, '_>,
