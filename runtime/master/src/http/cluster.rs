@@ -21,7 +21,8 @@ pub struct Cluster {
     pub agents: Vec<UsageSums>,
     /// The sums of each framework, in the snapshot's order.
     pub frameworks: Vec<UsageSums>,
-    /// The sums of roles, if the snapshot is filtered and so lacks a part of them.
+    /// The sums of roles from the unfiltered snapshot. Set only if this snapshot is filtered, and
+    /// so cannot provide them.
     pub roles: Option<BTreeMap<Role, RoleSums>>,
     places: HashMap<AgentId, usize>,
     /// The executors of each framework: the agent's index in the snapshot, and the executor's index
@@ -52,7 +53,7 @@ impl UsageSums {
 #[must_use]
 pub fn place(state: TaskState) -> usize {
     let found = TaskState::ALL.iter().position(|other| *other == state);
-    found.expect("the list has all of them")
+    found.expect("the list contains every state")
 }
 
 /// Adds `part` to `sum`. Items that cannot be added are left out. This does not happen to resources

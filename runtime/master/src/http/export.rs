@@ -14,7 +14,7 @@ use tepui_http::server::Routes;
 use tepui_node::access::Caller;
 use tepui_node::http::ending;
 
-/// A caller as the reader of an export.
+/// Applies a caller's permissions to an export.
 pub struct Reader<'a>(pub &'a Caller);
 
 impl Viewer for Reader<'_> {

@@ -1,5 +1,5 @@
-//! The current leader, which HTTP handlers can read without asking the node, and the answers that
-//! redirect clients to it.
+//! The current leader, which HTTP handlers can read without a round trip to the node, and the
+//! responses that redirect clients to it.
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -20,7 +20,7 @@ pub enum LeaderView {
     Other(MasterInfo),
 }
 
-/// What this master knows of the leader after the node's last input. All handlers share it.
+/// This master's view of the leader after the node's last input. All handlers share it.
 #[derive(Clone, Debug, Default)]
 pub struct Leader(Arc<watch::Sender<LeaderView>>);
 

@@ -30,7 +30,7 @@ pub struct About {
     pub flags: BTreeMap<String, String>,
     /// The log file, if the master logs to one.
     pub log_file: Option<PathBuf>,
-    /// The directory of the web interface, if it is served.
+    /// The directory of Mesos' web UI, if that is served.
     pub webui_dir: Option<PathBuf>,
     /// Whether there are separate metrics for every framework.
     pub per_framework_metrics: bool,
@@ -45,7 +45,7 @@ pub struct MasterHttp {
     pub node: Handle<MasterNode>,
     /// The current leader.
     pub leader: Leader,
-    /// Which masters answer while none leads.
+    /// Which masters respond while there is no leader.
     pub absence: super::ui::absence::Absence,
     /// Facts that never change.
     pub about: Arc<About>,
@@ -57,9 +57,9 @@ pub struct MasterHttp {
     pub changes: Requests<ChangeState>,
     /// The subscribers to the cluster's events.
     pub events: Events,
-    /// The copy of the leader's state for the web interface.
+    /// The copy of the leader's state for the web UI.
     pub mirror: Mirror,
-    /// The time as the node has it.
+    /// The node's clock.
     pub clock: Clock,
     /// How much is logged.
     pub logging: Verbosity,
@@ -115,10 +115,10 @@ impl MasterHttp {
         Some(to_leader(leader.as_ref(), path_and_query))
     }
 
-    /// Takes a snapshot if this master leads.
+    /// Takes a snapshot if this master is the leader.
     ///
     /// # Errors
-    /// The answer that redirects to the leader.
+    /// The response that redirects to the leader.
     pub async fn snapshot(&self, path_and_query: &str) -> Result<Taken, Response> {
         if let Some(elsewhere) = self.elsewhere(path_and_query) {
             return Err(elsewhere);

@@ -92,7 +92,7 @@ pub enum Progress {
 pub struct Reply {
     /// The state of the change.
     pub state: Progress,
-    /// The reason for the state, for people.
+    /// A human-readable reason for the state.
     pub message: String,
 }
 
@@ -126,7 +126,7 @@ impl Masters {
     }
 }
 
-/// The endpoint.
+/// The routes of this module.
 pub fn router(master: MasterHttp) -> Routes {
     Routes::new()
         .route("/masters", any(serve))
@@ -210,7 +210,10 @@ async fn change(master: &MasterHttp, caller: &Caller, request: Request) -> Respo
         return refused;
     }
     let Some(mut expected) = master.changes.expect_answer() else {
-        return text(StatusCode::SERVICE_UNAVAILABLE, "Too many requests wait.");
+        return text(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "Too many requests are waiting.",
+        );
     };
     let token = expected.id.0;
     let taken = master.node.input(Input::ChangeMasters { token, change });

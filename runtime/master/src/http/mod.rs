@@ -1,4 +1,4 @@
-//! What a master serves: Mesos' v1 APIs, its classic endpoints, and the web interface.
+//! What a master serves: Mesos' v1 APIs, its classic endpoints, and the web UI.
 
 pub mod classic;
 pub mod cluster;

@@ -1,5 +1,5 @@
-//! What each route of a master needs before its handler runs. Routes that are not named here are
-//! for administrators: flags, logs, the registry, everything below `/debug`, and every new route.
+//! What each route of a master requires of its caller. Routes that are not listed here are
+//! restricted to administrators: the registry, everything below `/debug`, and every new route.
 
 use super::classic::metrics::METRICS;
 use axum::http::Method;
@@ -8,7 +8,7 @@ use tepui_core::access::Action;
 use tepui_node::access::Need;
 use tepui_page::{assets, login, routes};
 
-/// The master's table for its gate.
+/// What the request's route requires. `None` restricts it to administrators.
 #[must_use]
 pub fn need(head: &Parts) -> Option<Need> {
     let path = head.uri.path();
@@ -18,7 +18,7 @@ pub fn need(head: &Parts) -> Option<Need> {
     web_ui_need(path).or_else(|| mesos_need(&head.method, path))
 }
 
-/// The routes that the page's one handler serves, for the gate's list.
+/// The routes that the web UI's single handler serves, for the gate's list of routes.
 pub fn pages() -> impl Iterator<Item = String> {
     let paths = routes::ROUTES
         .iter()
@@ -30,9 +30,9 @@ fn web_ui_need(path: &str) -> Option<Need> {
     Some(match path {
         login::LOGIN | login::LOGOUT => Need::Anybody,
         _ if path.starts_with(assets::DIRECTORY) => Need::Anybody,
-        // For load balancers. They tell no more than `/redirect`.
+        // These are for load balancers, and reveal no more than `/redirect` does.
         "/tepui/v1/leads" | "/tepui/v1/ready" => Need::Anybody,
-        // Each page checks its own right, and refuses with a button that logs out.
+        // Each page checks its own permission, so that its refusal can offer a logout button.
         "/" | "/master/" => Need::Named,
         _ if path.starts_with("/ui/") || !routes::methods(path).is_empty() => Need::Named,
         _ => return None,
@@ -45,17 +45,17 @@ fn mesos_need(method: &Method, path: &str) -> Option<Need> {
         .filter(|rest| rest.starts_with('/'))
         .unwrap_or(path);
     let is_read = matches!(*method, Method::GET | Method::HEAD);
-    // The handlers of changes check each object.
+    // For changes, the handler checks the permission on each object.
     let change = |action| match is_read {
         true => Need::Whole(Action::ViewCluster),
         false => Need::Partly(action),
     };
     Some(match bare.strip_suffix(".json").unwrap_or(bare) {
         "/health" | "/version" | "/redirect" => Need::Public,
-        // Each call of these has its own action.
+        // Each call of the operator API has its own action, which the handler checks.
         "/api/v1" | "/api/v1/" | "/api/v1/operator" => Need::Named,
         "/api/v1/scheduler" => Need::Partly(Action::RegisterFrameworks),
-        // Agents ask for the masters too.
+        // Agents list the masters too, and they have no permissions.
         "/masters" if is_read => Need::Named,
         "/state" | "/state-summary" | "/slaves" | "/frameworks" | "/tasks" | "/roles" => {
             Need::Whole(Action::ViewCluster)
@@ -79,7 +79,7 @@ fn mesos_need(method: &Method, path: &str) -> Option<Need> {
         "/files/browse" | "/files/read" | "/files/download" => Need::Whole(Action::AccessMesosLogs),
         "/logging/toggle" => Need::Whole(Action::SetLogLevel),
         _ if bare.starts_with("/quota/") => change(Action::UpdateQuotas),
-        // The files of Mesos' own web interface.
+        // The files of Mesos' own web UI.
         _ if bare.starts_with("/app/") || bare.starts_with("/assets/") => {
             Need::Whole(Action::ViewCluster)
         }

@@ -74,8 +74,8 @@ fn filter_info(rights: &Rights, info: &mut Arc<AgentInfo>) {
     }
 }
 
-/// The cluster as a caller with these rights sees it. The sums of agents and roles still count the
-/// tasks that are hidden, so that free resources and quotas are not overstated.
+/// The cluster as a caller with these permissions sees it. The sums of agents and roles still count
+/// the hidden tasks, so that free resources and quotas are not overstated.
 #[must_use]
 pub fn filtered(rights: &Rights, whole: Cluster) -> Cluster {
     let mut sums = roles::all(&whole);

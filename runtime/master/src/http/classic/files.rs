@@ -32,7 +32,7 @@ async fn with_log<T: Send + 'static>(
 /// A portion of the log file, and its size.
 ///
 /// # Errors
-/// The answer to send if the path does not exist or cannot be read.
+/// The response to send if the path does not exist or cannot be read.
 pub async fn portion(
     master: &MasterHttp,
     path: &str,
@@ -41,7 +41,7 @@ pub async fn portion(
     with_log(master, path, move |file| portion.read(file)).await
 }
 
-/// `/files/browse`: answers 404 for every path, because a master has no directories to list.
+/// `/files/browse`: returns 404 for every path, because a master has no directories to list.
 pub async fn browse(asked: Parameters) -> Response {
     match file_query::path(&asked) {
         Ok(_) => text(StatusCode::NOT_FOUND, ""),

@@ -36,7 +36,7 @@ struct Form {
     body: Vec<u8>,
 }
 
-/// Reads a request. Returns an error answer if another master leads or the method is not allowed.
+/// Reads a request. Returns an error response if another master leads or the method is not allowed.
 async fn form(
     master: &MasterHttp,
     form_request: FormRequest,
@@ -68,12 +68,12 @@ impl Form {
     }
 
     /// Sends the converted request to the node and returns its answer.
-    async fn ask(&self, master: &MasterHttp, meant: Result<Request, Refusal>) -> Answered {
-        let request = meant.map_err(IntoAnswer::into_answer)?;
+    async fn ask(&self, master: &MasterHttp, request: Result<Request, Refusal>) -> Answered {
+        let request = request.map_err(IntoAnswer::into_answer)?;
         Ok(master.ask(request, &self.head).await)
     }
 
-    /// Answers with a page of what operators have set.
+    /// Responds with a view of the operators' settings.
     async fn show(
         &self,
         master: &MasterHttp,
@@ -86,12 +86,12 @@ impl Form {
     }
 }
 
-/// `/quota`, `/quota/{role}`
+/// Handles `/quota` and `/quota/{role}`.
 pub async fn quota(State(master): State<MasterHttp>, form_request: FormRequest) -> Answered {
     let form = form(&master, form_request, &["GET", "POST", "DELETE"]).await?;
     match form.method {
         Method::POST => {
-            let meant = match codec::decode::<QuotaRequest>(&form.body) {
+            let request = match codec::decode::<QuotaRequest>(&form.body) {
                 Ok(request) => calls::set_quota(&request),
                 Err(error) => {
                     let body = form.text();
@@ -100,14 +100,14 @@ pub async fn quota(State(master): State<MasterHttp>, form_request: FormRequest) 
                     )))
                 }
             };
-            form.ask(&master, meant).await
+            form.ask(&master, request).await
         }
         Method::DELETE => {
-            let meant = role_of(&form.path).map(|role| Request::RemoveQuota {
+            let request = role_of(&form.path).map(|role| Request::RemoveQuota {
                 role,
                 path: Some(form.path.clone()),
             });
-            form.ask(&master, meant).await
+            form.ask(&master, request).await
         }
         _ => {
             let page = |state: &OperatorState, jsonp: Option<&str>| {
@@ -128,11 +128,11 @@ fn role_of(path: &str) -> Result<String, Refusal> {
     })
 }
 
-/// `/weights`
+/// Handles `/weights`.
 pub async fn weights(State(master): State<MasterHttp>, form_request: FormRequest) -> Answered {
     let form = form(&master, form_request, &["GET", "PUT"]).await?;
     if form.method == Method::PUT {
-        let meant = match codec::decode_list::<v1::WeightInfo>(&form.body) {
+        let request = match codec::decode_list::<v1::WeightInfo>(&form.body) {
             Ok(weights) => Ok(calls::update_weights(&weights)),
             Err(error) => {
                 let body = form.text();
@@ -141,7 +141,7 @@ pub async fn weights(State(master): State<MasterHttp>, form_request: FormRequest
                 )))
             }
         };
-        return form.ask(&master, meant).await;
+        return form.ask(&master, request).await;
     }
     let page =
         |state: &OperatorState, jsonp: Option<&str>| json(&List(&settings::weights(state)), jsonp);
@@ -152,14 +152,14 @@ fn unreadable(error: &JsonError) -> Refusal {
     Refusal::bad(error.to_string())
 }
 
-/// `/maintenance/schedule`
+/// Handles `/maintenance/schedule`.
 pub async fn schedule(State(master): State<MasterHttp>, form_request: FormRequest) -> Answered {
     let form = form(&master, form_request, &["GET", "POST"]).await?;
     if form.method == Method::POST {
-        let meant = codec::decode::<v1::maintenance::Schedule>(&form.body)
+        let request = codec::decode::<v1::maintenance::Schedule>(&form.body)
             .map(|schedule| calls::schedule(&schedule));
         return form
-            .ask(&master, meant.map_err(|error| unreadable(&error)))
+            .ask(&master, request.map_err(|error| unreadable(&error)))
             .await;
     }
     let page = |state: &OperatorState, jsonp: Option<&str>| {
@@ -168,7 +168,7 @@ pub async fn schedule(State(master): State<MasterHttp>, form_request: FormReques
     form.show(&master, page).await
 }
 
-/// `/maintenance/status`
+/// Handles `/maintenance/status`.
 pub async fn machines(State(master): State<MasterHttp>, form_request: FormRequest) -> Answered {
     let form = form(&master, form_request, &["GET"]).await?;
     let caller = Caller::in_head(&form.head);
@@ -178,31 +178,31 @@ pub async fn machines(State(master): State<MasterHttp>, form_request: FormReques
     Ok(json(&Shown(&shown), form.form_request.jsonp()))
 }
 
-/// `/machine/down`, `/machine/up`
+/// Handles `/machine/down` and `/machine/up`.
 pub async fn machine(State(master): State<MasterHttp>, form_request: FormRequest) -> Answered {
     let form = form(&master, form_request, &["POST"]).await?;
-    let meant = codec::decode_list::<v1::MachineId>(&form.body).map(|machines| {
+    let request = codec::decode_list::<v1::MachineId>(&form.body).map(|machines| {
         let machines = machines.iter().map(settings::machine_to_core).collect();
         match form.path.ends_with("/down") {
             true => Request::StartMaintenance { machines },
             false => Request::StopMaintenance { machines },
         }
     });
-    form.ask(&master, meant.map_err(|error| unreadable(&error)))
+    form.ask(&master, request.map_err(|error| unreadable(&error)))
         .await
 }
 
-/// `/teardown`
+/// Handles `/teardown`.
 pub async fn teardown(State(master): State<MasterHttp>, form_request: FormRequest) -> Answered {
     let form = form(&master, form_request, &["POST"]).await?;
     let values = Parameters::read(&form.text());
-    let meant = field(&values, "frameworkId").and_then(|id| {
+    let request = field(&values, "frameworkId").and_then(|id| {
         let id = v1::FrameworkId {
             value: Some(id.to_owned()),
         };
         calls::teardown(Some(&id))
     });
-    form.ask(&master, meant).await
+    form.ask(&master, request).await
 }
 
 fn field<'a>(values: &'a Parameters, name: &str) -> Result<&'a str, Refusal> {
@@ -213,11 +213,11 @@ fn field<'a>(values: &'a Parameters, name: &str) -> Result<&'a str, Refusal> {
     })
 }
 
-/// `/reserve`, `/unreserve`, `/create-volumes`, `/destroy-volumes`
+/// Handles `/reserve`, `/unreserve`, `/create-volumes` and `/destroy-volumes`.
 pub async fn operation(State(master): State<MasterHttp>, form_request: FormRequest) -> Answered {
     let form = form(&master, form_request, &["POST"]).await?;
-    let meant = operation_of(&form.path, &Parameters::read(&form.text()));
-    form.ask(&master, meant).await
+    let request = operation_of(&form.path, &Parameters::read(&form.text()));
+    form.ask(&master, request).await
 }
 
 fn operation_of(path: &str, values: &Parameters) -> Result<Request, Refusal> {

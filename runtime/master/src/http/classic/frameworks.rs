@@ -91,7 +91,7 @@ fn trailer<M: SerializeMap>(info: &FrameworkInfo, map: &mut M) -> Result<(), M::
 
 /// A framework that has not ended.
 #[derive(Clone, Copy, Debug)]
-pub struct Living<'a> {
+pub struct ActiveFramework<'a> {
     /// The cluster that the framework belongs to.
     pub cluster: &'a Cluster,
     /// The framework's index in the snapshot's frameworks.
@@ -100,13 +100,13 @@ pub struct Living<'a> {
     pub summary: bool,
 }
 
-impl Living<'_> {
+impl ActiveFramework<'_> {
     fn part(&self) -> &FrameworkPart {
         &self.cluster.snapshot.frameworks[self.at]
     }
 }
 
-impl Serialize for Living<'_> {
+impl Serialize for ActiveFramework<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let part = self.part();
         let sums = &self.cluster.frameworks[self.at];
@@ -175,11 +175,11 @@ impl Serialize for Ended<'_> {
 
 /// Frameworks that have not ended, or `only` the one with this id. A `summary` has only counts and
 /// agents, without tasks.
-pub fn all_living(cluster: &Cluster, only: Option<&str>, summary: bool) -> impl Serialize {
+pub fn all_active(cluster: &Cluster, only: Option<&str>, summary: bool) -> impl Serialize {
     Each(move || {
         let frameworks = cluster.snapshot.frameworks.iter().enumerate();
         let chosen = frameworks.filter(move |(_, part)| is_wanted(&part.info, only));
-        chosen.map(move |(at, _)| Living {
+        chosen.map(move |(at, _)| ActiveFramework {
             cluster,
             at,
             summary,

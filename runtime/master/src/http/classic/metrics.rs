@@ -29,10 +29,10 @@ use tepui_node::http::metrics::{amount, of_host};
 use tepui_node::http::reply::{Parameters, json};
 use tepui_node::http::{ending, prometheus};
 
-/// The metrics in any form. Mesos' ACLs know them by this path.
+/// The path by which Mesos' ACLs refer to the metrics, in any format.
 pub const METRICS: &str = "/metrics/snapshot";
 
-/// Answers `/metrics/snapshot`.
+/// Handles `/metrics/snapshot`.
 pub async fn snapshot(
     State(master): State<MasterHttp>,
     caller: Caller,
@@ -47,7 +47,7 @@ pub async fn snapshot(
     }
 }
 
-/// Answers `/metrics`.
+/// Handles `/metrics`.
 pub async fn for_prometheus(State(master): State<MasterHttp>, caller: Caller) -> Response {
     match all(&master, &caller).await {
         Some(metrics) => prometheus::answer(&metrics, &OF_MASTER, &ui::faults(&master).await),
@@ -61,7 +61,7 @@ const AGENTS_AT_ONCE: usize = 1_024;
 
 /// The node's figures from which the metrics are computed.
 #[derive(Default)]
-struct Seen {
+struct NodeMetrics {
     elected: bool,
     summary: Summary,
     frameworks_connected: usize,
@@ -144,9 +144,9 @@ fn add_agents(
     last.cloned()
 }
 
-fn see(node: &MasterNode) -> Seen {
+fn see(node: &MasterNode) -> NodeMetrics {
     let leading = node.leading();
-    Seen {
+    NodeMetrics {
         elected: leading.is_some(),
         summary: leading.map(Leading::summary).unwrap_or_default(),
         frameworks_connected: leading.map_or(0, Leading::frameworks_connected),
@@ -219,7 +219,8 @@ pub async fn all(master: &MasterHttp, caller: &Caller) -> Option<BTreeMap<String
     }
     seen.registry_bytes = registry_bytes(master, seen.registry_version).await?;
     let rights = caller.rights();
-    // Monitoring has this verb. Others read metrics as a part of their view.
+    // Monitoring systems have this verb and see all metrics. Other callers get only the metrics of
+    // what they may view.
     if !rights.may.contains(&Verb::Metrics) && !rights.sees_all() {
         seen.frameworks
             .retain(|one| visible::framework(rights, &one.info));
@@ -239,8 +240,8 @@ pub async fn all(master: &MasterHttp, caller: &Caller) -> Option<BTreeMap<String
         of_agents(&seen, &mut add);
         of_tasks(&seen.summary, &mut add);
         of_resources(&seen, &mut add);
-        leader::tell(&master, &seen, &mut add);
-        placement::tell(&seen, &mut add);
+        leader::collect(&master, &seen, &mut add);
+        placement::collect(&seen, &mut add);
         for (name, count) in master.counters.all() {
             add(name, count as f64);
         }
@@ -272,7 +273,7 @@ const NEVER: [&str; 13] = [
     "master/frameworks_inactive",
 ];
 
-fn of_master(master: &MasterHttp, seen: &Seen, add: &mut impl FnMut(&str, f64)) {
+fn of_master(master: &MasterHttp, seen: &NodeMetrics, add: &mut impl FnMut(&str, f64)) {
     let truth = |value: bool| f64::from(u8::from(value));
     add("master/elected", truth(seen.elected));
     let now = SystemTime::now()
@@ -304,7 +305,7 @@ fn of_master(master: &MasterHttp, seen: &Seen, add: &mut impl FnMut(&str, f64)) 
     add("log/leader", f64::from(seen.leader));
 }
 
-fn of_agents(seen: &Seen, add: &mut impl FnMut(&str, f64)) {
+fn of_agents(seen: &NodeMetrics, add: &mut impl FnMut(&str, f64)) {
     let agents = seen.agents.iter();
     let all = seen.agents.len();
     let connected = agents.clone().filter(|known| known.agent.connected).count();
@@ -337,7 +338,7 @@ fn of_tasks(summary: &Summary, add: &mut impl FnMut(&str, f64)) {
     }
 }
 
-fn of_resources(seen: &Seen, add: &mut impl FnMut(&str, f64)) {
+fn of_resources(seen: &NodeMetrics, add: &mut impl FnMut(&str, f64)) {
     for name in ["cpus", "disk", "gpus", "mem"] {
         for revocable in [false, true] {
             let active = seen.agents.iter().filter(|known| known.is_active);

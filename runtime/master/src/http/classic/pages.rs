@@ -1,7 +1,7 @@
 //! The classic pages of a leader, each built from one snapshot of the cluster.
 
 use super::agents::{self, Detail};
-use super::frameworks::{all_ended, all_living, id_of};
+use super::frameworks::{all_active, all_ended, id_of};
 use super::tasks::Task;
 use crate::http::cluster::Cluster;
 use crate::http::master::About;
@@ -23,7 +23,7 @@ const TASKS_SHOWN: usize = 100;
 
 const NONE: [u8; 0] = [];
 
-/// `/state`.
+/// Renders `/state`.
 #[must_use]
 pub fn state(about: &About, cluster: &Cluster, _: &Parameters) -> Vec<u8> {
     to_vec(&State { about, cluster })
@@ -108,11 +108,11 @@ fn frameworks_entries<M: SerializeMap>(
     only: Option<&str>,
     map: &mut M,
 ) -> Result<(), M::Error> {
-    map.serialize_entry("frameworks", &all_living(cluster, only, false))?;
+    map.serialize_entry("frameworks", &all_active(cluster, only, false))?;
     map.serialize_entry("completed_frameworks", &all_ended(cluster, only))
 }
 
-/// `/state-summary`.
+/// Renders `/state-summary`.
 #[must_use]
 pub fn state_summary(about: &About, cluster: &Cluster, _: &Parameters) -> Vec<u8> {
     #[derive(Serialize)]
@@ -127,7 +127,7 @@ pub fn state_summary(about: &About, cluster: &Cluster, _: &Parameters) -> Vec<u8
         hostname: split_address(&cluster.snapshot.leader.address).0,
         cluster: &about.cluster,
         slaves: agents::all(cluster, None, Detail::Summary),
-        frameworks: all_living(cluster, None, true),
+        frameworks: all_active(cluster, None, true),
     })
 }
 
@@ -167,7 +167,7 @@ pub fn tasks(_: &About, cluster: &Cluster, asked: &Parameters) -> Vec<u8> {
     struct Page<'a> {
         tasks: &'a [Task<'a>],
     }
-    // As in Mesos, a negative number is a huge one: clients request all tasks by `limit=-1`.
+    // As in Mesos, a negative number means unlimited: clients request all tasks with `limit=-1`.
     let number = |name: &str| match asked.get(name)?.parse::<i64>() {
         Ok(number) => Some(usize::try_from(number).unwrap_or(usize::MAX)),
         Err(_) => None,
@@ -210,7 +210,7 @@ fn chosen_tasks<'a>(cluster: &'a Cluster, asked: &Parameters) -> Vec<Task<'a>> {
     tasks
 }
 
-/// `/roles`.
+/// Renders `/roles`.
 #[must_use]
 pub fn roles(_: &About, cluster: &Cluster, _: &Parameters) -> Vec<u8> {
     #[derive(Serialize)]

@@ -91,7 +91,7 @@ impl Serialize for Task<'_> {
     }
 }
 
-/// A list whose items are made while it is written. The function returns them.
+/// Serializes a list lazily, from the iterator that the function returns.
 pub(super) struct Each<F>(pub(super) F);
 
 impl<F: Fn() -> I, I: Iterator<Item: Serialize>> Serialize for Each<F> {

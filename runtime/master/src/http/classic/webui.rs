@@ -1,4 +1,4 @@
-//! Serves the web interface of Mesos from its directory. Without it, `/` leads to the own one.
+//! Serves Mesos' own web UI from `--webui_dir`. Without that flag, `/` leads to Tepui's web UI.
 
 use crate::http::master::MasterHttp;
 use axum::extract::{Path, State};
@@ -8,10 +8,10 @@ use std::path::{Component, Path as FilePath, PathBuf};
 use tepui_node::http::ending;
 use tepui_node::http::reply::not_found;
 
-/// The largest file that is served. The files of the web interface are far smaller.
+/// The largest file that is served. The files of Mesos' web UI are far smaller.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// `/`
+/// Handles `/`.
 pub async fn index(State(master): State<MasterHttp>) -> Response {
     match &master.about.webui_dir {
         Some(directory) => serve(directory.join("index.html")).await,
@@ -19,12 +19,12 @@ pub async fn index(State(master): State<MasterHttp>) -> Response {
     }
 }
 
-/// `/app/..`
+/// Handles the paths below `/app/`.
 pub async fn app(State(master): State<MasterHttp>, Path(path): Path<String>) -> Response {
     below(&master, "app", &path).await
 }
 
-/// `/assets/..`
+/// Handles the paths below `/assets/`.
 pub async fn assets(State(master): State<MasterHttp>, Path(path): Path<String>) -> Response {
     below(&master, "assets", &path).await
 }

@@ -102,7 +102,7 @@ fn of_cluster(call: &Call) -> Result<Option<Request>, Refusal> {
     }))
 }
 
-/// Sets quotas.
+/// Builds the request that sets quotas.
 #[must_use]
 pub fn update_quota(configs: &[WireQuota], force: Option<bool>) -> Request {
     let amounts = |list: &BTreeMap<String, value::Scalar>| {
@@ -147,7 +147,7 @@ pub fn set_quota(asked: &QuotaRequest) -> Result<Request, Refusal> {
     })
 }
 
-/// Sets weights.
+/// Builds the request that sets weights.
 #[must_use]
 pub fn update_weights(infos: &[v1::WeightInfo]) -> Request {
     let weights = infos.iter().map(|info| WeightConfig {

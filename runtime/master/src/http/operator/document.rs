@@ -1,5 +1,6 @@
-//! Writes answers of any size part by part, in either codec. The items of a list are created,
-//! written and dropped one by one, so that an answer needs little more memory than its own bytes.
+//! Writes responses of any size piece by piece, in either codec. The items of a list are created,
+//! written and dropped one at a time, so that a response needs little more memory than its own
+//! bytes.
 
 use tepui_mesos::media::Codec;
 use tepui_mesos::reflect::Message;
@@ -64,7 +65,7 @@ impl Document {
         self.out.extend_from_slice(bytes);
     }
 
-    /// An enumeration, by name and number.
+    /// Writes an enum field, given by name and number.
     pub fn enumeration(&mut self, field: (&str, u32), value: (&str, i32)) {
         match self.codec {
             Codec::Json => {
@@ -80,7 +81,7 @@ impl Document {
         }
     }
 
-    /// A double.
+    /// Writes a field of type double.
     pub fn double(&mut self, field: (&str, u32), value: f64) {
         const FIXED_64: u64 = 1;
         match self.codec {
@@ -95,7 +96,7 @@ impl Document {
         }
     }
 
-    /// A message within this one, written by `write`.
+    /// Writes a nested message, which `write` fills.
     pub fn part(&mut self, field: (&str, u32), write: impl FnOnce(&mut Document)) {
         match self.codec {
             Codec::Json => {
@@ -109,7 +110,7 @@ impl Document {
         }
     }
 
-    /// A message within this one.
+    /// Writes a nested message.
     pub fn message<M: Message>(&mut self, field: (&str, u32), message: &M) {
         match self.codec {
             Codec::Json => {
@@ -126,8 +127,8 @@ impl Document {
             Codec::Json => {
                 self.key(field.0);
                 self.out.push(b'[');
-                for (place, item) in items.enumerate() {
-                    if place > 0 {
+                for (slot, item) in items.enumerate() {
+                    if slot > 0 {
                         self.out.push(b',');
                     }
                     self.out.extend_from_slice(&json::encode(&item));

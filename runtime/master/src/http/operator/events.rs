@@ -44,7 +44,8 @@ pub struct Events(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     listeners: AtomicUsize,
-    /// Whether a listener with limited rights has joined, so that events need their [`Subject`].
+    /// Whether a listener with limited permissions has joined, so that events need their
+    /// [`Subject`].
     is_filtered: AtomicBool,
     writer: Mutex<Option<mpsc::Sender<Item>>>,
     /// Notices of the input that the node is handling.
@@ -56,7 +57,7 @@ struct Shared {
 #[derive(Debug)]
 enum Item {
     Joined(Listener),
-    Happened(Box<Happened>, Option<Subject>),
+    ClusterEvent(Box<ClusterEvent>, Option<Subject>),
 }
 
 /// The task of an event, and its framework.
@@ -65,7 +66,7 @@ type Subject = (Arc<FrameworkInfo>, Arc<TaskInfo>);
 /// A client that subscribed to events.
 #[derive(Debug)]
 pub struct Listener {
-    /// Its rights, unless it sees everything.
+    /// The listener's permissions. `None` if it may see everything.
     pub limited: Option<Arc<Rights>>,
     /// The codec of its records.
     pub codec: Codec,
@@ -75,12 +76,12 @@ pub struct Listener {
     pub cut: Arc<Notify>,
 }
 
-/// A place among the at most [`LISTENERS_MAX`] listeners. The tokio task that serves the listener's
-/// connection holds it. Dropping it frees the place.
+/// One of the [`LISTENERS_MAX`] slots for listeners. The tokio task that serves the listener's
+/// connection holds it, and dropping it frees the slot.
 #[derive(Debug)]
-pub struct Place(Events);
+pub struct Slot(Events);
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
         self.0.0.listeners.fetch_sub(1, Ordering::AcqRel);
     }
@@ -88,7 +89,7 @@ impl Drop for Place {
 
 /// An event, with references to the leader's state at that moment.
 #[derive(Debug)]
-enum Happened {
+enum ClusterEvent {
     TaskAdded(FrameworkId, KnownTask),
     /// The framework, the latest status, and the task's state.
     TaskUpdated(FrameworkId, TaskStatus, TaskState),
@@ -106,13 +107,13 @@ impl Events {
         self.0.listeners.load(Ordering::Acquire)
     }
 
-    /// Takes the place of one more listener. `None` if there are too many.
+    /// Reserves a slot for one more listener. `None` if there are too many.
     #[must_use]
-    pub fn place(&self) -> Option<Place> {
+    pub fn slot(&self) -> Option<Slot> {
         let taken = self.0.listeners.fetch_add(1, Ordering::AcqRel);
         // If the limit is exceeded, dropping this undoes the count.
-        let place = Place(self.clone());
-        (taken < LISTENERS_MAX).then_some(place)
+        let slot = Slot(self.clone());
+        (taken < LISTENERS_MAX).then_some(slot)
     }
 
     /// Adds a listener for all later events. This must be called between two inputs of the node, so
@@ -130,7 +131,7 @@ impl Events {
     pub fn noticed(&self, notice: &Notice) {
         if let Notice::Cluster(notice) = notice
             && self.listeners() > 0
-            && is_told(notice)
+            && is_published(notice)
         {
             let mut noticed = self.0.noticed.lock();
             noticed.push(notice.clone());
@@ -158,7 +159,7 @@ impl Events {
             if let Some(happened) = happened(leading, node, notice) {
                 let is_filtered = self.0.is_filtered.load(Ordering::Relaxed);
                 let subject = is_filtered.then(|| subject(leading, &happened)).flatten();
-                self.hand_over(Item::Happened(Box::new(happened), subject));
+                self.hand_over(Item::ClusterEvent(Box::new(happened), subject));
             }
         }
     }
@@ -181,14 +182,16 @@ impl Events {
             }
         };
         if let Err(mpsc::error::TrySendError::Full(_)) = sender.try_send(item) {
-            tracing::warn!("too much happens for those who listen: cut them off");
+            tracing::warn!(
+                "events occur faster than they can be encoded: disconnecting all listeners"
+            );
             *writer = None;
         }
     }
 }
 
 /// Whether a notice is sent to listeners.
-fn is_told(notice: &Of) -> bool {
+fn is_published(notice: &Of) -> bool {
     matches!(
         notice,
         Of::AgentAdmitted { .. }
@@ -215,7 +218,7 @@ fn is_taken_over(notice: &Of, next: Option<&Of>) -> bool {
     matches!(next, Some(Of::FrameworkFailedOver { framework_id: old }) if old == framework_id)
 }
 
-fn happened(leading: &Leading, node: &MasterNode, notice: Of) -> Option<Happened> {
+fn happened(leading: &Leading, node: &MasterNode, notice: Of) -> Option<ClusterEvent> {
     Some(match notice {
         Of::AgentAdmitted { agent_id, .. } | Of::AgentReregistered { agent_id, .. } => {
             let mut settings = OperatorState::default();
@@ -224,19 +227,19 @@ fn happened(leading: &Leading, node: &MasterNode, notice: Of) -> Option<Happened
             settings
                 .marks
                 .extend(mark.map(|mark| (agent_id.clone(), mark)));
-            Happened::AgentAdded(leading.known_agent(&agent_id)?, settings)
+            ClusterEvent::AgentAdded(leading.known_agent(&agent_id)?, settings)
         }
         Of::AgentUnreachable { agent_id, .. }
         | Of::AgentGone { agent_id }
-        | Of::AgentRemoved { agent_id } => Happened::AgentRemoved(agent_id),
+        | Of::AgentRemoved { agent_id } => ClusterEvent::AgentRemoved(agent_id),
         Of::FrameworkSubscribed { framework_id, .. } | Of::FrameworkRecovered { framework_id } => {
-            Happened::FrameworkAdded(leading.known_framework(&framework_id)?)
+            ClusterEvent::FrameworkAdded(leading.known_framework(&framework_id)?)
         }
         Of::FrameworkFailedOver { framework_id } | Of::FrameworkChanged { framework_id } => {
-            Happened::FrameworkUpdated(leading.known_framework(&framework_id)?)
+            ClusterEvent::FrameworkUpdated(leading.known_framework(&framework_id)?)
         }
         Of::FrameworkRemoved { framework_id, .. } => {
-            Happened::FrameworkRemoved(leading.framework_info(&framework_id)?)
+            ClusterEvent::FrameworkRemoved(leading.framework_info(&framework_id)?)
         }
         Of::TaskState {
             framework_id,
@@ -248,12 +251,12 @@ fn happened(leading: &Leading, node: &MasterNode, notice: Of) -> Option<Happened
         } => {
             let known = leading.known_task(&framework_id, &task_id);
             match (from, known) {
-                (None, Some(known)) => Happened::TaskAdded(framework_id, known),
+                (None, Some(known)) => ClusterEvent::TaskAdded(framework_id, known),
                 (None, None) => return None,
                 (Some(_), known) => {
-                    let status = said(known.as_ref(), to, reason)
-                        .unwrap_or_else(|| made_up(task_id, agent_id, to, reason));
-                    Happened::TaskUpdated(framework_id, status, to)
+                    let status = reported_status(known.as_ref(), to, reason)
+                        .unwrap_or_else(|| synthesized_status(task_id, agent_id, to, reason));
+                    ClusterEvent::TaskUpdated(framework_id, status, to)
                 }
             }
         }
@@ -261,15 +264,17 @@ fn happened(leading: &Leading, node: &MasterNode, notice: Of) -> Option<Happened
             framework_id,
             status,
             state,
-        } => Happened::TaskUpdated(framework_id, TaskStatus::clone(&status), state),
+        } => ClusterEvent::TaskUpdated(framework_id, TaskStatus::clone(&status), state),
         _ => return None,
     })
 }
 
-fn subject(leading: &Leading, happened: &Happened) -> Option<Subject> {
+fn subject(leading: &Leading, happened: &ClusterEvent) -> Option<Subject> {
     let (id, task) = match happened {
-        Happened::TaskAdded(id, known) => (id, Arc::clone(&known.info)),
-        Happened::TaskUpdated(id, status, _) => (id, leading.known_task(id, &status.task_id)?.info),
+        ClusterEvent::TaskAdded(id, known) => (id, Arc::clone(&known.info)),
+        ClusterEvent::TaskUpdated(id, status, _) => {
+            (id, leading.known_task(id, &status.task_id)?.info)
+        }
         _ => return None,
     };
     Some((leading.framework_info(id)?, task))
@@ -278,7 +283,11 @@ fn subject(leading: &Leading, happened: &Happened) -> Option<Subject> {
 /// The status to send when a task enters `state`: the latest one with this state, from the agent or
 /// the master. If there is none and no `reason` is given, the agent's update was about an older
 /// state, and the newest status is returned. Otherwise `None`.
-fn said(known: Option<&KnownTask>, state: TaskState, reason: Option<Reason>) -> Option<TaskStatus> {
+fn reported_status(
+    known: Option<&KnownTask>,
+    state: TaskState,
+    reason: Option<Reason>,
+) -> Option<TaskStatus> {
     let statuses = known?.statuses();
     let mut newest_first = statuses.iter().rev();
     let status = match newest_first.find(|status| status.state == state) {
@@ -290,7 +299,7 @@ fn said(known: Option<&KnownTask>, state: TaskState, reason: Option<Reason>) -> 
 }
 
 /// The status for a state that the master set without an update from the agent.
-fn made_up(
+fn synthesized_status(
     task_id: TaskId,
     agent_id: AgentId,
     state: TaskState,
@@ -314,39 +323,43 @@ async fn write(mut items: mpsc::Receiver<Item>) {
                 listeners.retain(|listener| !listener.records.is_closed());
                 listeners.push(listener);
             }
-            Item::Happened(happened, subject) => tell(&mut listeners, &happened, subject.as_ref()),
+            Item::ClusterEvent(happened, subject) => {
+                tell(&mut listeners, &happened, subject.as_ref())
+            }
         }
     }
 }
 
-fn is_visible(rights: &Rights, happened: &Happened, subject: Option<&Subject>) -> bool {
+fn is_visible(rights: &Rights, happened: &ClusterEvent, subject: Option<&Subject>) -> bool {
     match happened {
-        Happened::TaskAdded(..) | Happened::TaskUpdated(..) => subject.is_some_and(|(of, task)| {
-            visible::framework(rights, of) && visible::task(rights, of, task)
-        }),
-        Happened::FrameworkAdded(FrameworkPart { info, .. })
-        | Happened::FrameworkUpdated(FrameworkPart { info, .. })
-        | Happened::FrameworkRemoved(info) => visible::framework(rights, info),
-        Happened::AgentAdded(..) | Happened::AgentRemoved(_) => true,
+        ClusterEvent::TaskAdded(..) | ClusterEvent::TaskUpdated(..) => {
+            subject.is_some_and(|(of, task)| {
+                visible::framework(rights, of) && visible::task(rights, of, task)
+            })
+        }
+        ClusterEvent::FrameworkAdded(FrameworkPart { info, .. })
+        | ClusterEvent::FrameworkUpdated(FrameworkPart { info, .. })
+        | ClusterEvent::FrameworkRemoved(info) => visible::framework(rights, info),
+        ClusterEvent::AgentAdded(..) | ClusterEvent::AgentRemoved(_) => true,
     }
 }
 
-fn tell(listeners: &mut Vec<Listener>, happened: &Happened, subject: Option<&Subject>) {
+fn tell(listeners: &mut Vec<Listener>, happened: &ClusterEvent, subject: Option<&Subject>) {
     let event = to_v1(happened);
     let mut written: [Option<Bytes>; 2] = [None, None];
     listeners.retain(|listener| {
-        let place = usize::from(listener.codec == Codec::Protobuf);
+        let slot = usize::from(listener.codec == Codec::Protobuf);
         let record = match (&listener.limited, happened) {
             (Some(rights), _) if !is_visible(rights, happened, subject) => return true,
-            (Some(rights), Happened::AgentAdded(part, settings)) => {
+            (Some(rights), ClusterEvent::AgentAdded(part, settings)) => {
                 let mut own = part.clone();
                 visible::filter_agent(rights, &mut own);
                 record(
                     listener.codec,
-                    &to_v1(&Happened::AgentAdded(own, settings.clone())),
+                    &to_v1(&ClusterEvent::AgentAdded(own, settings.clone())),
                 )
             }
-            _ => written[place]
+            _ => written[slot]
                 .get_or_insert_with(|| record(listener.codec, &event))
                 .clone(),
         };
@@ -354,7 +367,7 @@ fn tell(listeners: &mut Vec<Listener>, happened: &Happened, subject: Option<&Sub
             Ok(()) => true,
             Err(mpsc::error::TrySendError::Closed(_)) => false,
             Err(mpsc::error::TrySendError::Full(_)) => {
-                tracing::info!("cut off a listener that reads too slowly");
+                tracing::info!("disconnected a listener that reads too slowly");
                 listener.cut.notify_one();
                 false
             }
@@ -368,10 +381,10 @@ pub fn record(codec: Codec, event: &Event) -> Bytes {
     Bytes::from(recordio::encode(&codec.encode(event)))
 }
 
-fn to_v1(happened: &Happened) -> Event {
+fn to_v1(happened: &ClusterEvent) -> Event {
     let mut out = Event::default();
     out.r#type = Some(match happened {
-        Happened::TaskAdded(framework_id, known) => {
+        ClusterEvent::TaskAdded(framework_id, known) => {
             let shown = Task {
                 framework_id,
                 info: &known.info,
@@ -382,36 +395,36 @@ fn to_v1(happened: &Happened) -> Event {
             out.task_added = Some(event::TaskAdded { task });
             event::Type::TaskAdded
         }
-        Happened::TaskUpdated(framework_id, said, state) => {
+        ClusterEvent::TaskUpdated(framework_id, reported_status, state) => {
             out.task_updated = Some(event::TaskUpdated {
                 framework_id: Some(ids::framework_id_to_v1(framework_id)),
                 state: Some(task::state_to_v1(*state)),
-                status: Some(status::to_v1(said)),
+                status: Some(status::to_v1(reported_status)),
             });
             event::Type::TaskUpdated
         }
-        Happened::FrameworkAdded(part) => {
+        ClusterEvent::FrameworkAdded(part) => {
             let framework = Some(framework_event(part));
             out.framework_added = Some(event::FrameworkAdded { framework });
             event::Type::FrameworkAdded
         }
-        Happened::FrameworkUpdated(part) => {
+        ClusterEvent::FrameworkUpdated(part) => {
             let framework = Some(framework_event(part));
             out.framework_updated = Some(event::FrameworkUpdated { framework });
             event::Type::FrameworkUpdated
         }
-        Happened::FrameworkRemoved(info) => {
+        ClusterEvent::FrameworkRemoved(info) => {
             let framework_info = Some(framework::to_v1(info));
             out.framework_removed = Some(event::FrameworkRemoved { framework_info });
             event::Type::FrameworkRemoved
         }
-        Happened::AgentAdded(part, settings) => {
+        ClusterEvent::AgentAdded(part, settings) => {
             out.agent_added = Some(event::AgentAdded {
                 agent: Some(agent_event(part.clone(), settings.clone())),
             });
             event::Type::AgentAdded
         }
-        Happened::AgentRemoved(id) => {
+        ClusterEvent::AgentRemoved(id) => {
             let agent_id = Some(ids::agent_id_to_v1(id));
             out.agent_removed = Some(event::AgentRemoved { agent_id });
             event::Type::AgentRemoved
@@ -446,7 +459,7 @@ mod tests {
     async fn a_listener_receives_no_notices_from_before_it_joined() {
         let events = Events::default();
         let agent_id = AgentId::new("S1").unwrap();
-        let previous = events.place();
+        let previous = events.slot();
         events.noticed(&Notice::Cluster(Of::AgentGone { agent_id }));
         drop(previous);
         let (records, _queue) = mpsc::channel(1);

@@ -41,7 +41,7 @@ pub fn task_to_v1(shown: &Task<'_>) -> v1::Task {
     }
 }
 
-/// `GET_TASKS`
+/// Writes the response to `GET_TASKS`.
 pub fn tasks(cluster: &Cluster, document: &mut Document) {
     let living = |out_of_sight: bool| {
         cluster.snapshot.frameworks.iter().flat_map(move |part| {
@@ -67,7 +67,7 @@ pub fn tasks(cluster: &Cluster, document: &mut Document) {
     document.list(("completed_tasks", 3), of_living.chain(of_ended));
 }
 
-/// `GET_EXECUTORS`
+/// Writes the response to `GET_EXECUTORS`.
 pub fn executors(cluster: &Cluster, document: &mut Document) {
     let agents = cluster.snapshot.agents.iter();
     let executors = agents.flat_map(|agent| {
@@ -113,7 +113,7 @@ pub fn agent_to_v1(cluster: &Cluster, part: &AgentPart, sums: &UsageSums) -> get
     }
 }
 
-/// `GET_AGENTS`
+/// Writes the response to `GET_AGENTS`.
 pub fn agents(cluster: &Cluster, document: &mut Document) {
     let agents = cluster
         .snapshot
@@ -177,7 +177,7 @@ pub fn ended_to_v1(part: &EndedPart) -> get_frameworks::Framework {
     }
 }
 
-/// `GET_FRAMEWORKS`
+/// Writes the response to `GET_FRAMEWORKS`.
 pub fn frameworks(cluster: &Cluster, document: &mut Document) {
     let living = cluster
         .snapshot
@@ -190,7 +190,7 @@ pub fn frameworks(cluster: &Cluster, document: &mut Document) {
     document.list(("completed_frameworks", 2), ended);
 }
 
-/// `GET_STATE`
+/// Writes the response to `GET_STATE`.
 pub fn state(cluster: &Cluster, document: &mut Document) {
     document.part(("get_tasks", 1), |part| tasks(cluster, part));
     document.part(("get_executors", 2), |part| executors(cluster, part));
@@ -214,7 +214,7 @@ fn scalars(amounts: &Quantities) -> Vec<v1::Resource> {
         .collect()
 }
 
-/// `GET_ROLES`
+/// Writes the response to `GET_ROLES`.
 pub fn roles(cluster: &Cluster, document: &mut Document) {
     let all = roles::all(cluster);
     let id = |id: &FrameworkId| ids::framework_id_to_v1(id);

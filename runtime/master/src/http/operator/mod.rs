@@ -120,7 +120,7 @@ async fn answer(
     }
 }
 
-/// Answers a call that the node need not handle.
+/// Handles a call that need not be sent to the node.
 async fn answer_here(
     master: &MasterHttp,
     head: &Parts,
@@ -163,7 +163,8 @@ async fn answer_here(
         Type::GetExecutors => list(T::GetExecutors, 12, lists::executors).await,
         Type::GetTasks => list(T::GetTasks, 13, lists::tasks).await,
         Type::GetRoles => list(T::GetRoles, 14, lists::roles).await,
-        // The node handles all changes. They are named here, so that no new type is forgotten.
+        // The node handles all changes. They are listed here so that a new call type causes a
+        // compile error.
         Type::Unknown
         | Type::UpdateWeights
         | Type::ReserveResources
@@ -186,7 +187,7 @@ async fn answer_here(
     }
 }
 
-/// An answer of this type. `fill` sets the field that belongs to the type.
+/// A response of this type. `fill` sets the field that belongs to the type.
 fn encoded(codec: Codec, kind: T, fill: impl FnOnce(&mut Answer)) -> Response {
     let mut answer = Answer {
         r#type: Some(kind),
@@ -304,7 +305,7 @@ fn setting(
 /// The type of an answer, the number of its field, and the function that writes the field.
 type List = (T, u32, fn(&Cluster, &mut Document));
 
-/// Reads of agents, frameworks and what they run.
+/// Handles the calls that list agents, frameworks, executors and tasks.
 async fn of_cluster(master: &MasterHttp, head: &Parts, codec: Codec, list: List) -> Response {
     let taken = match master.snapshot(path_and_query(head)).await {
         Ok(taken) => taken,
@@ -325,10 +326,10 @@ async fn of_cluster(master: &MasterHttp, head: &Parts, codec: Codec, list: List)
 }
 
 impl MasterHttp {
-    /// What `read` finds in the node, which is `None` unless this master leads.
+    /// Runs `read` on the node. `read` returns `None` unless this master is the leader.
     ///
     /// # Errors
-    /// The answer to a request for `path`, if this master does not lead or is ending.
+    /// The response to a request for `path`, if this master is not the leader or is shutting down.
     pub async fn read_as_leader<V: Send + 'static>(
         &self,
         path: &str,
@@ -345,7 +346,7 @@ impl MasterHttp {
             return text(StatusCode::FORBIDDEN, format!("{why}\n"));
         }
         let Some(mut expected) = self.requests.expect_answer() else {
-            let why = "Too many requests wait; try again";
+            let why = "Too many requests are waiting; try again";
             return text(StatusCode::SERVICE_UNAVAILABLE, why);
         };
         let id = expected.id;

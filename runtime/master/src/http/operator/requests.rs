@@ -44,7 +44,7 @@ impl<T> Requests<T> {
 
     /// Registers a request that waits for an answer. `None` if too many are waiting.
     #[must_use]
-    pub fn expect_answer(&self) -> Option<Expected<T>> {
+    pub fn expect_answer(&self) -> Option<PendingRequest<T>> {
         let mut lock = self.lock();
         if lock.waiting.len() >= WAITING_MAX {
             return None;
@@ -53,7 +53,7 @@ impl<T> Requests<T> {
         let id = RequestId(lock.next);
         let (answer, answered) = oneshot::channel();
         lock.waiting.insert(id, answer);
-        Some(Expected {
+        Some(PendingRequest {
             id,
             answered,
             requests: self.clone(),
@@ -70,21 +70,21 @@ impl<T> Requests<T> {
 
 /// A request that waits for its answer until this value is dropped.
 #[derive(Debug)]
-pub struct Expected<T = Outcome> {
+pub struct PendingRequest<T = Outcome> {
     /// Identifies the request in the node's answer.
     pub id: RequestId,
     answered: oneshot::Receiver<T>,
     requests: Requests<T>,
 }
 
-impl<T> Expected<T> {
+impl<T> PendingRequest<T> {
     /// The answer. `None` if the node ended before it answered.
     pub async fn answered(&mut self) -> Option<T> {
         (&mut self.answered).await.ok()
     }
 }
 
-impl<T> Drop for Expected<T> {
+impl<T> Drop for PendingRequest<T> {
     fn drop(&mut self) {
         self.requests.lock().waiting.remove(&self.id);
     }

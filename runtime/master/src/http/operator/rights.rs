@@ -1,5 +1,5 @@
-//! The right that each call and each change needs. Both matches name every variant, so a new one
-//! does not compile without a decision.
+//! The permission that each call and each change requires. Both matches list every variant, so a
+//! new variant does not compile until it is given a permission.
 
 use crate::http::classic::metrics::METRICS;
 use crate::http::master::MasterHttp;
@@ -13,8 +13,8 @@ use tepui_mesos::v1::master::call::Type;
 use tepui_node::access::Caller;
 use tepui_node::access::objects::{Owner, roles_of};
 
-/// The right that a call needs. `None` for a change: [`MasterHttp::authorize`] checks its objects.
-/// Views of roles, frameworks and tasks are filtered afterwards.
+/// The permission that a call requires. `None` for a change: [`MasterHttp::authorize`] checks its
+/// objects. Views of roles, frameworks and tasks are filtered afterwards.
 pub const fn of_call(kind: Type) -> Option<(Action, Object<'static>)> {
     let action = match kind {
         Type::GetMetrics => return Some((Action::GetEndpoints, Object::endpoint(METRICS))),
@@ -60,7 +60,7 @@ pub const fn of_call(kind: Type) -> Option<(Action, Object<'static>)> {
     Some((action, Object::CLUSTER))
 }
 
-/// The sentence for a caller who lacks a right.
+/// The result of a permission check. The error is the message for the caller.
 type Decision = Result<(), String>;
 
 fn decide(caller: &Caller, action: Action, object: &Object<'_>) -> Decision {
@@ -68,10 +68,11 @@ fn decide(caller: &Caller, action: Action, object: &Object<'_>) -> Decision {
 }
 
 impl MasterHttp {
-    /// Checks the right to each object of a change, and notes the result for the audit log.
+    /// Checks the caller's permission on each object of a change, and records the result for the
+    /// audit log.
     ///
     /// # Errors
-    /// The sentence for the caller.
+    /// The message for the caller.
     pub(crate) async fn authorize(&self, caller: &Caller, request: &Request) -> Decision {
         if caller.is_open() {
             return Ok(());
@@ -134,7 +135,8 @@ impl MasterHttp {
                 action,
                 Owner::stamped(&info).objects(roles_of(&info)),
             ),
-            // It may appear before the node handles the request, and have any role.
+            // The framework is unknown, but may subscribe with any role before the node handles the
+            // request. So require permission on the whole cluster.
             None => decide(caller, action, &Object::CLUSTER),
         }
     }
@@ -155,7 +157,8 @@ impl MasterHttp {
     }
 }
 
-/// A change that names nothing needs the right to the whole cluster.
+/// Checks the permission on each object. A change without objects requires permission on the whole
+/// cluster.
 fn each(caller: &Caller, action: Action, mut objects: Vec<Object<'_>>) -> Decision {
     objects.dedup();
     if objects.is_empty() {
@@ -179,7 +182,7 @@ fn of_operation(caller: &Caller, operation: &ResourceOperation) -> Decision {
         }
         _ => Vec::from_iter(resources.iter().map(|item| Object::resource(action, item))),
     };
-    // ACLs decide by this name who may undo the operation.
+    // ACLs use the principal in a reservation or volume to decide who may undo the operation.
     let signs = matches!(action, Action::ReserveResources | Action::CreateVolumes);
     let is_foreign = |one: &&Object<'_>| one.principal.is_some() && one.principal != caller.name();
     match objects.iter().find(is_foreign) {

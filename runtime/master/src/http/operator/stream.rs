@@ -28,11 +28,11 @@ const HEARTBEAT: Duration = Duration::from_secs(15);
 /// How many records may wait for the connection, in addition to those in the listener's queue.
 const UNDER_WAY_MAX: usize = 4;
 
-/// Answers `SUBSCRIBE`.
+/// Handles `SUBSCRIBE`.
 pub async fn subscribe(master: &MasterHttp, head: &Parts, codec: Codec) -> Response {
     let path = super::path_and_query(head);
-    let Some(place) = master.events.place() else {
-        let why = "Too many listen to the events of this master";
+    let Some(slot) = master.events.slot() else {
+        let why = "Too many clients are subscribed to the events of this master";
         return text(StatusCode::SERVICE_UNAVAILABLE, why);
     };
     let (records, queue) = mpsc::channel(RECORDS_MAX);
@@ -58,7 +58,7 @@ pub async fn subscribe(master: &MasterHttp, head: &Parts, codec: Codec) -> Respo
     let (out, body) = mpsc::channel(UNDER_WAY_MAX);
     let hangup = head.extensions.get::<Hangup>().cloned();
     tokio::spawn(async move {
-        let _place = place;
+        let _place = slot;
         tokio::select! {
             () = feed(taken, caller, codec, queue, out) => {}
             // Do not wait for a client that does not read: close its connection.

@@ -1,15 +1,15 @@
 //! The v1 scheduler API of the master.
 //!
-//! For the node, a subscription is a peer, like a connection of our own protocol: the core sends
-//! events to it. Each call of the framework is a separate request, but is passed on as coming from
-//! the same peer. Calls that can be rejected without the core are rejected here, in the same order
-//! and with the same texts as in Mesos.
+//! To the node, a subscription is a peer like a native connection: the core sends events to it.
+//! Each call of the framework is a separate request, but is passed on as coming from the same peer.
+//! Calls that can be rejected without the core are rejected here, in the same order and with the
+//! same messages as in Mesos.
 
 pub mod libprocess;
 mod stream;
 mod streams;
 
-pub use stream::{CutOff, EventStream, Held, set_scheme};
+pub use stream::{CutOff, EventStream, SubscriptionGuard, set_scheme};
 pub use streams::{Answer, Reading, RouteError, Streams};
 
 use super::leader::{Leader, LeaderView, to_leader};
@@ -60,7 +60,7 @@ pub struct SchedulerHttp {
     pub names: InboundNames,
     /// Reads the bodies of calls.
     pub bodies: Bodies,
-    /// Watches the names and rights of subscribed schedulers.
+    /// Watches the credentials and permissions of subscribed schedulers.
     pub guard: PeerGuard,
 }
 
@@ -180,7 +180,7 @@ impl SchedulerHttp {
     /// Adds the stream of a subscription. Returns it, and its id.
     fn open(&self, peer: Peer, hangup: Option<Hangup>, codec: Codec) -> (EventStream, String) {
         let reading = self.streams.open(peer, hangup);
-        let held = Held {
+        let held = SubscriptionGuard {
             peer,
             streams: self.streams.clone(),
             node: self.node.clone(),
@@ -207,15 +207,16 @@ impl SchedulerHttp {
         Some(self.guard.watch(peer, Kind::Scheduler, caller, proof))
     }
 
-    /// Ends a subscription when its caller loses its name. The gate would end it at any change of
-    /// rights, and a framework without a failover timeout would lose its tasks.
+    /// Closes a subscription when its caller's credential becomes invalid. The gate would close it
+    /// at any change of permissions, and a framework without a failover timeout would lose its
+    /// tasks.
     async fn watch(self, peer: Peer, admitted: Admitted) {
         let message = admitted.follow(&self.node).await;
         self.streams
             .send(peer, ToScheduler::Event(Event::Error { message }));
         let streams = self.streams;
         let node = self.node;
-        drop(Held {
+        drop(SubscriptionGuard {
             peer,
             streams,
             node,
@@ -246,7 +247,8 @@ impl SchedulerHttp {
             Call::UpdateFramework { .. } => StatusCode::OK,
             _ => StatusCode::ACCEPTED,
         };
-        // The core has the rights of the subscription. Only a new description needs more.
+        // The core already has the subscription's permissions. Only a call that updates the
+        // framework needs them again.
         let describes = matches!(called.call, Call::UpdateFramework { .. });
         let subscriber = describes.then(|| peers::subscriber(&Caller::in_head(parts)));
         match self.ask(peer, subscriber.flatten(), called).await {
@@ -278,7 +280,7 @@ impl SchedulerHttp {
             _ => None,
         };
         let (id, answered) = self.streams.expect_answer(peer, capabilities)?;
-        assert_ne!(id, CallId(0), "0 asks for no answer");
+        assert_ne!(id, CallId(0), "only the request ID 0 expects no answer");
         let message = ToMaster {
             id,
             framework_id,
@@ -324,7 +326,8 @@ impl SchedulerHttp {
         if let Some(principal) = peers::principal(&caller)
             && self.streams.is_of_another(&framework_id, principal)
         {
-            let what = format!("call for framework {named}, which another has subscribed");
+            let what =
+                format!("call for framework {named}, which another principal has subscribed");
             let why = caller.forbid(Action::RegisterFrameworks, &Object::CLUSTER, &what);
             return Err((StatusCode::FORBIDDEN, why).into_response());
         }
@@ -345,7 +348,7 @@ impl SchedulerHttp {
         })
     }
 
-    /// The answer to a call of a framework that has no subscription over HTTP.
+    /// The response to a call of a framework that has no subscription over HTTP.
     async fn not_here(&self, framework_id: FrameworkId) -> Response {
         let connected = self
             .node
@@ -373,7 +376,7 @@ fn not_subscribed() -> Response {
     (StatusCode::FORBIDDEN, "Framework is not subscribed").into_response()
 }
 
-/// The answer to a call that the core rejected.
+/// The response to a call that the core rejected.
 fn refusal(why: &Reject, parts: &Parts) -> Response {
     let status = match why {
         Reject::NotLeading { leader } => return to_leader(leader.as_ref(), path_and_query(parts)),

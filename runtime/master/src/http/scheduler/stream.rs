@@ -1,4 +1,4 @@
-//! The answer to a subscription: a stream of events, one record in each chunk.
+//! The response to a subscription: a stream of events, one record per chunk.
 
 use super::streams::{Backlog, Reading, Streams};
 use hyper::body::{Body, Bytes, Frame};
@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 /// Ends a subscription in the core when this value is dropped, which happens when the client
 /// disconnects for any reason.
 #[derive(Debug)]
-pub struct Held {
+pub struct SubscriptionGuard {
     /// Identifies the subscription.
     pub peer: Peer,
     /// The list of all subscriptions.
@@ -28,7 +28,7 @@ pub struct Held {
     pub node: Handle<MasterNode>,
 }
 
-impl Drop for Held {
+impl Drop for SubscriptionGuard {
     fn drop(&mut self) {
         if !self.streams.ended(self.peer) {
             return;
@@ -62,15 +62,15 @@ pub struct EventStream {
     codec: Codec,
     /// The error event that is sent last if the subscription was rejected.
     last: Option<Event>,
-    _held: Held,
-    /// Watches the caller's name and rights. Dropping the set ends it.
+    _held: SubscriptionGuard,
+    /// Watches the caller's credential and permissions. Dropping the set stops the watcher.
     watching: JoinSet<()>,
 }
 
 impl EventStream {
     /// A body with the events of `reading`, encoded with `codec`.
     #[must_use]
-    pub fn new(reading: Reading, codec: Codec, held: Held) -> EventStream {
+    pub fn new(reading: Reading, codec: Codec, held: SubscriptionGuard) -> EventStream {
         EventStream {
             events: reading.events,
             backlog: reading.backlog,
@@ -130,7 +130,7 @@ impl EventStream {
     }
 }
 
-/// The agents of a secure cluster have TLS, as this master has.
+/// Sets the scheme of an agent's URL. In a secure cluster, agents use TLS as this master does.
 pub fn set_scheme(url: &mut tepui_mesos::v1::Url) {
     if tepui_http::secure::is_on() {
         url.scheme = Some(String::from("https"));

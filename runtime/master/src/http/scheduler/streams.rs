@@ -180,7 +180,7 @@ impl Streams {
         self.table().streams.get(&peer)?.framework_id.clone()
     }
 
-    /// Whether a framework's stream was opened by another than `principal`.
+    /// Whether a framework's stream was opened by a principal other than `principal`.
     #[must_use]
     pub fn is_of_another(&self, framework: &FrameworkId, principal: &str) -> bool {
         let table = self.table();
@@ -294,7 +294,7 @@ fn push(stream: &mut Stream, event: Event, bytes_max: usize) {
         let _ = stream.events.send((event, weight));
         return;
     }
-    tracing::warn!(stream = %stream.stream_id, waits, "cut a stream off: its reader is too slow");
+    tracing::warn!(stream = %stream.stream_id, waits, "closed a stream: its reader is too slow");
     stream.backlog.cut.store(true, Ordering::Release);
     if let Some(hangup) = stream.hangup.take() {
         hangup.now();
@@ -303,7 +303,7 @@ fn push(stream: &mut Stream, event: Event, bytes_max: usize) {
 
 /// The approximate memory that an event needs while it waits. Shared parts count in full.
 fn weight(event: &Event) -> usize {
-    /// The size of a status or an offer with texts of the usual length.
+    /// The size of a status or an offer with strings of typical length.
     const USUAL: usize = 256;
     size_of::<Event>()
         + match event {

@@ -13,8 +13,8 @@ use tepui_page::view;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-/// How long no master must have led before the others are asked. Masters that are started together
-/// listen by then.
+/// How long the cluster must be without a leader before the other masters are queried. Masters that
+/// were started together are listening by then.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 
 /// The pause between two rounds of requests.
@@ -34,11 +34,12 @@ pub struct Absence(Arc<watch::Sender<Survey>>);
 struct Survey {
     /// The masters that have answered, by their addresses.
     answers: Vec<(Arc<str>, Release)>,
-    /// Whether too few have answered for an election.
+    /// Whether too few masters responded to elect a leader.
     is_stuck: bool,
 }
 
-/// Asks the other masters whenever none leads, and logs if too few answer. Ends with the node.
+/// Queries the other masters whenever there is no leader, and logs if too few respond. Runs until
+/// the node stops.
 pub async fn watch(master: MasterHttp) {
     let mut leader = master.leader.subscribe();
     loop {
@@ -103,7 +104,8 @@ pub(super) async fn cluster(master: &MasterHttp) -> Option<Cluster> {
     add(&master.absence.0.borrow().answers, &mut cluster);
     cluster.about.name = Arc::from(master.about.cluster.as_str());
     cluster.about.is_secure = master.security.access().mode == Mode::Secure;
-    // Since when none leads is not stored. It is at least this long.
+    // The time at which the leader was lost is not stored, so use the current time as an upper
+    // bound.
     cluster.about.elected_at = cluster.as_of;
     cluster.about.elected_at.0 -= FIRST_PAUSE.as_millis() as u64;
     Some(cluster)

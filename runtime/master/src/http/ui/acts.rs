@@ -1,4 +1,4 @@
-//! Carries out what operators ask for on a page.
+//! Performs the changes that operators request in the web UI.
 
 use super::mirror::copy::host_alone;
 use super::{UiRequest, audit};
@@ -15,14 +15,15 @@ use tepui_page::act::{Act, MachineName, Planned};
 use tepui_page::model::{Amounts, Limit};
 use tepui_page::time::Moment;
 
-/// How long a framework is not offered the same again that was taken back, so that others are.
+/// How long rescinded resources are withheld from the same framework, so that other frameworks get
+/// them first.
 const OTHERS_FIRST: Duration = Duration::from_secs(5);
 
-/// The resources whose quotas pages show.
+/// The resources whose quotas the web UI shows.
 const KNOWN: [&str; 4] = ["cpus", "gpus", "mem", "disk"];
 
-/// Lets the leader do it. Returns what was done, in one sentence.
-pub(crate) async fn carry_out(
+/// Sends the change to the leader. Returns a sentence that describes what was done.
+pub(crate) async fn perform(
     master: &MasterHttp,
     asked: &UiRequest,
     act: &Act,
@@ -32,12 +33,12 @@ pub(crate) async fn carry_out(
         Act::ForgetScheduler { name } => vec![remove_scheduler(master, name).await?],
         Act::Quota { role, .. } => {
             let mut requests = requests(act)?;
-            keep_others(master, role, &mut requests).await;
+            preserve_other_resources(master, role, &mut requests).await;
             requests
         }
         act => requests(act)?,
     };
-    // The page has asked too, but about a copy that may be older.
+    // The web UI has checked the permissions too, but against the mirror, which may be stale.
     for request in &requests {
         master.authorize(&asked.caller, request).await?;
     }
@@ -65,12 +66,13 @@ async fn remove_scheduler(master: &MasterHttp, name: &str) -> Result<Request, St
         let term = node.registry().schedulers().get(&name)?.term().number;
         Some(Request::RemoveScheduler { name, term })
     });
-    let missing = || String::from("This scheduler is forgotten already.");
+    let missing = || String::from("This scheduler has already been removed.");
     request.await.flatten().ok_or_else(missing)
 }
 
-/// Pages know four resources. Guarantees and limits of others stay, unless the quota is removed.
-async fn keep_others(master: &MasterHttp, role: &str, requests: &mut [Request]) {
+/// Preserves the guarantees and limits of resources that the web UI does not show, unless the whole
+/// quota is removed.
+async fn preserve_other_resources(master: &MasterHttp, role: &str, requests: &mut [Request]) {
     let [Request::UpdateQuota { configs, .. }] = requests else {
         return;
     };
@@ -106,9 +108,9 @@ async fn ask(master: &MasterHttp, request: Request) -> Result<(), String> {
     let mut expected = master
         .requests
         .expect_answer()
-        .ok_or("Too many requests wait. Try again.")?;
+        .ok_or("Too many requests are waiting. Try again.")?;
     let id = expected.id;
-    let ending = || String::from("This master is ending. Try again.");
+    let ending = || String::from("This master is shutting down. Try again.");
     if !master.node.input(Input::Operator { id, request }).await {
         return Err(ending());
     }
@@ -119,7 +121,7 @@ async fn ask(master: &MasterHttp, request: Request) -> Result<(), String> {
     }
 }
 
-/// What the leader is asked.
+/// Converts an action of the web UI to requests for the leader.
 fn requests(act: &Act) -> Result<Vec<Request>, String> {
     let each = |ids: &[String], request: &dyn Fn(AgentId) -> Request| {
         ids.iter().map(|id| agent_id(id).map(request)).collect()
@@ -165,7 +167,7 @@ fn requests(act: &Act) -> Result<Vec<Request>, String> {
     }
 }
 
-/// Takes back offers. The leader does so for all offers of a framework at once.
+/// Builds the requests that rescind offers. The leader rescinds all offers of a framework at once.
 fn rescind(master: &MasterHttp, offers: &[String]) -> Result<Vec<Request>, String> {
     let frameworks = master
         .mirror
@@ -178,7 +180,7 @@ fn rescind(master: &MasterHttp, offers: &[String]) -> Result<Vec<Request>, Strin
         })
         .unwrap_or_default();
     if frameworks.is_empty() {
-        return Err(String::from("These offers are answered already."));
+        return Err(String::from("These offers have already been answered."));
     }
     let requests = frameworks.iter().map(|id| {
         Ok(Request::RescindOffers {

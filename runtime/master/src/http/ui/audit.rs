@@ -1,4 +1,4 @@
-//! Records in the timeline who changed what, by a page, by a command or through Mesos' API.
+//! Records in the timeline who changed what, whether through the web UI, a command or Mesos' API.
 
 use super::Mirror;
 use axum::extract::ConnectInfo;
@@ -14,19 +14,20 @@ use tepui_node::http::client::USER;
 use tepui_page::model::{Event, EventKind};
 use tepui_page::rights::Caller;
 
-/// Marks a request that a master passed on to the leader. Its value is the client's address.
+/// Marks a request that a follower forwarded to the leader. Its value is the client's address.
 pub(super) const PASSED_ON: HeaderName = HeaderName::from_static("x-tepui-passed-on");
 
-/// Longer names of users are cut.
+/// Longer user names are truncated.
 const NAME_CHARS_MAX: usize = 64;
 
-/// A sentence names at most this many things of one request.
+/// The maximum number of objects that a sentence lists for one request.
 const NAMED_MAX: usize = 5;
 
-/// Whether the client has proved a name.
-pub(super) fn is_proven(head: &Parts) -> bool {
+/// Whether the client is authenticated.
+pub(super) fn is_authenticated(head: &Parts) -> bool {
     let caller = access::Caller::in_head(head);
-    // While a cluster is being secured, a master passes on plain clients with its own certificate.
+    // While a cluster is being secured, a master forwards unauthenticated clients' requests with
+    // its own certificate.
     let is_master = matches!(caller.node(), Some(Name::Master { .. }));
     !(caller.is_open() || is_master && head.headers.contains_key(PASSED_ON))
 }
@@ -34,7 +35,7 @@ pub(super) fn is_proven(head: &Parts) -> bool {
 /// Who sent a request. In an insecure cluster, a client can claim any name and address.
 #[must_use]
 pub fn caller(head: &Parts) -> Caller {
-    if is_proven(head) {
+    if is_authenticated(head) {
         let proven = access::Caller::in_head(head);
         return Caller {
             name: proven.name().map(str::to_owned),
@@ -51,7 +52,7 @@ pub fn caller(head: &Parts) -> Caller {
     }
 }
 
-/// Adds a change that is done to the timeline.
+/// Adds a completed change to the timeline.
 pub fn record(mirror: &Mirror, caller: &Caller, done: &str) {
     let by = match &caller.name {
         Some(name) => format!("{name}@{}", caller.address),
@@ -63,12 +64,12 @@ pub fn record(mirror: &Mirror, caller: &Caller, done: &str) {
     });
 }
 
-/// What several requests have done, in a few sentences.
+/// Summarizes several successful requests in a few sentences.
 pub(super) fn summary(requests: &[Request]) -> String {
     listed(requests.iter().map(describe), " ")
 }
 
-/// What a request has done once it succeeded, as a sentence.
+/// Describes a successful request in one sentence.
 #[must_use]
 pub fn describe(request: &Request) -> String {
     match request {
@@ -107,7 +108,7 @@ pub fn describe(request: &Request) -> String {
         }
         Request::KillTask { task_id, .. } => format!("Kills task {task_id}."),
         Request::RescindOffers { framework_id, .. } => {
-            format!("Took back the offers of framework {framework_id}.")
+            format!("Rescinded the offers of framework {framework_id}.")
         }
         Request::ForgetFilters { framework_id, .. } => {
             format!("Removed the filters of framework {framework_id}.")

@@ -1,5 +1,5 @@
-//! How slow and how full the masters' disks are. Each master tells about its own; the leader asks
-//! all of them.
+//! The latency and usage of the masters' disks. Each master reports its own disk, and the leader
+//! polls all of them.
 
 use crate::http::master::MasterHttp;
 use axum::extract::State;
@@ -14,10 +14,10 @@ use tepui_node::http::client;
 use tepui_node::http::reply::json;
 use tepui_page::model;
 
-/// Where a master tells about its disk.
+/// The path at which a master reports on its disk.
 pub const PATH: &str = "/tepui/v1/disk";
 
-/// How often the leader asks.
+/// How often the leader polls the masters.
 const INTERVAL: Duration = Duration::from_secs(15);
 
 /// How long a master may take to answer.
@@ -26,13 +26,13 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The disk of a master.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 struct Disk {
-    /// 99 of 100 writes took less, in milliseconds.
+    /// The 99th percentile of the write latency, in milliseconds.
     sync_p99_ms: Option<f64>,
     /// The used share, from 0 to 1.
     used: Option<f64>,
 }
 
-/// The newest writes of this master.
+/// The latencies of this master's recent writes.
 static WRITES: Window = Window::new(&JOURNAL_SYNC);
 
 /// The disk of this master.
@@ -40,13 +40,13 @@ pub async fn own(State(master): State<MasterHttp>) -> Response {
     let directory = master.about.flags.get("work_dir").cloned();
     let sizes = tokio::task::spawn_blocking(move || rustix::fs::statvfs(directory?).ok());
     let sizes = sizes.await.ok().flatten();
-    // What only root may use counts as used, as in `df`.
+    // Blocks that are reserved for root count as used, as in `df`.
     let used = sizes.map(|sizes| 1.0 - sizes.f_bavail as f64 / sizes.f_blocks.max(1) as f64);
     let sync_p99_ms = WRITES.quantile(0.99).map(|time| time.as_secs_f64() * 1e3);
     json(&Disk { sync_p99_ms, used }, None)
 }
 
-/// What the leader knows of all disks.
+/// The leader's cache of all masters' disk reports.
 #[derive(Debug, Default)]
 pub struct Disks {
     known: Arc<Mutex<BTreeMap<Arc<str>, Disk>>>,
@@ -54,7 +54,7 @@ pub struct Disks {
 }
 
 impl Disks {
-    /// Adds what is known to the masters, and asks them again if it is old.
+    /// Adds the cached reports to `masters`, and polls the masters again if the cache is stale.
     pub fn describe(&mut self, masters: &mut [model::Master]) {
         {
             let known = self.known.lock();

@@ -1,7 +1,7 @@
-//! Sandbox files, which the master reads from agents: browsers often cannot reach these.
+//! Sandbox files. The master reads them from agents, because browsers often cannot reach agents.
 //!
-//! It asks in the caller's name. With a master's rights, a link that a task has made would lead
-//! into any sandbox of its agent.
+//! The master forwards the caller's identity. With a master's own permissions, a symlink that a
+//! task created could lead into any sandbox of its agent.
 
 use super::mirror::Mirror;
 use axum::body::Body;
@@ -17,13 +17,13 @@ use tepui_page::time::Moment;
 use tepui_page::{Entry, Part, Place, Text, encoded};
 use tokio::sync::Semaphore;
 
-/// How many agents are asked at the same time.
+/// The maximum number of concurrent requests to agents.
 const REQUESTS_MAX: usize = 64;
 
 /// How long an agent may take for a directory or a part of a file.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Enough for the longest list of a directory.
+/// The size limit for an agent's response. It is enough for the longest directory listing.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 static REQUESTS: Semaphore = Semaphore::const_new(REQUESTS_MAX);
@@ -46,7 +46,7 @@ struct Read {
     size: Option<u64>,
 }
 
-/// The agent's address, and the path by which the agent knows a place.
+/// Returns the agent's address, and the path of `place` on that agent.
 fn locate(mirror: &Mirror, place: &Place) -> Result<(String, String), String> {
     let agent = mirror.read(|cluster| {
         let agent = cluster.agent(&place.agent_id)?;
@@ -116,7 +116,7 @@ async fn ask(
         StatusCode::NOT_FOUND => Err(String::from("There is no such file.")),
         status => {
             let text = String::from_utf8_lossy(&body);
-            Err(format!("The agent answers {status}: {}", text.trim()))
+            Err(format!("The agent returned {status}: {}", text.trim()))
         }
     }
 }
@@ -165,7 +165,8 @@ pub(crate) async fn read(
         }
     };
     let length = length.min(size.saturating_sub(offset));
-    // The agent leaves out a character that the end of the part cuts. The next part begins with it.
+    // The agent omits a character that the end of the part would split. The next part starts with
+    // that character.
     let is_exact = !text.contains(char::REPLACEMENT_CHARACTER);
     Ok(Text {
         offset,
@@ -175,7 +176,7 @@ pub(crate) async fn read(
     })
 }
 
-/// A whole file, which browsers store and never show.
+/// Serves a whole file as a download, so that browsers save it and never render it.
 pub async fn download(mirror: &Mirror, caller: &Caller, place: &Place) -> Response {
     let (address, path) = match locate(mirror, place) {
         Ok(located) => located,

@@ -1,4 +1,4 @@
-//! Passes requests on to the leader.
+//! Forwards requests to the leader.
 
 use super::UiRequest;
 use super::audit::PASSED_ON;
@@ -32,7 +32,7 @@ const KEPT: [HeaderName; 5] = [
     client::USER,
 ];
 
-/// Marks the answer to a request that the leader has not received.
+/// Marks the response to a request that never reached the leader.
 #[derive(Clone, Copy, Debug)]
 pub struct Unsent;
 
@@ -41,8 +41,9 @@ fn unavailable(why: String) -> Response {
     (StatusCode::SERVICE_UNAVAILABLE, retry, why).into_response()
 }
 
-/// As [`pass_on`], for a caller whom this master has authenticated. In a secure cluster the leader
-/// then sees only this host's certificate. If it refuses that, the caller can ask another master.
+/// Like [`pass_on`], for a caller that this master has authenticated. In a secure cluster the
+/// leader then sees only this host's certificate. If the leader rejects it, the caller can try
+/// another master.
 pub async fn pass_on_authenticated(
     view: &Leader,
     leader: &MasterInfo,
@@ -53,7 +54,7 @@ pub async fn pass_on_authenticated(
         return answer;
     }
     let why = format!(
-        "The leader, {}, refuses this master, whose host may have been revoked. Ask another \
+        "The leader, {}, refuses this master, whose host may have been revoked. Try another \
          master.\n",
         leader.address
     );
@@ -80,11 +81,12 @@ fn request_for(leader: &MasterInfo, asked: &UiRequest) -> Result<Request<Full<By
     Ok(request)
 }
 
-/// Answers with what the leader answers.
+/// Forwards the request, and returns the leader's response.
 ///
-/// The leader may fall silent. Once another one is known, there is no more waiting for it.
+/// The leader may become unresponsive, so the wait ends as soon as another leader is known.
 pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &UiRequest) -> Response {
-    // Two masters that take each other for the leader must not pass it on forever.
+    // Forward only once. Two masters that each consider the other the leader would otherwise loop
+    // forever.
     if asked.head.headers.contains_key(PASSED_ON) {
         return unavailable(String::from("The leader is changing. Try again.\n"));
     }
@@ -129,7 +131,8 @@ pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &UiRequest) -> R
             let has_length = hyper::body::Body::size_hint(&body).exact().is_some();
             let changes = async move {
                 let _ = leaders.wait_for(|view| *view != same).await;
-                // The last answers of a leader that stops arrive together with its end.
+                // A leader that shuts down may still be sending its last responses, so give them a
+                // moment to finish.
                 if has_length {
                     tokio::time::sleep(REST_TIMEOUT).await;
                 }
@@ -140,7 +143,8 @@ pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &UiRequest) -> R
     }
 }
 
-/// The leader's answer, which ends when another master leads. Streams would be silent forever.
+/// The leader's response body, which ends when another master becomes leader. Otherwise a stream
+/// would hang forever.
 struct WhileLeading {
     body: Incoming,
     changes: Pin<Box<dyn Future<Output = ()> + Send>>,

@@ -1,8 +1,8 @@
-//! Logs a browser in and out. Its cookie has the token of a session, so the browser stores neither
-//! a password nor a lasting token.
+//! Logs a browser in and out. The cookie contains a session token, so the browser stores neither a
+//! password nor a long-lived token.
 
 use super::absence::leader_soon;
-use super::{NAMELESS_BYTES_MAX, UiRequest, forward, sent, serve};
+use super::{ANONYMOUS_BYTES_MAX, UiRequest, forward, sent, serve};
 use crate::http::leader::LeaderView;
 use crate::http::master::MasterHttp;
 use axum::body::Bytes;
@@ -23,15 +23,16 @@ use tepui_security::api::Issued;
 const SPENT: &str = "This link was used already, has expired, or is incomplete. \
                      `tepui login --link` prints a new one.";
 
-/// Answers [`LOGIN`] and [`LOGOUT`].
+/// Handles [`LOGIN`] and [`LOGOUT`].
 pub async fn answer(State(master): State<MasterHttp>, request: Request) -> Response {
     match master.security.gate().mode() {
         Mode::Open => return serve(State(master), request).await,
-        // Until then browsers need no name, and masters may send each other plain text.
+        // Skip the login until the cluster is secure: browsers need none yet, and masters may still
+        // forward requests unencrypted.
         Mode::Securing => return sent(Page::redirect(String::from("/ui/"))),
         Mode::Secure => {}
     }
-    let mut asked = match UiRequest::read(&master, request, NAMELESS_BYTES_MAX).await {
+    let mut asked = match UiRequest::read(&master, request, ANONYMOUS_BYTES_MAX).await {
         Ok(asked) => asked,
         Err(refused) => return refused,
     };
@@ -45,7 +46,7 @@ pub async fn answer(State(master): State<MasterHttp>, request: Request) -> Respo
     let is_logout = asked.head.uri.path() == LOGOUT;
     let cookie = Credential::in_headers(&asked.head.headers, Some(port));
     if is_logout && let Ok(Some(Credential::Token(session))) = cookie {
-        // The leader receives no cookie from a follower.
+        // Followers do not forward cookies, so send the token in the body.
         asked.body = Bytes::from(format!("token={}", encoded(&session)));
     }
     let mut answer = match leader_soon(&master).await {
@@ -85,7 +86,7 @@ async fn lead(master: &MasterHttp, asked: &UiRequest, arrival: Arrival) -> Respo
                 form("", Some(&problem), false)
             }
         };
-        // The browser forgets the session in any case.
+        // Delete the browser's cookie even if the session could not be deleted.
         (page, String::new())
     } else {
         match begin(master, &fields, arrival).await {
@@ -98,7 +99,7 @@ async fn lead(master: &MasterHttp, asked: &UiRequest, arrival: Arrival) -> Respo
     answer
 }
 
-/// Makes a session from a one-time code, a token, or a principal and its password.
+/// Creates a session from a one-time code, a token, or a principal and its password.
 async fn begin(
     master: &MasterHttp,
     fields: &Parameters,
@@ -118,7 +119,7 @@ async fn begin(
             password: field("password"),
         },
     };
-    // The certificate may be that of a follower.
+    // Ignore the client certificate, which may belong to a follower that forwarded the request.
     let arrival = Arrival {
         peer: None,
         ..arrival
@@ -126,7 +127,9 @@ async fn begin(
     let gate = master.security.gate();
     let caller = gate.identify(&arrival, Some(&credential)).await;
     let caller = caller.map_err(|why| why.to_string())?;
-    let name = caller.name().ok_or("This is no principal's credential.")?;
+    let name = caller
+        .name()
+        .ok_or("This credential does not belong to a principal.")?;
     let session = master
         .security
         .new_session(name, caller.identity().token)
@@ -134,13 +137,14 @@ async fn begin(
     session.map_err(|why| why.to_string())
 }
 
-/// The value of the cookie that an answer sets. It is empty if the answer deletes the cookie.
+/// The value of the cookie that a response sets. It is empty if the response deletes the cookie.
 fn token_in(answer: &Response) -> Option<String> {
     let cookie = answer.headers().get(header::SET_COOKIE)?.to_str().ok()?;
     Some(cookie.split(';').next()?.split_once('=')?.1.to_owned())
 }
 
-/// The name has the port of the master that the browser uses, which need not be the leader's.
+/// Sets the session cookie. Its name contains the port of the master that the browser uses, which
+/// need not be the leader's.
 fn set_cookie(answer: &mut Response, port: u16, token: &str) {
     let ends = if token.is_empty() { "; Max-Age=0" } else { "" };
     let cookie = format!("{COOKIE}{port}={token}; Path=/; Secure; HttpOnly; SameSite=Strict{ends}");

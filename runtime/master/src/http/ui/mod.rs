@@ -1,10 +1,9 @@
-//! The web interface below `/ui`, and the same as JSON below `/tepui/v1`.
+//! The web UI below `/ui`, and the same data as JSON below `/tepui/v1`.
 //!
-//! Any master answers. One that does not lead passes requests on to the leader, so that a browser
-//! needs to reach a single address only. What pages show comes from a [`mirror`] of the leader's
-//! state. The package `tepui-page` writes the answers; here is what it needs from the outside:
-//! [`acts`] change the cluster, [`files`] are read from agents, and [`stream`] tells pages that
-//! something changed.
+//! Any master accepts requests. Followers forward them to the leader, so that a browser needs to
+//! reach only one address. Pages are rendered from a [`mirror`] of the leader's state. The package
+//! `tepui-page` renders the responses, and this module performs its IO: [`acts`] change the
+//! cluster, [`files`] are read from agents, and [`stream`] notifies browsers of changes.
 
 pub mod absence;
 mod acts;
@@ -59,8 +58,8 @@ use tokio::time::{Instant, sleep, timeout};
 /// The longest accepted request body.
 const BODY_BYTES_MAX: usize = 1 << 20;
 
-/// The same for requests that need no name.
-const NAMELESS_BYTES_MAX: usize = 8 << 10;
+/// The longest accepted body of a request that requires no authentication.
+const ANONYMOUS_BYTES_MAX: usize = 8 << 10;
 
 /// How long a request's body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -68,7 +67,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request waits for the successor of a leading master or scheduler that did not answer.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The pause before a scheduler is asked again.
+/// The pause before a request to a scheduler is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The paths that are answered while no master leads.
@@ -78,13 +77,13 @@ const WITHOUT_LEADER: [&str; 3] = [
     "/tepui/v1/faults",
 ];
 
-/// The paths that show the reserve.
+/// The paths that show the failover capacity.
 const OVERVIEWS: [&str; 4] = ["/ui", "/ui/overview", "/tepui/v1", "/tepui/v1/overview"];
 
-/// How often an answer may need something before it is complete.
+/// How many rounds of IO rendering one response may request.
 const NEEDS_MAX: usize = 5;
 
-/// All paths of the web interface.
+/// All routes of the web UI.
 pub fn router(master: MasterHttp) -> Routes {
     Routes::new()
         .route("/ui", any(serve))
@@ -100,7 +99,7 @@ pub fn router(master: MasterHttp) -> Routes {
         .with_state(master)
 }
 
-/// The events that this master stored, for the others.
+/// Serves this master's timeline to the other masters.
 async fn history(State(master): State<MasterHttp>, RawQuery(query): RawQuery) -> Response {
     let asked = Parameters::of(query.as_deref());
     let after = asked.get("after").unwrap_or_default();
@@ -129,8 +128,8 @@ async fn is_ready(State(master): State<MasterHttp>) -> Response {
     }
 }
 
-/// How many things each condition affects that needs an operator, for Prometheus. Only the leader
-/// knows.
+/// Prometheus metrics that count the objects affected by each problem that needs an operator. Only
+/// the leader reports them.
 pub async fn faults(master: &MasterHttp) -> String {
     let leads = master.leader.view() == LeaderView::ThisMaster;
     if !leads || !master.mirror.is_ready(master).await {
@@ -152,10 +151,10 @@ pub async fn faults(master: &MasterHttp) -> String {
         let labels = [("condition", condition.id), ("severity", severity)];
         prometheus::sample("tepui_faults", &labels, &count)
     });
-    let help = "How many things are affected by a condition that needs an operator.";
+    let help = "The number of objects affected by a problem that needs an operator.";
     let mut text = prometheus::head("tepui_faults", "gauge", Some(help));
     text.extend(lines);
-    let help = "How many hosts, racks or apps a note about the reserve counts.";
+    let help = "The number of hosts, racks or apps that a note about failover capacity concerns.";
     text += &prometheus::head("tepui_reserve", "gauge", Some(help));
     for id in [
         RESERVE_HOST,
@@ -173,22 +172,22 @@ pub async fn faults(master: &MasterHttp) -> String {
     text
 }
 
-/// A request with its body, which is needed several times.
+/// A request with its buffered body, so that it can be retried.
 #[derive(Clone, Debug)]
 struct UiRequest {
     head: Arc<Parts>,
     method: routes::Method,
     body: Bytes,
     caller: Caller,
-    /// The name and address for pages and the timeline.
+    /// The caller's name and address, for the web UI and the timeline.
     actor: Arc<tepui_page::rights::Caller>,
 }
 
 async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
     let is_asset = request.uri().path().starts_with(assets::DIRECTORY);
-    // Assets are for callers without a name too.
+    // Unauthenticated callers may request assets, so allow them only a small body.
     let bytes_max = if is_asset {
-        NAMELESS_BYTES_MAX
+        ANONYMOUS_BYTES_MAX
     } else {
         BODY_BYTES_MAX
     };
@@ -196,7 +195,7 @@ async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
         Ok(asked) => asked,
         Err(refused) => return refused,
     };
-    // A refusal needs no leader, and no copy of the cluster.
+    // Assets and refusals need neither a leader nor the mirror.
     if is_asset || !asked.caller.may(Action::ViewCluster, &Object::CLUSTER) {
         return match asked.answer(&Cluster::default(), None, None) {
             Answer::Done(response) => sent(response),
@@ -212,7 +211,7 @@ async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
     if answer.status() != StatusCode::SERVICE_UNAVAILABLE || !is_harmless {
         return answer;
     }
-    // A request to a leader that stops can fail before this master notices the end.
+    // A request to a leader that is shutting down can fail before this master notices the change.
     if answer.headers().contains_key(header::RETRY_AFTER) {
         let mut views = master.leader.subscribe();
         drop(timeout(CHANGE_TIMEOUT, views.wait_for(|view| *view != leader)).await);
@@ -223,7 +222,8 @@ async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
     answer
 }
 
-/// The answer of a master that stops. With this header, a follower waits for the next leader.
+/// The response of a master that is shutting down. Its `Retry-After` header makes a follower wait
+/// for the next leader.
 fn ending() -> Response {
     ([(header::RETRY_AFTER, "1")], tepui_node::http::ending()).into_response()
 }
@@ -265,7 +265,7 @@ impl UiRequest {
     fn answer(&self, whole: &Cluster, given: Option<&Given>, room: Option<&RoomAnswer>) -> Answer {
         let own = rights::filtered(&self.caller, whole);
         let cluster = own.as_ref().unwrap_or(whole);
-        let policy = CallerPolicy::new(&self.caller, cluster, audit::is_proven(&self.head));
+        let policy = CallerPolicy::new(&self.caller, cluster, audit::is_authenticated(&self.head));
         let accepted = self.head.headers.get(header::ACCEPT);
         let accepted = accepted.and_then(|accepted| accepted.to_str().ok());
         let answer = tepui_page::answer(
@@ -295,7 +295,8 @@ fn now() -> Moment {
     Moment(now.map_or(0, |now| u64::try_from(now.as_millis()).unwrap_or(0)))
 }
 
-/// Answers as the leader. A read outlasts the change of a scheduler's leading instance.
+/// Handles a request as the leader. A read is retried if a scheduler's leading instance changes
+/// meanwhile.
 async fn lead(master: &MasterHttp, asked: &UiRequest) -> Response {
     let began = Instant::now();
     loop {
@@ -312,7 +313,7 @@ async fn lead(master: &MasterHttp, asked: &UiRequest) -> Response {
     }
 }
 
-/// Adds what the schedulers have answered to `replies`.
+/// Makes one attempt, and adds the schedulers' responses to `replies`.
 async fn lead_once(
     master: &MasterHttp,
     asked: &UiRequest,
@@ -335,7 +336,7 @@ async fn lead_once(
         let mirror = master.mirror.clone();
         let own = asked.clone();
         let known = (given.clone(), room.clone());
-        // A filter over all tasks takes some milliseconds.
+        // Render on a blocking thread, because filtering all tasks takes several milliseconds.
         let answering = tokio::task::spawn_blocking(move || {
             mirror.read(|cluster| own.answer(cluster, known.0.as_ref(), known.1.as_ref()))
         });
@@ -359,7 +360,7 @@ async fn lead_once(
             Need::Sandboxes(sought) => {
                 Given::Recalled(sandboxes::recall(&master.mirror, &asked.caller, &sought).await)
             }
-            Need::Act(act) => Given::Acted(act_to_the_end(master, asked, act, turn.take()).await),
+            Need::Act(act) => Given::Acted(perform_detached(master, asked, act, turn.take()).await),
             Need::Calls(calls) => {
                 // A slow scheduler must not hold up changes of the cluster.
                 drop(turn.take());
@@ -380,8 +381,9 @@ async fn lead_once(
     ending()
 }
 
-/// It goes on if the client leaves: half a change is worse than all of it.
-async fn act_to_the_end(
+/// Applies a change in a spawned task, so that a client that disconnects does not leave it half
+/// done.
+async fn perform_detached(
     master: &MasterHttp,
     asked: &UiRequest,
     act: Act,
@@ -390,15 +392,15 @@ async fn act_to_the_end(
     let master = master.clone();
     let asked = asked.clone();
     let acting = tokio::spawn(async move {
-        let done = acts::carry_out(&master, &asked, &act).await;
+        let done = acts::perform(&master, &asked, &act).await;
         drop(turn);
         done
     });
-    let ended = |_| Err(String::from("This master is ending. Try again."));
+    let ended = |_| Err(String::from("This master is shutting down. Try again."));
     acting.await.unwrap_or_else(ended)
 }
 
-/// Updates what the answer to `asked` reads.
+/// Refreshes the data that the response to `asked` needs.
 async fn bring_up_to_date(master: &MasterHttp, asked: &UiRequest, is_change: bool) {
     let mirror = &master.mirror;
     match is_change {
@@ -435,7 +437,7 @@ async fn without_leader(master: &MasterHttp, asked: &UiRequest) -> Response {
     }
 }
 
-/// An answer of the package as axum sends it.
+/// Converts a response of `tepui-page` to an axum response.
 fn sent(response: tepui_page::Response) -> Response {
     let mut answer = Response::builder().status(response.status);
     for (name, value) in &response.headers {
@@ -445,7 +447,8 @@ fn sent(response: tepui_page::Response) -> Response {
         Cow::Borrowed(bytes) => Body::from(bytes),
         Cow::Owned(bytes) => Body::from(bytes),
     };
-    // Names with control characters cannot be in a header, such as that of a redirect.
+    // This fails if a header, such as a redirect's location, contains a name with control
+    // characters.
     let answer = answer.body(body);
     answer.unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response())
 }

@@ -1,4 +1,4 @@
-//! Questions that take a while to answer: why something waits, and how much more fits.
+//! Slow queries: why something is pending, and how many more tasks fit.
 
 mod limited;
 mod remedies;
@@ -23,23 +23,23 @@ use tepui_page::view::{Cause, Fit, Shape, Stops, Why, WhyQuestion, WrongAgents, 
 use tepui_plan::fit::explain::{fit_now, in_the_way};
 use tokio::sync::Semaphore;
 
-/// The most tasks of which one asks how many fit.
+/// The largest task count in a query about how many tasks fit.
 const COUNT_MAX: u64 = 1_000_000;
 
-/// How long a question waits for others to be answered.
+/// How long a query waits for other queries to finish.
 const TURN_MAX: Duration = Duration::from_secs(10);
 
-/// A question that names existing things.
-struct Understood {
+/// A query whose names have been resolved.
+struct ResolvedQuestion {
     waiting: Waiting,
-    /// What is asked about, for people.
+    /// The subject of the query, for display.
     asked: String,
     framework: Option<Framework>,
-    /// The newest task of the application.
+    /// The app's newest task.
     newest: Option<Task>,
 }
 
-/// Why something waits.
+/// Explains why a framework, a role or an app is waiting for resources.
 pub(crate) async fn why(
     master: &MasterHttp,
     caller: &Caller,
@@ -47,8 +47,8 @@ pub(crate) async fn why(
 ) -> Result<Why, String> {
     let lost = || String::from("No master leads. Try again in a moment.");
     let seen = limited::Seen::new(&master.mirror, caller, question).await?;
-    let read = seen.read(|cluster| understand(cluster, question));
-    let Understood {
+    let read = seen.read(|cluster| resolve(cluster, question));
+    let ResolvedQuestion {
         waiting,
         asked,
         framework,
@@ -138,7 +138,7 @@ fn would_start(is_another: bool, ready: usize, agents: usize) -> Cause {
         id: String::from("G1"),
         stops: Stops::Some,
         text: format!(
-            "{what} would start now: {ready} of {} {} room for it.",
+            "{what} would start now: {ready} of {} {} capacity for it.",
             counted(&agents, "agent"),
             by_number(&ready, "has", "have")
         ),
@@ -156,7 +156,7 @@ fn in_order(
     now: Wall,
 ) -> Vec<Cause> {
     let main = explanation.main();
-    // "Nothing is in the way" is no further cause.
+    // "Nothing is in the way" does not count as an additional cause.
     let is_other = |other: &&Finding| *other != main && other.cause.code() != "G1";
     let others = explanation.findings.iter().filter(is_other);
     let each = std::iter::once(main).chain(others).map(|found| {
@@ -177,7 +177,7 @@ fn in_order(
     each.collect()
 }
 
-/// The checks that found nothing. Without a shape, those that depend on it were not made.
+/// The checks that found no problem. Without a shape, the checks that depend on it did not run.
 fn ruled_out(explanation: &Explanation, has_shape: bool) -> Vec<String> {
     let found: BTreeSet<&str> = explanation
         .findings
@@ -185,7 +185,7 @@ fn ruled_out(explanation: &Explanation, has_shape: bool) -> Vec<String> {
         .filter_map(|one| words(one.cause.code()))
         .collect();
     let was_checked = |code: &&str| match *code {
-        // Whose turn it is matters only if there is something to offer.
+        // The order of frameworks matters only if there is something to offer.
         "C3" => explanation.agents_ready > 0,
         "C1" | "C2" | "D2" | "E1" | "E2" | "E3" | "E4" | "E5" => has_shape,
         _ => true,
@@ -201,7 +201,7 @@ fn ruled_out(explanation: &Explanation, has_shape: bool) -> Vec<String> {
     checks
 }
 
-/// What a check that found nothing was about, in a few words.
+/// A short label for the check with this code.
 fn words(code: &str) -> Option<&'static str> {
     Some(match code {
         "A3" | "A4" => "agents that are away or set aside",
@@ -234,8 +234,8 @@ fn cause(explanation: &Explanation, found: &Finding, has_shape: bool, now: Wall)
         },
         text: match found.cause {
             CoreCause::Filtered { .. } if !has_shape => format!(
-                "{} Schedulers refuse offers that are too small for their tasks: ask with --shape \
-                 whether that is so.",
+                "{} Schedulers refuse offers that are too small for their tasks: use --shape to \
+                 check whether that is the cause.",
                 explanation.sentence(found, now)
             ),
             _ => explanation.sentence(found, now),
@@ -245,8 +245,8 @@ fn cause(explanation: &Explanation, found: &Finding, has_shape: bool, now: Wall)
     }
 }
 
-/// Finds what a question names.
-fn understand(cluster: &Cluster, question: &WhyQuestion) -> Result<Understood, String> {
+/// Resolves the names in a query.
+fn resolve(cluster: &Cluster, question: &WhyQuestion) -> Result<ResolvedQuestion, String> {
     if !question.app.is_empty() {
         return of_task(cluster, &question.app);
     }
@@ -260,7 +260,7 @@ fn understand(cluster: &Cluster, question: &WhyQuestion) -> Result<Understood, S
         (role, _) => role,
     };
     let wanted = match question.shape.as_str() {
-        // Unless it says what it waits for, that is probably more of the same.
+        // Without a shape, assume that the framework wants more tasks like its existing ones.
         "" => framework.and_then(|framework| {
             if !framework.asks_for.is_empty() {
                 return of_resources(&framework.asks_for).ok();
@@ -280,7 +280,7 @@ fn understand(cluster: &Cluster, question: &WhyQuestion) -> Result<Understood, S
         (None, "") => format!("a new framework in role {role}"),
         (None, shape) => format!("{shape} in role {role}"),
     };
-    Ok(Understood {
+    Ok(ResolvedQuestion {
         waiting: waiting(framework, role, wanted)?,
         asked,
         framework: framework.cloned(),
@@ -307,12 +307,12 @@ fn waiting(
         framework_id: framework_id
             .transpose()
             .map_err(|error| error.to_string())?,
-        role: Role::new(role).map_err(|error| format!("'{role}' is no role: {error}."))?,
+        role: Role::new(role).map_err(|error| format!("'{role}' is not a valid role: {error}."))?,
         wanted,
     })
 }
 
-/// A framework by its id, or by its name if only one that has not ended has it.
+/// Finds a framework by its ID, or by its name if exactly one active framework has that name.
 fn framework<'a>(cluster: &'a Cluster, name: &str) -> Result<&'a Framework, String> {
     if let Some(framework) = cluster.framework(name) {
         return Ok(framework);
@@ -335,14 +335,14 @@ fn framework<'a>(cluster: &'a Cluster, name: &str) -> Result<&'a Framework, Stri
     }
 }
 
-/// One more task like the newest one of an application, or like one with this id.
-fn of_task(cluster: &Cluster, name: &str) -> Result<Understood, String> {
+/// A query about one more task like an app's newest task, or like the task with this ID.
+fn of_task(cluster: &Cluster, name: &str) -> Result<ResolvedQuestion, String> {
     let same = cluster
         .tasks()
         .iter()
         .filter(|task| &*task.id == name || task.app() == name);
     let newest = same.max_by_key(|task| task.changed_at);
-    let task = newest.ok_or_else(|| format!("There is no task or application {name}."))?;
+    let task = newest.ok_or_else(|| format!("There is no task or app {name}."))?;
     let framework = cluster.framework(&task.framework_id);
     let mut newest = task.clone();
     if let Some(agent) = cluster.silent_agent_of(task) {
@@ -350,7 +350,7 @@ fn of_task(cluster: &Cluster, name: &str) -> Result<Understood, String> {
         newest.changed_at = agent.since;
         newest.statuses = Arc::default();
     }
-    Ok(Understood {
+    Ok(ResolvedQuestion {
         waiting: waiting(framework, &task.role, Some(like(task)))?,
         asked: task.app().to_owned(),
         framework: framework.cloned(),
@@ -358,15 +358,15 @@ fn of_task(cluster: &Cluster, name: &str) -> Result<Understood, String> {
     })
 }
 
-/// What became of a task. It was launched, so it does not wait for an offer.
+/// Describes a task's state. The task was already launched, so it is not waiting for an offer.
 fn state_of(task: &Task) -> Cause {
     let id = &task.id;
     let at = task.changed_at.near(super::now());
     let newest = task.explanation();
     let message = newest.map_or("", |status| &*status.message);
     let text = match task.state.family() {
-        Family::Running => format!("Task {id} runs since {at}. Nothing waits."),
-        Family::Coming => format!("Task {id} is being started since {at}. {message}"),
+        Family::Running => format!("Task {id} has been running since {at}. Nothing is waiting."),
+        Family::Coming => format!("Task {id} has been starting since {at}. {message}"),
         Family::Ending => format!("Task {id} is being killed since {at}."),
         Family::Over if task.state == TaskState::Killed => {
             format!("Task {id} was killed at {at}: {message}")
@@ -374,13 +374,16 @@ fn state_of(task: &Task) -> Cause {
         Family::Over => format!("Task {id} finished at {at}."),
         Family::Bad => format!("Task {id} failed at {at}: {message}"),
         Family::Unseen if task.state == TaskState::Unknown && newest.is_none() => {
-            format!("The state of task {id} is unknown: its agent is silent since {at}.")
+            format!(
+                "The state of task {id} is unknown: its agent has been unresponsive since \
+                     {at}."
+            )
         }
-        Family::Unseen => format!("Task {id} is out of sight since {at}: {message}"),
+        Family::Unseen => format!("Task {id} has been out of contact since {at}: {message}"),
     };
     let remedies = match task.state.family() {
         Family::Bad => vec![tepui_page::view::Remedy {
-            text: String::from("Read what it wrote last."),
+            text: String::from("Read its last output."),
             command: (arguments("logs", id, &["--stderr"]).into_iter())
                 .map(str::to_owned)
                 .collect(),
@@ -396,13 +399,13 @@ fn state_of(task: &Task) -> Cause {
     }
 }
 
-/// Each question reads the whole state, and needs a thread until it is answered.
+/// Limits concurrent queries, because each one reads the whole state and occupies a thread.
 static FITTING: Semaphore = Semaphore::const_new(2);
 
 /// How many tasks of a shape fit.
 pub(crate) async fn fit(master: &MasterHttp, shape: &Shape) -> Result<Fit, String> {
     let turn = tokio::time::timeout(TURN_MAX, FITTING.acquire()).await;
-    let _turn = turn.map_err(|_| "Others ask the same. Try again in a moment.")?;
+    let _turn = turn.map_err(|_| "Too many such queries are running. Try again in a moment.")?;
     let count = shape.count.clamp(1, COUNT_MAX);
     let wanted = format!("{},count={count}", shape.shape).parse()?;
     let address = master
@@ -446,7 +449,7 @@ mod tests {
     fn questions_name_existing_things() {
         let cluster = sample::cluster(sample::Size::Small);
         let task = cluster.tasks().iter().next().unwrap();
-        let ask = |question: WhyQuestion| understand(&cluster, &question);
+        let ask = |question: WhyQuestion| resolve(&cluster, &question);
         let of = |app: &str| WhyQuestion {
             app: app.to_owned(),
             ..WhyQuestion::default()

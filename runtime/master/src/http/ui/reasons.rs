@@ -15,12 +15,12 @@ use tepui_page::view::explain;
 /// sends the status only after the scheduler has acknowledged the one before.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// With more events than this in the queue, none waits.
+/// If the queue is longer than this, events no longer wait for their reasons.
 const WAITING_MAX: usize = 1_024;
 
 const REASON_BYTES_MAX: usize = 500;
 
-/// Events in their order, of which the first may lack its reason.
+/// A queue of events, the first of which may still be waiting for its reason.
 #[derive(Debug, Default)]
 pub struct Unexplained(VecDeque<(Instant, Event)>);
 
@@ -50,7 +50,8 @@ impl Unexplained {
     }
 }
 
-/// `None` if the event is not about a known task; `Some(None)` if the task's status is to come.
+/// The reason for a task's failure. `None` if the event is not about a known task; `Some(None)` if
+/// the task's status has not arrived yet.
 fn reason(event: &Event, node: &MasterNode) -> Option<Option<String>> {
     let framework_id = FrameworkId::new(event.framework_id.as_ref()?).ok()?;
     let task_id = TaskId::new(event.task_id.as_ref()?).ok()?;

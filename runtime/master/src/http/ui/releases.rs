@@ -1,5 +1,5 @@
-//! Which release each master and agent runs. While pages are read, the leader requests `/version`
-//! from them, which the nodes of all releases serve.
+//! Tracks which release each master and agent runs. While the web UI is in use, the leader requests
+//! their `/version`, which all releases serve.
 
 use serde_json::Value;
 use std::collections::HashMap;
@@ -18,13 +18,13 @@ const REQUESTS_MAX: usize = 128;
 /// How long a node may take to answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long readers wait for nodes that are asked for the first time.
+/// How long readers wait for nodes that are queried for the first time.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// How often masters are asked, whose restart the leader may not notice.
+/// How often masters are polled. The leader may not notice their restarts otherwise.
 const MASTER_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After how long an agent is asked again that has not answered.
+/// The delay before an agent that did not respond is queried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 const ANSWER_BYTES_MAX: usize = 4 << 10;
@@ -46,11 +46,11 @@ pub(super) fn own() -> Release {
 struct LastRequest {
     /// When the agent had registered last. `None` for a master.
     registration: Option<Moment>,
-    /// When to ask again; `None` if the answer is valid until the next registration.
+    /// When to query the node again. `None` if its response is valid until it next registers.
     again: Option<Instant>,
 }
 
-/// Asks the nodes, and collects their answers. Nodes are identified by their addresses.
+/// Queries the nodes, and collects their responses. Nodes are identified by their addresses.
 #[derive(Debug, Default)]
 pub(super) struct Releases {
     asked: HashMap<Arc<str>, LastRequest>,
@@ -61,7 +61,7 @@ pub(super) struct Releases {
 }
 
 impl Releases {
-    /// Asks the nodes that are new, have registered again, or are due.
+    /// Queries the nodes that are new, have registered again, or are due for another query.
     pub fn ask(&mut self, cluster: &Cluster) {
         let masters = cluster
             .masters
@@ -112,7 +112,7 @@ impl Releases {
                     self.answers.extend(answer);
                 }
             };
-            // Later answers are stored in a later turn.
+            // Responses that arrive later are stored in a later round.
             let _ = timeout(FIRST_REQUEST_TIMEOUT, all).await;
         }
     }
@@ -134,7 +134,7 @@ impl Releases {
             cluster.releases.insert(address, release);
         }
         if self.asked.len() > 2 * (cluster.masters.len() + cluster.agents().len()) {
-            // Most addresses are those of nodes that have left.
+            // Most entries belong to nodes that have left, so start over.
             self.asked.clear();
             cluster.releases.clear();
         }
@@ -161,7 +161,7 @@ async fn request(address: &str) -> Option<Release> {
 
 fn parse(body: &[u8]) -> Option<Release> {
     let page: Value = serde_json::from_slice(body).ok()?;
-    // A node's texts are not trusted.
+    // A node's strings are untrusted, so sanitize them.
     let shown = |text: &str| {
         let plain = text.chars().filter(char::is_ascii_graphic);
         Arc::from(plain.take(TEXT_CHARS_MAX).collect::<String>())

@@ -1,14 +1,14 @@
-//! Checks the cluster's reserve when the overview or the metrics are read.
+//! Checks the cluster's failover capacity when the overview or the metrics are read.
 //!
-//! A check works on an export, never on the node's thread. One runs at a time,
-//! and only if the cluster has changed.
+//! A check works on an export, never on the node's thread. One check runs at a time, and only if
+//! the cluster has changed.
 
 use crate::http::master::MasterHttp;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use tepui_export::{Everything, Source};
+use tepui_export::{FullState, Source};
 use tepui_page::model::Cluster;
 use tepui_page::reserve::{self, Reserve};
 use tokio::sync::Mutex;
@@ -18,13 +18,14 @@ use tokio::time::timeout;
 /// The shortest pause between two checks.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
-/// The pause is this many times as long as the check, which so uses at most 5 % of one core.
+/// The pause is this many times as long as the check took, so checks use at most 5 % of one core.
 const PAUSE_FACTOR: u32 = 20;
 
 /// How long a request waits for a check, unless the previous one took longer.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// How long definitions are assumed to be the same. An `upgradeStrategy` changes no task.
+/// How long app definitions are assumed to be unchanged. A new `upgradeStrategy` changes no task,
+/// so the fingerprint misses it.
 const DEFINITIONS_AGE_MAX: Duration = Duration::from_secs(30);
 
 /// The state between checks.
@@ -50,7 +51,8 @@ pub async fn refresh(master: &MasterHttp) {
             return;
         }
         let master = master.clone();
-        // It goes on if the client leaves, so that the next one finds the result.
+        // Spawn the check, so that it finishes even if the client disconnects, and the next client
+        // gets the result.
         tokio::spawn(async move {
             let began = Instant::now();
             check(&master, &mut last).await;
@@ -90,15 +92,16 @@ async fn check(master: &MasterHttp, last: &mut Checked) -> Option<()> {
         None => {
             let source = master.node.inspect(Source::of).await??;
             let now = master.clock.now().wall;
-            // The result serves all callers, and is filtered for each.
-            let trying = spawn_blocking(move || match source.export(now, &Everything) {
+            // The result is shared by all callers, and is filtered for each.
+            let trying = spawn_blocking(move || match source.export(now, &FullState) {
                 Ok(export) => Reserve::of(&export),
                 Err(_) => Reserve::unchecked(),
             });
             trying.await.ok()?
         }
     };
-    // A doubt can end without a change of the fingerprint, as with the end of a deployment.
+    // Do not cache an uncertain result. It can change while the fingerprint stays the same, for
+    // example when a deployment finishes.
     last.read_at = (!reserve.has_doubts()).then_some(began);
     last.fingerprint = fingerprint;
     let own = mirror.clone();
@@ -108,8 +111,8 @@ async fn check(master: &MasterHttp, last: &mut Checked) -> Option<()> {
     Some(())
 }
 
-/// Changes with all that a check depends on, except definitions. Offers and measurements change
-/// all the time, and do not count.
+/// A hash of everything that a check depends on, except definitions. Offers and measurements change
+/// all the time, and are left out.
 fn fingerprint(cluster: &Cluster, tasks: u64) -> u64 {
     let mut hasher = DefaultHasher::new();
     tasks.hash(&mut hasher);

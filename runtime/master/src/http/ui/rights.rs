@@ -1,4 +1,4 @@
-//! The caller's rights, in the terms of the page.
+//! Applies the caller's permissions to the web UI.
 
 use parking_lot::Mutex;
 use tepui_core::access::{Action, Object};
@@ -7,7 +7,7 @@ use tepui_node::access::objects::{Owner, Work};
 use tepui_page::model::{Cluster, Framework, Task, Visible};
 use tepui_page::rights::{self, Object as Named, Policy, Verb};
 
-/// What a caller who does not see everything may see.
+/// The view of a caller with limited permissions.
 pub struct Limits<'a>(pub &'a Caller);
 
 impl Visible for Limits<'_> {
@@ -53,7 +53,8 @@ fn roles(framework: &Framework) -> impl Iterator<Item = &str> {
 fn work<'a>(framework: &'a Framework, id: &'a str, task: Option<&'a Task>) -> Work<'a> {
     match task.and_then(|task| Some((task, task.info.as_ref()?))) {
         Some((task, info)) => owner(framework).work(id, Some(&task.role), info.user()),
-        // The leader has no record of it. Its role is certain only if the framework has just one.
+        // The leader has no record of the task. Its role is certain only if the framework has just
+        // one role.
         None => {
             let role = if framework.roles.len() == 1 {
                 roles(framework).next()
@@ -65,7 +66,7 @@ fn work<'a>(framework: &'a Framework, id: &'a str, task: Option<&'a Task>) -> Wo
     }
 }
 
-/// Decides for the pages of one request.
+/// Answers the web UI's permission checks for one request.
 pub struct CallerPolicy<'a> {
     caller: &'a Caller,
     /// What the caller sees.
@@ -100,8 +101,8 @@ impl<'a> CallerPolicy<'a> {
         }
     }
 
-    /// Names the missing right in the audit log. Most questions are only about buttons, so this is
-    /// done once the page has refused.
+    /// Records the missing permission in the audit log. Most checks only decide whether to show a
+    /// button, so this is called only after the web UI has refused the request.
     pub fn audit_refusal(&self) {
         if let Some((verb, named)) = self.last_refused.lock().take() {
             self.check(verb, &named, &|action, object| {
@@ -110,7 +111,7 @@ impl<'a> CallerPolicy<'a> {
         }
     }
 
-    /// Whether the verb concerns apps or jobs, and the caller's rights list none.
+    /// Whether the verb concerns apps or jobs, and the caller has permission for none.
     fn has_none(&self, verb: Verb) -> bool {
         match verb {
             Verb::ViewApps | Verb::UpdateApps => self.caller.rights().apps.is_empty(),
@@ -126,7 +127,7 @@ impl<'a> CallerPolicy<'a> {
         let action = action(verb);
         let whole = || may(action, &Object::CLUSTER);
         let some = || self.caller.rights().allows_some(action) || whole();
-        // What is hidden must not differ from what does not exist.
+        // A hidden object must be indistinguishable from one that does not exist.
         let unknown = || if action.is_read() { some() } else { whole() };
         let of_framework = |id: &str| match self.cluster.framework(id) {
             Some(one) if !action.is_read() => {
@@ -136,12 +137,13 @@ impl<'a> CallerPolicy<'a> {
             _ => unknown(),
         };
         match named {
-            // The only such change deletes a scheduler's state.
+            // The only change with this verb and no object is the deletion of a scheduler's state.
             Named::All if verb == Verb::TeardownFrameworks => {
                 may(Action::Administer, &Object::CLUSTER)
             }
             Named::All if is_of_hosts(verb) => whole(),
-            // Their scheduler is hidden, so the page would advise to start one.
+            // The scheduler is hidden from this caller, so the web UI would wrongly advise to start
+            // one.
             Named::All if self.has_none(verb) => whole(),
             Named::All => some(),
             Named::Agent(_) | Named::Machine(_) => whole(),

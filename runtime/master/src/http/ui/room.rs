@@ -1,4 +1,4 @@
-//! Answers the questions of previews about room, from the export that their caller would get.
+//! Computes the capacity checks of previews, from the export that the caller is allowed to see.
 
 use crate::http::export::Reader;
 use crate::http::master::MasterHttp;
@@ -8,7 +8,7 @@ use tepui_node::access::Caller;
 use tepui_page::act::{RoomAnswer, RoomQuestion};
 use tokio::sync::Semaphore;
 
-/// Each answer holds a copy of the cluster, so one is made at a time.
+/// Each check holds an export of the cluster in memory, so only one runs at a time.
 static TURN: Semaphore = Semaphore::const_new(1);
 
 pub async fn answer(master: &MasterHttp, caller: &Caller, question: RoomQuestion) -> RoomAnswer {
@@ -25,7 +25,7 @@ pub async fn answer(master: &MasterHttp, caller: &Caller, question: RoomQuestion
     let now = master.clock.now().wall;
     let caller = caller.clone();
     let answering = tokio::task::spawn_blocking(move || {
-        // The work goes on if the client leaves.
+        // Hold the permit in the blocking task, which continues even if the client disconnects.
         let _turn = turn;
         match source.export(now, &Reader(&caller)) {
             Ok(export) => question.answer(&export),

@@ -1,5 +1,5 @@
-//! Asks the agents for ended tasks of which this leader has no record. Only agents can tell which
-//! sandboxes still exist.
+//! Searches the agents for finished tasks of which this leader has no record. Only agents can tell
+//! which sandboxes still exist.
 
 use super::mirror::Mirror;
 use super::rights::Limits;
@@ -15,13 +15,13 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// How many agents one search asks at the same time.
+/// How many agents one search queries concurrently.
 const REQUESTS_MAX: usize = 128;
 
 /// How long an agent may take to answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long a search may take. A master that has passed the request on waits for 30 s.
+/// How long a search may take. A follower that forwarded the request waits for 30 s.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 const ANSWER_BYTES_MAX: usize = 512 << 10;
@@ -31,26 +31,26 @@ const FOUND_MAX: usize = 200;
 
 static SEARCHES: Semaphore = Semaphore::const_new(4);
 
-/// A search that found nothing is not repeated for this time for each agent. An open page asks
-/// every second, also for a sandbox that was deleted.
-const REST: Duration = Duration::from_millis(1);
+/// The cooldown after a search that found nothing, per agent in the cluster. An open page polls
+/// every second, even for a deleted sandbox.
+const COOLDOWN_PER_AGENT: Duration = Duration::from_millis(1);
 
 const RESTING_MAX: usize = 256;
 
-/// Such searches, and when they may be repeated.
-static RESTING: Mutex<Vec<(Sought, Instant)>> = Mutex::new(Vec::new());
+/// The searches that found nothing, and when they may be repeated.
+static COOLDOWNS: Mutex<Vec<(Sought, Instant)>> = Mutex::new(Vec::new());
 
 fn is_resting(sought: &Sought) -> bool {
-    let mut resting = RESTING.lock();
+    let mut resting = COOLDOWNS.lock();
     let now = Instant::now();
     resting.retain(|(_, until)| now < *until);
     resting.iter().any(|(other, _)| other == sought)
 }
 
 fn rest(sought: &Sought, agents: usize) {
-    let mut resting = RESTING.lock();
+    let mut resting = COOLDOWNS.lock();
     if resting.len() < RESTING_MAX {
-        let time = REST * u32::try_from(agents).unwrap_or(u32::MAX);
+        let time = COOLDOWN_PER_AGENT * u32::try_from(agents).unwrap_or(u32::MAX);
         resting.push((sought.clone(), Instant::now() + time));
     }
 }
@@ -61,7 +61,7 @@ pub async fn recall(mirror: &Mirror, caller: &Caller, sought: &Sought) -> usize 
         return 0;
     }
     let mut found = Vec::new();
-    // What was found in time is still of use.
+    // After a timeout, use the results that have arrived.
     let _ = timeout(TIMEOUT, search(mirror, sought, &mut found)).await;
     if found.is_empty() {
         rest(sought, mirror.read(|all| all.agents().len()).unwrap_or(0));
@@ -86,7 +86,7 @@ pub async fn recall(mirror: &Mirror, caller: &Caller, sought: &Sought) -> usize 
 async fn search(mirror: &Mirror, sought: &Sought, found: &mut Vec<Sandbox>) {
     let _turn = SEARCHES.acquire().await;
     let agents = mirror.read(|cluster| {
-        // Agents that have not returned since the election often answer already.
+        // Include agents that have not reregistered since the election: they often respond already.
         let agents = cluster
             .agents()
             .values()
@@ -109,7 +109,7 @@ async fn search(mirror: &Mirror, sought: &Sought, found: &mut Vec<Sandbox>) {
         found.extend(answer.ok().flatten().into_iter().flatten());
         found.sort_by_key(|one| (*one.task_id != *sought.name, Reverse(one.ended_millis)));
         found.truncate(FOUND_MAX);
-        // There is only one such task, so silent agents need not be waited for.
+        // Only one task can match, so do not wait for the remaining agents.
         if sought.framework_id.is_some() && !found.is_empty() {
             return;
         }
@@ -124,7 +124,7 @@ async fn ask(id: Arc<str>, address: Arc<str>, path: String) -> Option<Vec<Sandbo
     )
     .await;
     let found: Vec<Sandbox> = serde_json::from_slice(&answer.ok()?.ok()?.body).ok()?;
-    // Another agent may have this address by now. It is asked under its own id.
+    // Another agent may have this address by now. That agent is queried under its own ID.
     let own = found.into_iter().filter(|sandbox| sandbox.found_by == id);
     Some(own.take(FOUND_MAX).collect())
 }

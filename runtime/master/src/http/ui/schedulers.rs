@@ -1,11 +1,12 @@
-//! Sends the requests of pages to the REST APIs of `tepui service` and `tepui cron`.
+//! Sends the web UI's requests to the REST APIs of `tepui service` and `tepui cron`.
 //!
-//! A scheduler can name any address. So redirects are not followed, and the time, the size and the
-//! number of answers are bounded.
+//! A scheduler can report any address. So redirects are not followed, and the duration, size and
+//! number of responses are limited.
 //!
-//! In a secure cluster a scheduler receives the caller's name and rights, never a credential. Open
-//! masters have no accounts: if they had a scheduler's password, all their clients could use it. So
-//! a scheduler that requires one receives the client's own `Authorization`, and no other header.
+//! In a secure cluster a scheduler receives the caller's identity, never a credential. Insecure
+//! masters have no accounts: if they stored a scheduler's password, all their clients could use it.
+//! So a scheduler that requires a password receives the client's own `Authorization`, and no other
+//! header.
 
 use super::{Mirror, UiRequest, audit};
 use axum::body::Bytes;
@@ -17,11 +18,12 @@ use tepui_node::http::client;
 use tepui_page::schedulers::{Call, Calls, Reply};
 use tokio::sync::Semaphore;
 
-/// How long all calls of one need may take. A page has up to three needs, and a master that has
-/// passed the request on waits for 30 s.
+/// The timeout for one batch of calls. A page needs up to three batches, and a follower that
+/// forwarded the request waits for 30 s.
 const TIMEOUT: Duration = Duration::from_secs(9);
 
-/// The same for calls that a page can do without. The overview matters most when something is down.
+/// The timeout for optional calls. It is short, because the overview matters most when something is
+/// down.
 const TIMEOUT_OPTIONAL: Duration = Duration::from_secs(1);
 
 /// The longest answer.
@@ -32,7 +34,7 @@ const REQUESTS_MAX: usize = 16;
 
 static REQUESTS: Semaphore = Semaphore::const_new(REQUESTS_MAX);
 
-/// Sends one call after another, and adds those that changed something to the timeline.
+/// Sends the calls one at a time, and adds those that changed something to the timeline.
 pub(crate) async fn call(
     mirror: &Mirror,
     asked: &UiRequest,
@@ -49,7 +51,7 @@ pub(crate) async fn call(
     } else {
         None
     };
-    // It goes on if the client leaves, so that the timeline does not miss a change.
+    // Spawn the calls, so that the timeline records a change even if the client disconnects.
     let calling = tokio::spawn(async move {
         let timeout = match calls.is_optional {
             true => TIMEOUT_OPTIONAL,
@@ -60,7 +62,7 @@ pub(crate) async fn call(
         for call in &calls.calls {
             let reply = exchange(&calls.address, &caller, call, login.as_ref());
             let reply = tokio::time::timeout_at(end, reply).await;
-            let reply = reply.unwrap_or_else(|_| Err(format!("{} is silent", calls.address)));
+            let reply = reply.unwrap_or_else(|_| Err(format!("{} is unresponsive", calls.address)));
             let succeeded = matches!(
                 reply,
                 Ok(Reply {
@@ -77,11 +79,12 @@ pub(crate) async fn call(
         }
         replies
     });
-    let ended = |_| vec![Err(String::from("this master is ending")); count];
+    let ended = |_| vec![Err(String::from("this master is shutting down")); count];
     calling.await.unwrap_or_else(ended)
 }
 
-/// `login` is sent only on request: it may be meant for a proxy in front of the masters.
+/// Sends one call. `login` is sent only if the scheduler demands it, because it may be meant for a
+/// proxy in front of the masters.
 async fn exchange(
     address: &str,
     caller: &Caller,

@@ -1,4 +1,4 @@
-//! The stream that tells pages what to load again.
+//! The event stream that tells open pages what to reload.
 
 use super::mirror::{Mirror, Update};
 use axum::body::{Body, Bytes};
@@ -8,14 +8,15 @@ use std::time::Duration;
 use tepui_node::http::records::Records;
 use tokio::sync::mpsc;
 
-/// How often a stream without changes shows that it still works.
+/// How often an idle stream sends a keepalive.
 const ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
-/// How many records wait for a client. Changes add up meanwhile, so more are not needed.
+/// How many records may be queued for a client. Later changes are merged, so a short queue is
+/// enough.
 const WAITING_MAX: usize = 2;
 
-/// Sends what changes from now on. A client that missed something finds it by the id, and loads its
-/// page again.
+/// Streams changes from now on. A client that missed a change detects that by the event ID, and
+/// reloads its page.
 pub fn answer(mirror: &Mirror) -> Response {
     let (records, body) = mpsc::channel(WAITING_MAX);
     tokio::spawn(feed(mirror.clone(), records));
@@ -34,7 +35,7 @@ async fn feed(mirror: Mirror, records: mpsc::Sender<Bytes>) {
         if records.send(Bytes::from(text)).await.is_err() {
             return;
         }
-        // A page that is open keeps the copy.
+        // An open page counts as a reader, so the mirror is kept.
         mirror.use_now();
         let changed = tokio::select! {
             changed = tokio::time::timeout(ALIVE_INTERVAL, updates.changed()) => changed,

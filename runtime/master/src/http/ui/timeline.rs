@@ -1,5 +1,5 @@
-//! What happened in the cluster. Every master keeps the newest events in memory and in a file, and
-//! copies those of the leader, so that a change of leader loses next to nothing.
+//! The timeline of the cluster's events. Every master keeps the newest events in memory and in a
+//! file, and copies the leader's events, so that a failover loses almost none.
 
 use super::mirror::copy::moment;
 use crate::http::leader::{Leader, LeaderView};
@@ -25,7 +25,7 @@ const EVENTS_MAX: usize = 20_000;
 /// When the file is this large, a new one is started. The one before it is kept.
 const FILE_BYTES_MAX: u64 = 32 << 20;
 
-/// How many events wait to be written. More are not stored.
+/// How many events may wait to be written. Further events are not written to the file.
 const WRITES_MAX: usize = 4_096;
 
 /// How often the leader's events are copied.
@@ -88,7 +88,7 @@ impl Timeline {
         let write = move || {
             for event in &receiver {
                 if let Err(error) = file.append(&event) {
-                    tracing::warn!(%error, "cannot store what happened");
+                    tracing::warn!(%error, "cannot store the timeline");
                 }
             }
         };
@@ -117,7 +117,7 @@ impl Timeline {
 
     /// Copies the events after the first `seen` ones. Returns how many there were in all.
     pub fn copy(&self, seen: u64, cluster: &mut Cluster) -> u64 {
-        // The leader waits for this lock.
+        // Hold the lock only briefly, because the leader waits for it.
         let (events, count): (Vec<Event>, u64) = {
             let events = self.0.lock();
             let new = usize::try_from(events.count - seen).unwrap_or(usize::MAX);
@@ -166,7 +166,8 @@ impl Timeline {
             let mut events = self.0.lock();
             for event in new {
                 last = event.id.to_string();
-                // This master may have led itself, or have copied it from an earlier leader.
+                // Skip duplicates: this master may have been the leader itself, or may have copied
+                // the event from an earlier leader.
                 if !events.kept.iter().any(|known| known.id == event.id) {
                     events.store(event);
                 }
@@ -211,7 +212,8 @@ impl Appended {
     }
 }
 
-/// An event without its time and its id. If it is about a thing, the text is what follows its name.
+/// Converts a notice to an event, without time and ID. If the event is about an object, its text
+/// continues a sentence that starts with the object's name.
 fn event_of(notice: &Notice, me: impl Fn() -> u32) -> Option<Event> {
     let event = |kind: EventKind, text: String| Event::new(Moment(0), kind, text);
     let master = |text: String| Some(event(EventKind::Master, text));
@@ -248,7 +250,7 @@ fn of_agent(notice: &Of) -> Option<(&str, String)> {
     };
     let (id, text) = match notice {
         Of::AgentAdmitted { agent_id, .. } => (agent_id, String::from("joined")),
-        // After a change of leader, all agents return. Only these were missed.
+        // After a failover all agents reregister. Report only those that were unreachable.
         Of::AgentReregistered {
             agent_id,
             was_unreachable: true,
@@ -381,7 +383,8 @@ fn sentence(event: &Event, cluster: &Cluster) -> Arc<str> {
     let ids = event.framework_id.as_ref().zip(event.task_id.as_ref());
     let task = ids.and_then(|(framework, task)| cluster.tasks().get(framework, task));
     let message = task
-        // The reason is stored with the event, unless it came late or to an earlier release.
+        // The text already contains the reason, unless the reason arrived late or an earlier
+        // release stored the event.
         .filter(|_| !event.text.contains(": "))
         .and_then(|task| task.explanation())
         .map(|status| &*status.message);

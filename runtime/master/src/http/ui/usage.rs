@@ -1,4 +1,5 @@
-//! What tasks really use. While pages are read, the leader asks a few agents at a time.
+//! The actual resource usage of tasks. While the web UI is in use, the leader polls a few agents at
+//! a time.
 
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -10,20 +11,22 @@ use std::time::{Duration, Instant};
 use tepui_node::http::client;
 use tepui_page::model::{Amounts, Cluster, Measured};
 
-/// The pause between two turns.
+/// The pause between two batches.
 const INTERVAL: Duration = Duration::from_secs(4);
 
-/// How many agents are asked in one turn. A round over 10,000 agents then takes five minutes, and
-/// costs the leader next to nothing.
+/// How many agents are polled in one batch. A round over 10,000 agents then takes five minutes, and
+/// costs the leader very little.
 const AGENTS_MAX: usize = 128;
 
 /// The use of CPUs is the difference of two samples that are this far apart.
 const SPAN: Duration = Duration::from_secs(1);
 
-/// How long an agent may take for both samples. Less than [`INTERVAL`], so turns do not overlap.
+/// How long an agent may take for both samples. It is less than [`INTERVAL`], so batches do not
+/// overlap.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(3_500);
 
-/// Enough for some thousand executors. An agent with a longer answer counts as not measured.
+/// The size limit for a sample, enough for a few thousand executors. An agent with a larger
+/// response counts as not measured.
 const SAMPLE_BYTES_MAX: usize = 4 << 20;
 
 const MIB: f64 = (1 << 20) as f64;
@@ -43,9 +46,10 @@ struct Statistics {
     cpus_user_time_secs: f64,
     cpus_system_time_secs: f64,
     mem_rss_bytes: f64,
-    /// All that counts for the limit, with shared memory and cached files. It needs a cgroup.
+    /// All memory that counts towards the limit, including shared memory and cached files. It is
+    /// reported only with a cgroup.
     mem_total_bytes: Option<f64>,
-    /// Of the sandbox.
+    /// The disk usage of the sandbox.
     disk_used_bytes: f64,
     disk_statistics: Vec<Disk>,
 }
@@ -53,7 +57,7 @@ struct Statistics {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Disk {
-    /// Only a persistent volume has it.
+    /// Present only for a persistent volume.
     persistence: Option<IgnoredAny>,
     used_bytes: f64,
 }
@@ -63,7 +67,7 @@ impl Statistics {
         self.mem_total_bytes.unwrap_or(self.mem_rss_bytes)
     }
 
-    /// With the volumes, because the amount that a task has requested includes them too.
+    /// The disk usage including volumes, because a task's requested amount includes them too.
     fn disk_bytes(&self) -> f64 {
         let disks = self.disk_statistics.iter();
         let volumes = disks.filter(|disk| disk.persistence.is_some());
@@ -80,7 +84,7 @@ impl Sample {
 /// An agent's id, and what its executors use. `None` if it did not answer.
 type Answer = (Arc<str>, Option<Measured>);
 
-/// Asks the agents in turn.
+/// Polls the agents in batches.
 #[derive(Debug, Default)]
 pub struct Usage {
     answers: Arc<Mutex<Vec<Answer>>>,
@@ -90,8 +94,8 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Stores the answers that have arrived, and asks the next agents if it is time. Returns how
-    /// many answers there were.
+    /// Stores the responses that have arrived, and polls the next batch of agents if it is due.
+    /// Returns the number of responses.
     pub fn update(&mut self, cluster: &mut Cluster) -> u64 {
         let answers = std::mem::take(&mut *self.answers.lock());
         let count = answers.len() as u64;
@@ -137,7 +141,7 @@ async fn measure(address: &str) -> Option<Measured> {
     Some(between(&before, &sample().await?))
 }
 
-/// What the executors use that are in both samples.
+/// The usage of the executors that appear in both samples.
 fn between(before: &[Sample], after: &[Sample]) -> Measured {
     let before: HashMap<_, _> = before.iter().map(|one| (one.ids(), one)).collect();
     let used = after.iter().filter_map(|sample| {

@@ -1,7 +1,7 @@
 //! Metrics about what a leader does: the allocator, frameworks, and operations on resources. On
 //! other masters they are 0, as in Mesos.
 
-use super::Seen;
+use super::NodeMetrics;
 use crate::counters::LeaderStatistics;
 use crate::counters::frameworks::OPERATIONS;
 use crate::http::master::MasterHttp;
@@ -11,7 +11,7 @@ use tepui_core::resources::Quantities;
 use tepui_http::encoded;
 
 /// Adds all metrics of this module.
-pub(super) fn tell(master: &MasterHttp, seen: &Seen, add: &mut impl FnMut(&str, f64)) {
+pub(super) fn collect(master: &MasterHttp, seen: &NodeMetrics, add: &mut impl FnMut(&str, f64)) {
     // Copy the counters, so that the node's thread does not wait for the lock.
     let statistics = master.counters.statistics().clone();
     of_times(&statistics, add);
@@ -41,11 +41,11 @@ fn of_times(statistics: &LeaderStatistics, add: &mut impl FnMut(&str, f64)) {
         ("registrar/state_fetch_ms", &statistics.state_fetch),
     ];
     for (name, timings) in named {
-        timings.tell(name, add);
+        timings.collect(name, add);
     }
 }
 
-fn of_allocator(seen: &Seen, add: &mut impl FnMut(&str, f64)) {
+fn of_allocator(seen: &NodeMetrics, add: &mut impl FnMut(&str, f64)) {
     let figures = &seen.allocator;
     add("allocator/mesos/allocation_runs", figures.runs as f64);
     // The total of all roles is reported for a root role whose name is empty.
@@ -73,7 +73,7 @@ fn amounts(role: &str, kind: &str, amounts: &Quantities, add: &mut impl FnMut(&s
     }
 }
 
-fn of_quota(seen: &Seen, add: &mut impl FnMut(&str, f64)) {
+fn of_quota(seen: &NodeMetrics, add: &mut impl FnMut(&str, f64)) {
     for (role, quota) in &seen.quotas {
         amounts(role.as_str(), "guarantee", &quota.guarantees, add);
         let at = |name: &str, kind: &str| {
@@ -105,7 +105,11 @@ fn names() -> impl Iterator<Item = &'static str> {
         .filter(|name| !name.starts_with("launch"))
 }
 
-fn of_operations(statistics: &LeaderStatistics, seen: &Seen, add: &mut impl FnMut(&str, f64)) {
+fn of_operations(
+    statistics: &LeaderStatistics,
+    seen: &NodeMetrics,
+    add: &mut impl FnMut(&str, f64),
+) {
     use OperationState as S;
     const NOW: [(&str, S); 3] = [
         ("pending", S::Pending),
@@ -153,7 +157,11 @@ fn of_operations(statistics: &LeaderStatistics, seen: &Seen, add: &mut impl FnMu
     }
 }
 
-fn of_frameworks(statistics: &LeaderStatistics, seen: &Seen, add: &mut impl FnMut(&str, f64)) {
+fn of_frameworks(
+    statistics: &LeaderStatistics,
+    seen: &NodeMetrics,
+    add: &mut impl FnMut(&str, f64),
+) {
     for framework in &seen.frameworks {
         let Some(id) = &framework.info.id else {
             continue;
@@ -167,7 +175,7 @@ fn of_frameworks(statistics: &LeaderStatistics, seen: &Seen, add: &mut impl FnMu
             add(&format!("{prefix}roles/{role}/suppressed"), suppressed);
         }
         if let Some(counts) = statistics.frameworks.get(id) {
-            counts.tell(&prefix, add);
+            counts.collect(&prefix, add);
         }
     }
 }
@@ -188,7 +196,7 @@ mod tests {
     #[test]
     fn every_operation_is_told_in_every_state() {
         let mut all = BTreeMap::new();
-        let mut seen = Seen::default();
+        let mut seen = NodeMetrics::default();
         let finished = ("GROW_VOLUME", OperationState::Finished);
         seen.operations.insert(finished, 2);
         let mut statistics = LeaderStatistics::default();

@@ -3,12 +3,12 @@
 //!
 //! The metrics are computed on request, from the collected figures and outside the node's thread.
 
-use super::Seen;
+use super::NodeMetrics;
 use tepui_core::allocator::CLASSES_MAX;
 use tepui_core::placement::{Amounts, Capacity, Free, Outlook, Shape};
 
 /// Adds all metrics of this module.
-pub(super) fn tell(seen: &Seen, add: &mut impl FnMut(&str, f64)) {
+pub(super) fn collect(seen: &NodeMetrics, add: &mut impl FnMut(&str, f64)) {
     if !seen.elected {
         return;
     }
@@ -45,7 +45,7 @@ pub(super) fn tell(seen: &Seen, add: &mut impl FnMut(&str, f64)) {
 
 /// The idle resources of each active agent: those that no task uses, whether they are offered or
 /// not.
-fn idle(seen: &Seen) -> Vec<Free> {
+fn idle(seen: &NodeMetrics) -> Vec<Free> {
     let active = seen
         .agents
         .iter()

@@ -38,9 +38,12 @@ impl Translator {
 
     async fn converse(self: Arc<Self>, wire: Wire, served: Served) {
         let hangup = Hangup::default();
-        // If the connection is replaced while it is idle, the driver opens another.
+        // If the connection is evicted while it is idle, the driver opens another.
         let Some(connection) = served.connections.enter(hangup.clone()) else {
-            return tracing::warn!("refused a libprocess connection: all places have requests");
+            return tracing::warn!(
+                "refused a libprocess connection: the limit is reached, and no connection is \
+                     idle"
+            );
         };
         let arrival = wire.arrival().clone();
         let service = service_fn(|request: Request<Incoming>| {
@@ -88,12 +91,13 @@ impl Translator {
     }
 }
 
-/// Looks only at the bytes that have arrived: a driver sends its head in one piece, at once.
+/// Whether the connection starts with a libprocess message. It checks only the bytes that have
+/// arrived, because a driver sends its headers at once, in one piece.
 async fn is_of_driver(wire: &Wire) -> bool {
     const METHOD: &[u8] = b"POST ";
     let mut seen = [0; METHOD.len() + PATH_START.len()];
     if !wire.arrival().is_tls {
-        // After an error or a timeout, the zeros do not match.
+        // After an error or a timeout the buffer stays zeroed, which does not match.
         let _ = timeout(Duration::ZERO, wire.tcp().peek(&mut seen)).await;
     }
     seen.strip_prefix(METHOD) == Some(PATH_START.as_bytes())

@@ -40,7 +40,7 @@ impl Driver {
 
     /// Aborts the driver with this error, through a new connection.
     pub(super) async fn abort(&self, why: &str) {
-        // A driver that cannot be reached has mostly ended already.
+        // Ignore a failure: an unreachable driver has usually exited already.
         if let Ok(mut link) = self.dial().await {
             let _ = timeout(TIMEOUT, self.send(&mut link, &ToDriver::error(why))).await;
             close(link).await;
@@ -53,7 +53,8 @@ pub(super) async fn closed(link: &mut (impl AsyncRead + Unpin)) {
     let _ = copy(link, &mut sink()).await;
 }
 
-/// Closing with unread answers would reset the connection, and could lose the last message.
+/// Closes the link gracefully. Closing with unread data would reset the connection, and could lose
+/// the last message.
 pub(super) async fn close(mut link: TcpStream) {
     if link.shutdown().await.is_ok() {
         let _ = timeout(TIMEOUT, closed(&mut link)).await;

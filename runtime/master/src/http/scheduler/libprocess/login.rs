@@ -1,8 +1,9 @@
 //! CRAM-MD5 (RFC 2195), the login of Mesos' driver.
 //!
-//! It needs the plain secret, and the registry has only hashes of passwords. So the secret comes
-//! from Mesos' credentials file or from the store, and must also be the principal's password or
-//! token. Otherwise the right to set secrets would be the right to act as any principal.
+//! CRAM-MD5 needs the plain secret, but the registry has only hashes of passwords. So the secret
+//! comes from Mesos' credentials file or from the secret store, and must also be the principal's
+//! password or token. Otherwise the permission to set secrets would allow impersonating any
+//! principal.
 
 use super::{Delivery, Driver, Translator, link};
 use hmac::{Hmac, KeyInit, Mac};
@@ -18,10 +19,10 @@ use tokio::sync::mpsc::Receiver;
 
 const MECHANISM: &str = "CRAM-MD5";
 
-/// How long a login may take, as in Mesos. The driver then begins another.
+/// How long a login may take, as in Mesos. The driver then starts another one.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The stored secret of a principal has this name, followed by the principal's.
+/// The prefix of the secret that holds a principal's login. The principal's name follows.
 const STORED: &str = "libprocess/";
 
 pub(super) async fn run(driver: Driver, mut inbox: Receiver<Delivery>) {
@@ -32,7 +33,7 @@ pub(super) async fn run(driver: Driver, mut inbox: Receiver<Delivery>) {
     link::close(link).await;
 }
 
-/// `None` if the driver has not followed the protocol.
+/// Runs the login exchange. `None` if the driver violates the protocol.
 async fn converse(
     driver: &Driver,
     link: &mut TcpStream,
@@ -46,7 +47,7 @@ async fn converse(
         _ => None,
     };
     let mut send = async |message: ToDriver| driver.send(link, &message).await.ok();
-    // Another part of the driver logs in for the scheduler.
+    // The driver logs in from a separate pid, on behalf of the scheduler's pid.
     let named = receive(MessageName::Authenticate).await?;
     let scheduler = Driver {
         pid: Pid::read(&named, driver.pid.address().ip())?,
@@ -73,7 +74,7 @@ async fn converse(
             driver.translator.audit(&driver.arrival, "login", &why);
             ToDriver::login("AuthenticationFailed", None)
         }
-        // After this one, the driver tries again.
+        // This message makes the driver retry.
         Err(Denied::Unavailable(why)) => ToDriver::login("AuthenticationError", Some(&why)),
     })
     .await
@@ -93,7 +94,7 @@ async fn check(
     let (name, digest) = answer.rsplit_once(' ').unwrap_or((answer, ""));
     let refused = |why: &str| Denied::Refused(format!("The login of {name:.64?} failed. {why}"));
     let mut secrets = secrets(translator, name)?.into_iter();
-    let Some(password) = secrets.find(|secret| is_right(secret, challenge, digest)) else {
+    let Some(password) = secrets.find(|secret| is_correct(secret, challenge, digest)) else {
         return Err(refused(&format!(
             "Its secret is neither that in --credentials nor the stored {STORED}PRINCIPAL."
         )));
@@ -127,8 +128,8 @@ fn secrets(translator: &Translator, principal: &str) -> Result<Vec<String>, Deni
     Ok(all)
 }
 
-/// Compares in constant time.
-fn is_right(secret: &str, challenge: &str, digest: &str) -> bool {
+/// Whether `digest` is the correct response to `challenge`. The comparison takes constant time.
+fn is_correct(secret: &str, challenge: &str, digest: &str) -> bool {
     let hmac = Hmac::<Md5>::new_from_slice(secret.as_bytes()).expect("any length is valid");
     let hmac = hmac.chain_update(challenge);
     unhex(digest).is_some_and(|digest| hmac.verify_slice(&digest).is_ok())
@@ -136,17 +137,17 @@ fn is_right(secret: &str, challenge: &str, digest: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::is_right;
+    use super::is_correct;
 
     #[test]
     fn the_example_of_the_rfc_is_right_and_no_part_of_it() {
         let challenge = "<1896.697170952@postoffice.reston.mci.net>";
         let secret = "tanstaaftanstaaf";
         let digest = "b913a602c7eda7a495b4e6e7334d3890";
-        assert!(is_right(secret, challenge, digest));
-        assert!(!is_right("other", challenge, digest));
+        assert!(is_correct(secret, challenge, digest));
+        assert!(!is_correct("other", challenge, digest));
         for length in 0..digest.len() {
-            assert!(!is_right(secret, challenge, &digest[..length]));
+            assert!(!is_correct(secret, challenge, &digest[..length]));
         }
     }
 }

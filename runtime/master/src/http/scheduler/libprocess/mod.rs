@@ -42,10 +42,11 @@ use tokio::sync::mpsc;
 pub const NOT_SERVED: &str = "A master serves only Mesos' v1 HTTP API, at /api/v1/scheduler, and \
     with --libprocess the messages of libmesos' scheduler driver, without TLS.";
 
-/// The most schedulers and logins at once. Each has one connection from the master.
+/// The maximum number of concurrent schedulers and logins. Each has one connection from the master.
 const PIDS_MAX: usize = 1_024;
 
-/// The most of them at one IP, so that a single host cannot exclude all others.
+/// The maximum number of schedulers and logins per IP, so that a single host cannot lock out all
+/// others.
 const PIDS_OF_HOST_MAX: usize = 256;
 
 /// How many messages wait for one task. After that, the driver's connection is not read.
@@ -57,8 +58,8 @@ const LOGIN_BYTES_MAX: usize = 4 << 10;
 /// The flags for schedulers with the real libmesos.
 #[derive(Clone, Debug, Args)]
 pub struct LibprocessFlags {
-    /// Serve schedulers that have the real libmesos inside. The master connects back to each of
-    /// them, without TLS.
+    /// Accept schedulers that use Mesos' native libmesos. The master connects back to each of them,
+    /// without TLS.
     #[arg(
         long,
         env = "TEPUI_LIBPROCESS",
@@ -94,7 +95,7 @@ pub struct Translator {
 }
 
 struct Inbox {
-    /// It is closed when its task has ended.
+    /// The sender of the inbox. It is closed when the tokio task has finished.
     sender: mpsc::Sender<Delivery>,
     has_logged_in: bool,
 }
@@ -118,7 +119,7 @@ struct Driver {
 }
 
 impl Translator {
-    /// Starts nothing: tasks begin with the messages that [`Translator::serve`] receives.
+    /// Creates the translator. Its tasks start only when [`Translator::serve`] receives messages.
     #[must_use]
     pub fn new(
         flags: LibprocessFlags,
@@ -175,7 +176,7 @@ impl Translator {
         let name = MessageName::of_path(head.uri.path());
         let pid = sender(&head.headers, ip);
         let refuse = |cause: Cause| {
-            // Without a pid, the client is no driver, and reads the answer.
+            // Without a pid, the client is not a driver, and will read the response.
             let is_new = pid.is_some() && refusals::note(&self.mirror, ip, cause, "");
             let why = format!("{}.\n{NOT_SERVED}\n", cause.sentence(ip));
             if !self.is_secure() {
@@ -254,7 +255,7 @@ impl Driver {
         }
     }
 
-    /// The inbox of this pid. Starts its task if `first` can be the beginning of one.
+    /// The inbox of this pid. Starts the pid's task if `first` is a valid first message.
     fn inbox(&self, first: &Delivery) -> Option<mpsc::Sender<Delivery>> {
         let mut inboxes = self.translator.inboxes.lock();
         let has_logged_in = matches!(first, Delivery::LoggedIn(Some(_)));
@@ -266,7 +267,7 @@ impl Driver {
         }
         let is_login = match first {
             Delivery::Message(MessageName::Authenticate, _) => true,
-            // Its login has timed out. The driver begins another.
+            // The login has timed out. The driver will start another one.
             Delivery::Message(name, _) if name.is_login() => return None,
             _ => false,
         };

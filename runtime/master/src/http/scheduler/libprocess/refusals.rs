@@ -1,5 +1,5 @@
-//! Tells operators about drivers that try in vain. A driver repeats its message forever, and tells
-//! its user nothing.
+//! Tells operators about drivers that cannot register. A driver retries forever, and reports
+//! nothing to its user.
 
 use crate::http::ui::Mirror;
 use parking_lot::Mutex;
@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 /// A cause at one IP is reported again only after it was absent for this long.
 const REMEMBERED_FOR: Duration = Duration::from_secs(3_600);
 
-/// How many are remembered. Further ones are logged only at the level `debug`.
+/// The maximum number of remembered refusals. Further ones are logged only at the level `debug`.
 const REMEMBERED_MAX: usize = 64;
 
-/// A driver waits for at most a minute between two attempts.
+/// How long a refusal is shown. A driver waits for at most a minute between two attempts.
 const SHOWN_FOR: Duration = Duration::from_secs(120);
 
-/// How many of them `tepui status` shows.
+/// How many refusals `tepui status` shows.
 const SHOWN_MAX: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,7 +55,7 @@ impl Cause {
 pub struct Refusals(Mutex<BTreeMap<(Cause, IpAddr), Instant>>);
 
 impl Refusals {
-    /// Returns whether this is news.
+    /// Records a refusal, and returns whether it is new.
     fn add(&self, key: (Cause, IpAddr), now: Instant) -> bool {
         let mut all = self.0.lock();
         all.retain(|_, last| now - *last < REMEMBERED_FOR);
@@ -99,7 +99,7 @@ mod tests {
         let news = |at| (0..=255).filter(|host| all.add(key(*host), at)).count();
         assert_eq!(news(now), REMEMBERED_MAX);
         assert_eq!(all.recent().len(), SHOWN_MAX);
-        // A driver that goes on trying is never news again.
+        // A driver that keeps retrying is never reported as new again.
         for halves in 1..=4 {
             assert_eq!(news(now + REMEMBERED_FOR / 2 * halves), 0);
         }

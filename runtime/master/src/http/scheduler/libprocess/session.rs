@@ -36,7 +36,7 @@ const UNSUBSCRIBED_TIMEOUT: Duration = Duration::from_secs(5);
 /// calls are still accepted for this time.
 const LAST_CALLS: Duration = Duration::from_millis(250);
 
-/// Mesos' texts. Some schedulers compare them.
+/// The same messages as in Mesos, because some schedulers match on them.
 const DISCONNECTED: &str = "Framework disconnected";
 const FAILED_OVER: &str = "Framework failed over";
 
@@ -58,7 +58,7 @@ struct Subscription {
     is_return: AtomicBool,
 }
 
-/// The master's way to a subscribed driver.
+/// The master's connection to a subscribed driver.
 struct Outbound {
     link: TcpStream,
     events: EventStream,
@@ -94,7 +94,8 @@ pub(super) async fn run(driver: Driver, inbox: Receiver<Delivery>) {
 /// How a subscription has ended.
 #[derive(PartialEq, Eq)]
 enum End {
-    /// After a teardown or an election. A driver with `zk://` finds the next leader by itself.
+    /// The subscription ended because of a teardown or an election. A driver with `zk://` finds the
+    /// next leader automatically.
     Quiet,
     /// The driver was sent an error.
     Error,
@@ -136,7 +137,7 @@ impl Outbound {
 }
 
 /// Whether the driver repeats a SUBSCRIBE that was rejected in this way, and may then succeed.
-fn is_passing(why: &Reject) -> bool {
+fn is_temporary(why: &Reject) -> bool {
     matches!(why, Reject::NotLeading { .. } | Reject::Busy(_))
 }
 
@@ -145,7 +146,7 @@ impl Session {
         &self.driver.translator.api
     }
 
-    /// `None` if the delivery is no valid message.
+    /// Decodes a delivery. `None` if it is not a valid message.
     async fn decode(&self, delivery: Delivery) -> Option<FromDriver> {
         let Delivery::Message(name, body) = delivery else {
             return None;
@@ -155,8 +156,8 @@ impl Session {
         read.ok()?.map_err(note).ok()
     }
 
-    /// Waits for a subscription that succeeds. `None` if the driver stays silent; an error is for
-    /// the driver.
+    /// Waits for a successful subscription. `None` if the driver sends nothing in time. An error is
+    /// to be sent to the driver.
     async fn register(&mut self) -> Result<Option<(Subscription, Outbound)>, String> {
         let mut since = Instant::now();
         let mut has_called = false;
@@ -193,7 +194,7 @@ impl Session {
         }
     }
 
-    /// The scheduler's principal, with the rights that it has now.
+    /// The scheduler's principal, with its current permissions.
     async fn caller(&self) -> Result<Caller, Reject> {
         let (arrival, credential) = self.driver.proof(self.credential.clone());
         let gate = &self.api().guard.gate;
@@ -207,7 +208,7 @@ impl Session {
         Err(Reject::Forbidden(why))
     }
 
-    /// `None` if the attempt was interrupted.
+    /// Attempts one subscription. `None` if the attempt was interrupted.
     async fn subscribe(
         &self,
         called: Result<Called, Reject>,
@@ -222,14 +223,14 @@ impl Session {
             called.framework_id.clone()
         };
         let is_return = AtomicBool::new(returning.is_some());
-        // A scheduler that was replaced, and has missed that, must not take its framework back.
+        // A scheduler that was replaced without noticing must not reclaim its framework.
         if let Some(id) = returning {
             let is_taken = (api.node).inspect(move |node| node.leading()?.is_subscribed(&id));
             if is_taken.await == Some(Some(true)) {
                 return Err(Reject::Refused(FAILED_OVER.into()));
             }
         }
-        // Connect first: a driver that cannot be reached must neither make nor take a framework.
+        // Connect first: an unreachable driver must not create or take over a framework.
         let Some(link) = self.driver.connect().await else {
             return Ok(None);
         };
@@ -271,7 +272,7 @@ impl Session {
                 _ => continue,
             };
             match result {
-                Err(why) if is_fatal && !is_passing(&why) => {
+                Err(why) if is_fatal && !is_temporary(&why) => {
                     let message = why.to_string();
                     let error = ToScheduler::Event(Event::Error { message });
                     self.api().streams.send(subscription.peer, error);
@@ -307,7 +308,8 @@ impl Session {
         answer.unwrap_or(Ok(()))
     }
 
-    /// Handles a further SUBSCRIBE: the driver has not had the answer yet, or has lost ZooKeeper.
+    /// Handles a repeated SUBSCRIBE: the driver has not received the response yet, or has lost
+    /// ZooKeeper.
     async fn repeat(
         &self,
         own: &Subscription,
@@ -317,7 +319,8 @@ impl Session {
         let mut called = called?;
         let is_return = called.framework_id.is_some() && !force;
         own.is_return.store(is_return, Ordering::Release);
-        // Without its id, it would count as one more framework of the principal.
+        // Add the framework's ID. Without it, the call would count as one more framework of the
+        // principal.
         if let Call::Subscribe { framework, .. } = &mut called.call {
             (Arc::make_mut(framework).id).get_or_insert_with(|| own.framework_id.clone());
         }
@@ -345,7 +348,7 @@ impl Session {
             framework_id: own.framework_id.clone(),
             refuse: Duration::ZERO,
         };
-        // It fails only if the framework has no offers at this master any more.
+        // The request fails only if the framework no longer has offers at this master.
         if let Some(expected) = self.driver.translator.requests.expect_answer() {
             let id = expected.id;
             self.api().node.input(Input::Operator { id, request }).await;

@@ -1,6 +1,6 @@
-//! Remembers what changed since the mirror last read the leader's state.
+//! Tracks what has changed since the mirror last read the leader's state.
 //!
-//! The node's thread only stores ids, and nothing at all while no reader is there.
+//! The node's thread stores only IDs, and nothing at all while the mirror has no readers.
 
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -9,17 +9,17 @@ use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::master::Notice;
 use tepui_core::master::leading::Notice as Of;
 
-/// If more has changed, everything is read again.
+/// The maximum number of tracked IDs. Beyond that, the whole state is read again.
 const NAMED_MAX: usize = 200_000;
 
-/// The ids of what changed.
+/// Collects the IDs of changed objects.
 #[derive(Debug, Default)]
 pub struct Changes {
     is_wanted: AtomicBool,
     changed: Mutex<Changed>,
 }
 
-/// What changed.
+/// The objects that have changed.
 #[derive(Debug, Default)]
 pub struct Changed {
     /// Agents that are new, or that changed.
@@ -28,14 +28,14 @@ pub struct Changed {
     pub frameworks: BTreeSet<FrameworkId>,
     /// Tasks that are new, or that changed.
     pub tasks: BTreeSet<(FrameworkId, TaskId)>,
-    /// Whether offers were made or taken back.
+    /// Whether offers were made or rescinded.
     pub offers: bool,
     /// Whether the leader changed, or more than can be listed.
     pub everything: bool,
 }
 
 impl Changes {
-    /// Starts or stops to collect changes. Those from before are forgotten.
+    /// Starts or stops collecting changes. Earlier changes are discarded.
     pub fn collect(&self, is_wanted: bool) {
         *self.changed.lock() = Changed::default();
         self.is_wanted.store(is_wanted, Ordering::Release);
@@ -51,7 +51,7 @@ impl Changes {
         !self.changed.lock().is_empty()
     }
 
-    /// Stores what a notice names.
+    /// Records the objects that a notice affects.
     pub fn noticed(&self, notice: &Notice) {
         if !self.is_wanted.load(Ordering::Acquire) {
             return;
@@ -94,7 +94,7 @@ impl Changed {
                 ..
             } => {
                 self.tasks.insert((framework_id.clone(), task_id.clone()));
-                // What is free there has changed too.
+                // The agent's free resources have changed too.
                 self.agents.insert(agent_id.clone());
             }
             Of::TaskSaid {

@@ -1,8 +1,8 @@
-//! What is read from the leader between two of its inputs. Reading stores references and copies of
-//! small values only; another thread converts them.
+//! The data that the mirror reads from the leader between two of its inputs. Reading only clones
+//! references and small values; another thread converts them.
 
 use super::changes::Changed;
-use super::copy::{self, Texts, amounts, moment};
+use super::copy::{self, Interner, amounts, moment};
 use crate::http::masters::Masters;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,20 +23,20 @@ const READ_MAX: usize = 200;
 /// The most tasks on missing agents that are shown.
 const MISSING_TASKS_MAX: usize = 10_000;
 
-/// What a whole cluster is made of.
+/// The complete state from which the mirror is filled.
 #[derive(Debug)]
-pub struct Everything {
+pub struct FullState {
     /// The leader's state.
     pub snapshot: Snapshot,
     /// Agents that are unreachable.
     pub unreachable: Vec<Unreachable>,
     /// Agents that are gone, since when, and their descriptions if this master has them.
     pub gone: Vec<(AgentId, Wall, Option<Arc<AgentInfo>>)>,
-    /// What changes seldom.
+    /// The parts of the state that rarely change.
     pub settings: Settings,
 }
 
-/// What changes seldom.
+/// The parts of the state that rarely change.
 #[derive(Debug)]
 pub struct Settings {
     /// What operators have set.
@@ -45,11 +45,11 @@ pub struct Settings {
     pub maintenance: MaintenanceStatus,
     /// The masters.
     pub masters: Masters,
-    /// How far each of them has read the log.
+    /// Each master's position in the log.
     pub positions: Vec<u64>,
     /// The frameworks that have not ended.
     pub frameworks: BTreeSet<FrameworkId>,
-    /// Those that ended, as far as they are kept.
+    /// The completed frameworks that the leader still keeps.
     pub ended: BTreeSet<FrameworkId>,
     /// The names of replicated schedulers, by their frameworks.
     pub schedulers: BTreeMap<FrameworkId, String>,
@@ -64,24 +64,24 @@ pub struct Settings {
 /// An agent, as far as it is known.
 #[derive(Debug)]
 pub enum AgentFact {
-    /// It is registered. `is_down` tells whether its machine is down for maintenance.
+    /// The agent is registered. `is_down` tells whether its machine is down for maintenance.
     Known {
         part: Box<AgentPart>,
         mark: Option<AgentMark>,
         is_down: bool,
         offered: Amounts,
     },
-    /// It has been unreachable since then.
+    /// The agent has been unreachable since this time.
     Unreachable(AgentId, Wall),
-    /// It has been gone since then.
+    /// The agent has been gone since this time.
     Gone(AgentId, Wall),
-    /// It was removed.
+    /// The agent was removed.
     Removed(AgentId),
 }
 
 impl AgentFact {
-    /// Stores it in the copy.
-    pub fn put(self, cluster: &mut Cluster, texts: &mut Texts) {
+    /// Applies this change to the mirror.
+    pub fn put(self, cluster: &mut Cluster, strings: &mut Interner) {
         let (id, state, since) = match self {
             AgentFact::Known {
                 part,
@@ -89,7 +89,7 @@ impl AgentFact {
                 is_down,
                 offered,
             } => {
-                let agent = copy::agent(&part, mark.as_ref(), is_down, texts);
+                let agent = copy::agent(&part, mark.as_ref(), is_down, strings);
                 return cluster.put_agent_with_offered(agent, offered);
             }
             AgentFact::Removed(id) => {
@@ -102,7 +102,7 @@ impl AgentFact {
         let known = cluster
             .agent(id.as_str())
             .cloned()
-            .unwrap_or_else(|| copy::gone(id.as_str(), since, texts));
+            .unwrap_or_else(|| copy::gone(id.as_str(), since, strings));
         cluster.put_agent(Agent {
             state,
             since: moment(since),
@@ -115,13 +115,13 @@ impl AgentFact {
 /// A framework, as far as it is known.
 #[derive(Debug)]
 pub enum FrameworkFact {
-    /// It has not ended. The text is its name as a replicated scheduler.
+    /// An active framework. The string is its name if it is a replicated scheduler.
     Known(Box<FrameworkPart>, Option<Box<OfferMemory>>, Option<String>),
-    /// It has ended.
+    /// A completed framework.
     Ended(Arc<FrameworkInfo>),
 }
 
-/// Some of what changed.
+/// One batch of changes.
 #[derive(Debug, Default)]
 pub struct Facts {
     /// Changed agents.
@@ -133,7 +133,7 @@ pub struct Facts {
 }
 
 impl Settings {
-    /// Reads them. `None` if the node does not lead.
+    /// Reads the settings. `None` if this master is not the leader.
     pub fn read(node: &MasterNode) -> Option<Settings> {
         let leading = node.leading()?;
         let masters = Masters::of(node);
@@ -164,7 +164,7 @@ fn schedulers(node: &MasterNode) -> BTreeMap<FrameworkId, String> {
     named.collect()
 }
 
-/// How far each master has read the log, as far as this one has learned.
+/// Each master's position in the log, as last reported to this master.
 pub fn positions(node: &MasterNode, masters: &Masters) -> Vec<u64> {
     let log = node.log();
     let masters = masters.masters.iter();
@@ -177,12 +177,12 @@ pub fn positions(node: &MasterNode, masters: &Masters) -> Vec<u64> {
         .collect()
 }
 
-impl Everything {
+impl FullState {
     /// Reads the whole state. `None` if the node does not lead.
-    pub fn read(node: &MasterNode) -> Option<Everything> {
+    pub fn read(node: &MasterNode) -> Option<FullState> {
         let registry = node.registry();
         let gone = registry.gone().iter();
-        Some(Everything {
+        Some(FullState {
             snapshot: node.leading()?.snapshot(),
             unreachable: registry.unreachable().values().cloned().collect(),
             gone: gone
@@ -194,7 +194,8 @@ impl Everything {
 }
 
 impl Facts {
-    /// Reads some of what `changed`, and removes it from there. `None` if the node does not lead.
+    /// Reads one batch of the objects in `changed`, and removes them from it. `None` if this master
+    /// is not the leader.
     pub fn read(node: &MasterNode, changed: &mut Changed) -> Option<Facts> {
         let leading = node.leading()?;
         let mut facts = Facts::default();

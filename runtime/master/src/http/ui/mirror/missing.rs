@@ -6,13 +6,13 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use tepui_page::model::{Amounts, Cluster, Task, TaskState};
 
-/// The placeholders in the copy for tasks on missing agents, by framework and id. A new leader has
-/// only the ids of these tasks, from the questions of their schedulers.
+/// The mirror's placeholders for tasks on missing agents, by framework and ID. A new leader has
+/// only the IDs of these tasks, from their schedulers' reconciliation requests.
 #[derive(Debug, Default)]
 pub struct Missing(HashSet<(Arc<str>, Arc<str>)>);
 
 impl Missing {
-    /// Returns whether the copy has changed.
+    /// Updates the placeholders. Returns whether the mirror has changed.
     pub fn update(&mut self, settings: &Settings, cluster: &mut Cluster) -> bool {
         let wait = settings.agent_wait.map(copy::agent_wait);
         let duplicates: Vec<_> = settings.conflicts.iter().map(copy::duplicate).collect();

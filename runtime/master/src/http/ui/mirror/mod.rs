@@ -1,7 +1,7 @@
-//! A copy of the leader's state for the web interface, so that pages never make the leader wait.
+//! A copy of the leader's state for the web UI, so that rendering pages never blocks the leader.
 //!
-//! The first reader fills it. From then on, what changed is read again four times a second, a
-//! little at a time. It is dropped when no reader has come for a while.
+//! The first reader fills the mirror. From then on, changes are read four times a second, in small
+//! batches. The mirror is dropped when it has had no reader for a while.
 
 mod changes;
 pub mod copy;
@@ -31,7 +31,7 @@ const HURRY_MAX: Duration = Duration::from_millis(100);
 /// How long an operator's change waits at most for the newest state.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 
-/// The copy. Clones share it.
+/// The copy of the leader's state. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Mirror(Arc<Shared>);
 
@@ -42,27 +42,28 @@ struct Shared {
     reserve: Watch,
     refusals: Refusals,
     cluster: RwLock<Option<Cluster>>,
-    /// When the last reader came. `None` while there is no copy.
+    /// When the mirror was last used. `None` while it is empty.
     used: Mutex<Option<Instant>>,
     updates: watch::Sender<Update>,
-    /// Notified when everything that changed shall be read at once.
+    /// Notified when a reader wants all pending changes to be read at once.
     hurry: Notify,
-    /// Whether this includes what is read seldom.
+    /// Whether that read must include the parts that rarely change.
     is_all_wanted: AtomicBool,
-    /// Whether what changed is being read.
+    /// Whether changes are being read at the moment.
     is_reading: AtomicBool,
-    /// How often a reader requested that.
+    /// The number of refreshes that readers have requested.
     wanted: AtomicU64,
-    /// Up to which of these wishes it was read.
+    /// The number of requested refreshes that are complete.
     reads: watch::Sender<u64>,
-    /// Held while an operator's change is carried out.
+    /// Held while an operator's change is applied.
     acting: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// How much has changed since the copy was filled. Counts only grow.
+/// Counts the changes since the mirror was filled. The counts only grow.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Update {
-    /// The place in the cluster's history, as in `1766608200000:17`. Empty without a copy.
+    /// The position in the cluster's history, as in `1766608200000:17`. Empty while the mirror is
+    /// empty.
     pub at: Arc<str>,
     /// Changed tasks.
     pub tasks: u64,
@@ -75,13 +76,13 @@ pub struct Update {
 }
 
 impl Mirror {
-    /// What changes are stored in, by the node.
+    /// The set in which the node records changes.
     #[must_use]
     pub fn changes(&self) -> &Changes {
         &self.0.changes
     }
 
-    /// What happened.
+    /// The timeline of the cluster's events.
     #[must_use]
     pub fn timeline(&self) -> &Timeline {
         &self.0.timeline
@@ -99,34 +100,34 @@ impl Mirror {
         &self.0.refusals
     }
 
-    /// The state of the checks of the reserve.
+    /// The state of the failover capacity checks.
     pub(super) fn reserve(&self) -> &Watch {
         &self.0.reserve
     }
 
-    /// The changes of the copy.
+    /// Subscribes to the mirror's updates.
     #[must_use]
     pub fn updates(&self) -> watch::Receiver<Update> {
         self.0.updates.subscribe()
     }
 
-    /// Waits until the copy contains everything that had changed when this was called, also what
-    /// is read seldom.
+    /// Waits until the mirror contains all changes from before this call, including the parts that
+    /// rarely change.
     pub async fn catch_up(&self) {
         self.0.is_all_wanted.store(true, Ordering::Release);
-        self.refresh(CATCH_UP_MAX).await;
+        self.wait_for_read(CATCH_UP_MAX).await;
     }
 
-    /// Waits until the copy contains what had changed when this was called. Readers expect to find
-    /// what they have just done.
+    /// Waits until the mirror contains the changes from before this call, because users expect to
+    /// see what they have just done.
     pub async fn refresh(&self) {
         if self.0.changes.are_pending() || self.0.is_reading.load(Ordering::Acquire) {
-            // In a busy cluster there is always something new.
-            self.refresh(HURRY_MAX).await;
+            // Limit the wait: a busy cluster always has pending changes.
+            self.wait_for_read(HURRY_MAX).await;
         }
     }
 
-    async fn refresh(&self, limit: Duration) {
+    async fn wait_for_read(&self, limit: Duration) {
         let mut reads = self.0.reads.subscribe();
         let number = self.0.wanted.fetch_add(1, Ordering::AcqRel) + 1;
         self.0.hurry.notify_one();
@@ -134,19 +135,19 @@ impl Mirror {
         let _ = tokio::time::timeout(limit, read).await;
     }
 
-    /// Waits until no other operator changes anything. What is changed next may depend on it.
+    /// Waits for other operators' changes to finish, because the next change may depend on them.
     pub async fn turn(&self) -> OwnedMutexGuard<()> {
         Arc::clone(&self.0.acting).lock_owned().await
     }
 
-    /// Keeps the copy for another while.
+    /// Marks the mirror as used, so that it is not dropped.
     pub fn use_now(&self) {
         if let Some(used) = &mut *self.0.used.lock() {
             *used = Instant::now();
         }
     }
 
-    /// Waits until there is a copy. False if this master does not lead.
+    /// Waits until the mirror is filled. Returns false if this master is not the leader.
     pub async fn is_ready(&self, master: &MasterHttp) -> bool {
         let mut updates = self.updates();
         let starts = self.0.used.lock().replace(Instant::now()).is_none();
@@ -154,10 +155,10 @@ impl Mirror {
             self.0.updates.send_replace(Update::default());
             let updater = Updater::new(self.clone(), master.clone());
             let runtime = tokio::runtime::Handle::current();
-            // It waits for locks, which threads that serve clients must not do.
+            // The updater blocks on locks, so it must not run on a thread that serves clients.
             let thread = thread::Builder::new().name(String::from("mirror"));
             if let Err(error) = thread.spawn(move || runtime.block_on(updater.run())) {
-                tracing::error!(%error, "cannot start a thread for the web interface");
+                tracing::error!(%error, "cannot start a thread for the web UI");
                 *self.0.used.lock() = None;
             }
         }
@@ -171,12 +172,13 @@ impl Mirror {
         }
     }
 
-    /// Reads the copy. `None` if it was dropped meanwhile.
+    /// Reads the mirror. `None` if it has been dropped.
     pub fn read<T>(&self, read: impl FnOnce(&Cluster) -> T) -> Option<T> {
         self.0.cluster.read().as_ref().map(read)
     }
 
-    /// Adds to the copy what the leader does not have. `None` if it was dropped meanwhile.
+    /// Adds data to the mirror that does not come from the leader. `None` if the mirror has been
+    /// dropped.
     pub fn write<T>(&self, write: impl FnOnce(&mut Cluster) -> T) -> Option<T> {
         self.0.cluster.write().as_mut().map(write)
     }

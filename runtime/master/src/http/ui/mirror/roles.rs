@@ -1,4 +1,4 @@
-//! Adds up what roles have. Amounts include those of child roles.
+//! Sums up the resources of each role, including its child roles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -43,7 +43,7 @@ pub fn roles(cluster: &Cluster, operator: &OperatorState) -> Vec<model::Role> {
                 (role.guarantee, role.limit) = amounts(quota);
             }
         }
-        // Others may be between a role and its child roles: `a`, `a-b`, `a/c`.
+        // Unrelated roles may sort between a role and its children: `a`, `a-b`, `a/c`.
         let alike = own
             .range::<str, _>((Bound::Included(name), Bound::Unbounded))
             .take_while(|(other, _)| other.starts_with(name));

@@ -1,4 +1,4 @@
-//! The parts of the copy that change seldom.
+//! The parts of the mirror that rarely change.
 
 use super::copy;
 use super::facts::Settings;
@@ -7,8 +7,8 @@ use std::sync::Arc;
 use tepui_core::ids::FrameworkId;
 use tepui_page::model::{self, Cluster, FrameworkState};
 
-/// What changes seldom, as pages show it.
-pub struct Settled {
+/// The parts that rarely change, in the web UI's model.
+pub struct SlowState {
     pub masters: Vec<model::Master>,
     pub maintenance: Vec<model::Window>,
     pub roles: Vec<model::Role>,
@@ -17,15 +17,15 @@ pub struct Settled {
     pub schedulers: Vec<String>,
 }
 
-impl Settled {
-    pub fn of(settings: &Settings, cluster: &Cluster) -> Settled {
+impl SlowState {
+    pub fn of(settings: &Settings, cluster: &Cluster) -> SlowState {
         let ended = cluster
             .frameworks()
             .values()
             .filter(|framework| framework.state == FrameworkState::Ended);
         let is_kept = |id: &str| FrameworkId::new(id).is_ok_and(|id| settings.ended.contains(&id));
         let forgotten = ended.filter(|framework| !is_kept(&framework.id));
-        Settled {
+        SlowState {
             masters: copy::masters(&settings.masters, &settings.positions),
             maintenance: copy::maintenance(settings, cluster),
             roles: roles(cluster, &settings.operator),

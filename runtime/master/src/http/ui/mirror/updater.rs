@@ -1,9 +1,9 @@
-//! Fills the copy, and keeps it up to date.
+//! Fills the mirror, and keeps it up to date.
 
-use super::copy::{self, Texts, moment};
-use super::facts::{Everything, Facts, FrameworkFact, Settings, is_down, offers};
+use super::copy::{self, Interner, moment};
+use super::facts::{Facts, FrameworkFact, FullState, Settings, is_down, offers};
 use super::missing::Missing;
-use super::settled::Settled;
+use super::settled::SlowState;
 use super::{Mirror, Update};
 use crate::http::master::MasterHttp;
 use crate::http::ui::disks::Disks;
@@ -21,26 +21,26 @@ use tepui_core::model::{Offer, TaskState};
 use tepui_core::time::Wall;
 use tepui_page::model::{self, AgentState, Cluster, FrameworkState};
 
-/// How often what changed is read.
+/// How often changes are read.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// How often sums over roles, and what changes seldom, are computed anew.
+/// How often the sums of roles, and the parts that rarely change, are recomputed.
 const SLOW_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How long the copy is kept without a reader.
+/// How long the mirror is kept without a reader.
 const UNUSED_MAX: Duration = Duration::from_secs(300);
 
-/// How many tasks are read again at once because of their acknowledgements.
+/// The maximum number of tasks that are polled for an acknowledgement at once.
 const AWAITING_MAX: usize = 10_000;
 
 /// How many ended tasks of each framework are kept, as in the leader.
 const ENDED_MAX: usize = 1_000;
 
-/// Fills the copy, and keeps it up to date.
+/// Fills the mirror, and keeps it up to date.
 pub struct Updater {
     mirror: Mirror,
     master: MasterHttp,
-    texts: Texts,
+    strings: Interner,
     /// Ended tasks by framework, oldest first.
     ended: HashMap<Arc<str>, VecDeque<Arc<str>>>,
     update: Update,
@@ -49,8 +49,8 @@ pub struct Updater {
     number: u64,
     /// How many events of the timeline were copied.
     seen: u64,
-    /// Tasks with a status that was not acknowledged when they were read last. An acknowledgement
-    /// is no news for others, so these are read again.
+    /// Tasks whose status was unacknowledged when they were last read. Acknowledgements cause no
+    /// notice, so these tasks are polled.
     awaiting: BTreeSet<(FrameworkId, TaskId)>,
     missing: Missing,
     disks: Disks,
@@ -59,12 +59,12 @@ pub struct Updater {
 }
 
 impl Updater {
-    /// A keeper without a copy.
+    /// Creates an updater. The mirror is not filled yet.
     pub fn new(mirror: Mirror, master: MasterHttp) -> Updater {
         Updater {
             mirror,
             master,
-            texts: Texts::default(),
+            strings: Interner::default(),
             ended: HashMap::new(),
             update: Update::default(),
             epoch: now().0,
@@ -78,7 +78,7 @@ impl Updater {
         }
     }
 
-    /// Keeps the copy until no reader comes, or this master no longer leads.
+    /// Updates the mirror until it has no more readers, or this master loses the leadership.
     pub async fn run(mut self) {
         let shared = Arc::clone(&self.mirror.0);
         shared.changes.collect(true);
@@ -107,14 +107,15 @@ impl Updater {
         self.retire(false);
     }
 
-    /// Drops the copy, and tells whether it did. `if_unused`: only if no reader came for a while.
+    /// Drops the mirror's content, and returns whether it did. With `if_unused`, it does so only if
+    /// there has been no reader for a while.
     fn retire(&self, if_unused: bool) -> bool {
         let shared = &self.mirror.0;
         let mut used = shared.used.lock();
         if if_unused && used.is_some_and(|used| used.elapsed() < UNUSED_MAX) {
             return false;
         }
-        // The next reader starts another keeper, which must find nothing of this one.
+        // The next reader starts a new updater, which must not find any state of this one.
         *used = None;
         shared.changes.collect(false);
         let old = shared.cluster.write().take();
@@ -133,10 +134,10 @@ impl Updater {
 
     /// Copies everything. False if this master does not lead.
     async fn fill(&mut self) -> bool {
-        let Some(everything) = self.read(Everything::read).await else {
+        let Some(everything) = self.read(FullState::read).await else {
             return false;
         };
-        self.texts = Texts::default();
+        self.strings = Interner::default();
         self.ended.clear();
         let mut cluster = Cluster::default();
         cluster.about = self.about(&everything);
@@ -158,7 +159,7 @@ impl Updater {
         self.master.security.access().mode == tepui_core::access::Mode::Secure
     }
 
-    fn about(&self, everything: &Everything) -> model::About {
+    fn about(&self, everything: &FullState) -> model::About {
         let about = &self.master.about;
         let leader = &everything.snapshot.leader;
         let id = Arc::from(leader.id.0.to_string());
@@ -175,24 +176,24 @@ impl Updater {
         }
     }
 
-    fn copy_all(&mut self, everything: Everything, cluster: &mut Cluster) {
-        let Everything {
+    fn copy_all(&mut self, everything: FullState, cluster: &mut Cluster) {
+        let FullState {
             snapshot,
             unreachable,
             gone,
             settings,
         } = everything;
-        let texts = &mut self.texts;
+        let strings = &mut self.strings;
         let operator = &settings.operator;
         for part in &snapshot.agents {
             let mark = operator.marks.get(&part.id);
-            cluster.put_agent(copy::agent(part, mark, is_down(operator, part), texts));
+            cluster.put_agent(copy::agent(part, mark, is_down(operator, part), strings));
         }
         for info in &snapshot.agents_recovered {
-            cluster.put_agent(copy::missing(info, snapshot.elected_at, texts));
+            cluster.put_agent(copy::missing(info, snapshot.elected_at, strings));
         }
         for unreachable in &unreachable {
-            let agent = copy::missing(&unreachable.admission.info, unreachable.since, texts);
+            let agent = copy::missing(&unreachable.admission.info, unreachable.since, strings);
             cluster.put_agent(model::Agent {
                 state: AgentState::Unreachable,
                 ..agent
@@ -200,16 +201,16 @@ impl Updater {
         }
         for (id, at, info) in &gone {
             cluster.put_agent(match info {
-                Some(info) => copy::gone_with_name(info, *at, texts),
-                None => copy::gone(id.as_str(), *at, texts),
+                Some(info) => copy::gone_with_name(info, *at, strings),
+                None => copy::gone(id.as_str(), *at, strings),
             });
         }
         for ended in &snapshot.frameworks_ended {
             let times = [ended.registered_at, ended.at];
-            cluster.put_framework(copy::ended_framework(&ended.info, times, texts));
+            cluster.put_framework(copy::ended_framework(&ended.info, times, strings));
             let id = ended.info.id.as_ref().map_or("", |id| id.as_str());
             for task in &ended.tasks {
-                cluster.put_task(copy::task(id, &KnownTask::from(task), texts));
+                cluster.put_task(copy::task(id, &KnownTask::from(task), strings));
             }
         }
         for part in &snapshot.frameworks {
@@ -218,10 +219,10 @@ impl Updater {
                 .id
                 .as_ref()
                 .and_then(|id| settings.schedulers.get(id));
-            cluster.put_framework(copy::framework(part, stored.map(String::as_str), texts));
+            cluster.put_framework(copy::framework(part, stored.map(String::as_str), strings));
             let id = part.info.id.as_ref().map_or("", |id| id.as_str());
             for task in &part.tasks_ended {
-                let task = copy::task(id, &KnownTask::from(task), texts);
+                let task = copy::task(id, &KnownTask::from(task), strings);
                 let ended = self.ended.entry(Arc::clone(&task.framework_id));
                 ended.or_default().push_back(Arc::clone(&task.id));
                 cluster.put_task(task);
@@ -234,13 +235,13 @@ impl Updater {
                     let task_id = known.info.task_id.clone();
                     self.awaiting.insert((id.clone(), task_id));
                 }
-                cluster.put_task(copy::task(id, &known, texts));
+                cluster.put_task(copy::task(id, &known, strings));
             }
             for offer in &part.offers {
-                cluster.put_offer(copy::offer(offer, now(), texts));
+                cluster.put_offer(copy::offer(offer, now(), strings));
             }
         }
-        let settled = Settled::of(&settings, cluster);
+        let settled = SlowState::of(&settings, cluster);
         self.settle(settled, &settings, cluster);
     }
 
@@ -258,7 +259,8 @@ impl Updater {
             false => None,
         };
         if let Some(settings) = &settings {
-            // Answers to offers, suppressed offers and acknowledgements are no news for others.
+            // Answers to offers, suppressed offers and acknowledgements cause no notice, so poll
+            // for them.
             changed
                 .frameworks
                 .extend(settings.frameworks.iter().cloned());
@@ -290,8 +292,8 @@ impl Updater {
         }
         let shared = Arc::clone(&self.mirror.0);
         let settled = match &settings {
-            // Readers go on meanwhile.
-            Some(settings) => Some(Settled::of(settings, shared.cluster.read().as_ref()?)),
+            // A read lock is enough here, so readers are not blocked.
+            Some(settings) => Some(SlowState::of(settings, shared.cluster.read().as_ref()?)),
             None => None,
         };
         self.releases.ask(shared.cluster.read().as_ref()?);
@@ -343,7 +345,7 @@ impl Updater {
         }
         for offer in offers {
             if !cluster.offers().contains_key(offer.id.as_str()) {
-                cluster.put_offer(copy::offer(offer, now(), &mut self.texts));
+                cluster.put_offer(copy::offer(offer, now(), &mut self.strings));
                 agents.insert(offer.agent_id.clone());
             }
         }
@@ -374,15 +376,15 @@ impl Updater {
         }
         self.update.agents += facts.agents.len() as u64;
         for agent in facts.agents {
-            agent.put(cluster, &mut self.texts);
+            agent.put(cluster, &mut self.strings);
         }
     }
 
     fn put_framework(&mut self, framework: FrameworkFact, cluster: &mut Cluster) {
         match framework {
             FrameworkFact::Known(part, offers, stored) => {
-                let framework = copy::framework(&part, stored.as_deref(), &mut self.texts);
-                let offers = offers.map(|offers| copy::offers(&offers, cluster, &mut self.texts));
+                let framework = copy::framework(&part, stored.as_deref(), &mut self.strings);
+                let offers = offers.map(|offers| copy::offers(&offers, cluster, &mut self.strings));
                 let framework = model::Framework {
                     offers: offers.unwrap_or_default(),
                     ..framework
@@ -397,7 +399,7 @@ impl Updater {
                 let id = info.id.as_ref().map_or("", |id| id.as_str());
                 let Some(known) = cluster.framework(id) else {
                     let now = Wall(i64::try_from(now().0).unwrap_or(i64::MAX));
-                    let ended = copy::ended_framework(&info, [now; 2], &mut self.texts);
+                    let ended = copy::ended_framework(&info, [now; 2], &mut self.strings);
                     return cluster.put_framework(ended);
                 };
                 if known.state != FrameworkState::Ended {
@@ -413,7 +415,7 @@ impl Updater {
     }
 
     fn put_task(&mut self, framework_id: &str, known: &KnownTask, cluster: &mut Cluster) {
-        let task = copy::task(framework_id, known, &mut self.texts);
+        let task = copy::task(framework_id, known, &mut self.strings);
         let ended = known.state.is_terminal() && known.state != TaskState::Unreachable;
         let had_ended = cluster
             .tasks()
@@ -436,9 +438,9 @@ impl Updater {
         cluster.put_task(task);
     }
 
-    /// Stores what changes seldom.
-    fn settle(&mut self, settled: Settled, settings: &Settings, cluster: &mut Cluster) {
-        let Settled {
+    /// Stores the parts that rarely change.
+    fn settle(&mut self, settled: SlowState, settings: &Settings, cluster: &mut Cluster) {
+        let SlowState {
             mut masters,
             maintenance,
             roles,

@@ -1,4 +1,4 @@
-//! Keeps the names of other teams out of the answer to a caller with limited rights.
+//! Hides the names of other teams from a caller with limited permissions.
 
 use super::super::{Mirror, rights};
 use tepui_core::access::{Action, Object};
@@ -48,7 +48,8 @@ impl<'a> Seen<'a> {
         }
     }
 
-    /// The allocator's sentences and remedies name the roles, frameworks and tasks in the way.
+    /// Replaces the allocator's explanation with a generic one, because it would reveal the roles,
+    /// frameworks and tasks of others.
     pub fn without_others(&self, cause: Cause) -> Cause {
         if self.own.is_none() {
             return cause;

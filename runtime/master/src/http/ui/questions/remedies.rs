@@ -1,12 +1,12 @@
-//! What would help, with the names that people use and with commands to paste.
+//! Suggests fixes, with readable names and with commands to paste.
 
 use tepui_core::allocator::Remedy;
 use tepui_core::ids::AgentId;
 use tepui_page::model::{AgentState, Cluster, Framework};
 use tepui_page::view;
 
-/// One remedy of the allocator, as one or several that a command each carries out. `waiting` is the
-/// framework that was asked about.
+/// Converts one of the allocator's remedies to one or more suggestions, each with a command.
+/// `waiting` is the framework that the query is about.
 pub fn shown(remedy: &Remedy, waiting: Option<&Framework>, cluster: &Cluster) -> Vec<view::Remedy> {
     let with = |text: String, words: &[&str]| view::Remedy {
         text,
@@ -42,8 +42,8 @@ pub fn shown(remedy: &Remedy, waiting: Option<&Framework>, cluster: &Cluster) ->
                 let name = cluster
                     .framework(id.as_str())
                     .map_or(id.as_str(), |framework| &*framework.name);
-                let text = format!("Take back the offers of {name}, or set --offer_timeout.");
-                // To name one offer is enough: the leader takes back all of its framework.
+                let text = format!("Rescind the offers of {name}, or set --offer_timeout.");
+                // One offer ID is enough: the leader rescinds all offers of its framework.
                 let offers = cluster.offers().values();
                 let held = offers.filter(|offer| *offer.framework_id == *id.as_str());
                 match held.min_by_key(|offer| (offer.since, &offer.id)) {
@@ -61,19 +61,20 @@ pub fn shown(remedy: &Remedy, waiting: Option<&Framework>, cluster: &Cluster) ->
     }
 }
 
-/// As [`shown`], if ports are missing. The core's advice to add agents names only amounts.
+/// Like [`shown`], for missing ports. The core's advice to add agents mentions only scalar amounts.
 pub fn for_ports(remedy: &Remedy, waiting: Option<&Framework>, all: &Cluster) -> Vec<view::Remedy> {
     if !matches!(remedy, Remedy::AddAgents { .. }) {
         return shown(remedy, waiting, all);
     }
-    let text = "End the tasks that use the ports, or add the ports to an agent's --resources.";
+    let text = "Stop the tasks that use the ports, or add the ports to an agent's --resources.";
     vec![view::Remedy {
         text: text.to_owned(),
         command: Vec::new(),
     }]
 }
 
-/// The core only counts the agents whose disks are full.
+/// The fix for agents with full disks. The core only counts them, so their hosts are looked up
+/// here.
 pub fn for_disks(cluster: &Cluster) -> Option<view::Remedy> {
     let mut agents = cluster.agents().values();
     let host = &agents
@@ -85,7 +86,7 @@ pub fn for_disks(cluster: &Cluster) -> Option<view::Remedy> {
     })
 }
 
-/// The core only counts the agents that are not on the whitelist.
+/// The fix for agents that are not on the whitelist, which the core only counts.
 pub fn for_whitelist() -> view::Remedy {
     view::Remedy {
         text: "Add their host names to the file of --whitelist on each master.".to_owned(),

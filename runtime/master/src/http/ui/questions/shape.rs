@@ -1,4 +1,4 @@
-//! What one task needs, as the allocator is asked about it.
+//! The resources of one task, as a query for the allocator.
 
 use std::sync::Arc;
 use tepui_core::allocator::Wanted;
@@ -8,7 +8,7 @@ use tepui_page::query::mebibytes;
 
 const EXAMPLE: &str = "write for example cpus=1,mem=2g,gpus=1,model=A100,ports=80|443";
 
-/// As much as this task has.
+/// The same resources as this task has.
 pub fn like(task: &Task) -> Wanted {
     let Amounts {
         cpus,
@@ -53,8 +53,8 @@ pub(crate) fn of_text(text: &str) -> Result<Wanted, String> {
             }
             ("constraint", _) => {
                 return Err(String::from(
-                    "Schedulers apply constraints, masters do not. Ask the page Capacity or \
-                     `tepui plan fit` about this shape.",
+                    "Schedulers apply constraints, masters do not. Use the Capacity page or \
+                     `tepui plan fit` for this shape.",
                 ));
             }
             _ => return Err(wrong()),

@@ -1,6 +1,6 @@
-//! Agents, as pages show them.
+//! Converts agents to the web UI's model.
 
-use super::{Texts, amounts, moment, only};
+use super::{Interner, amounts, moment, only};
 use std::net::IpAddr;
 use std::sync::Arc;
 use tepui_core::master::leading::{self, AgentPart, Conflict, ConflictKind};
@@ -19,7 +19,7 @@ pub fn agent(
     part: &AgentPart,
     mark: Option<&AgentMark>,
     is_down: bool,
-    texts: &mut Texts,
+    strings: &mut Interner,
 ) -> Agent {
     let state = match mark {
         _ if is_down => AgentState::Down,
@@ -45,7 +45,7 @@ pub fn agent(
         .iter()
         .map(|executor| Executor {
             id: Arc::from(executor.executor_id.as_str()),
-            framework_id: texts.share(executor.framework_id.as_str()),
+            framework_id: strings.share(executor.framework_id.as_str()),
             name: Arc::from(executor.name.as_str()),
             resources: amounts(&executor.resources),
         })
@@ -58,33 +58,33 @@ pub fn agent(
         total: amounts(&part.total),
         free: amounts(&part.free),
         pings_missed: part.missed_pings,
-        reserved: reserved(&part.total, texts),
+        reserved: reserved(&part.total, strings),
         others: others(&part.total),
         executors,
-        volumes: volumes(&part.total, texts),
+        volumes: volumes(&part.total, strings),
         drain_ends_at: ends_at.map(|(at, grace)| {
             let grace = u64::try_from(grace.as_millis()).unwrap_or(u64::MAX);
             Moment(moment(at).0.saturating_add(grace))
         }),
-        ..described(&part.info, texts)
+        ..described(&part.info, strings)
     }
 }
 
 /// An agent of the registry that has not returned since the last election.
-pub fn missing(info: &AgentInfo, since: Wall, texts: &mut Texts) -> Agent {
+pub fn missing(info: &AgentInfo, since: Wall, strings: &mut Interner) -> Agent {
     Agent {
         state: AgentState::Missing,
         since: moment(since),
         total: amounts(&info.resources),
-        ..described(info, texts)
+        ..described(info, strings)
     }
 }
 
 /// A gone agent whose description this master still has.
-pub fn gone_with_name(info: &AgentInfo, since: Wall, texts: &mut Texts) -> Agent {
+pub fn gone_with_name(info: &AgentInfo, since: Wall, strings: &mut Interner) -> Agent {
     Agent {
         state: AgentState::Gone,
-        ..missing(info, since, texts)
+        ..missing(info, since, strings)
     }
 }
 
@@ -111,15 +111,15 @@ pub fn duplicate(conflict: &Conflict) -> Duplicate {
     }
 }
 
-/// An agent by its own description, without resources.
-fn described(info: &AgentInfo, texts: &mut Texts) -> Agent {
+/// An agent built only from its description, without resources.
+fn described(info: &AgentInfo, strings: &mut Interner) -> Agent {
     let attributes = info
         .attributes
         .iter()
         .map(|attribute| {
             let name = &attribute.name;
             let value = attribute.value.to_string();
-            (texts.share(name), texts.share(&value))
+            (strings.share(name), strings.share(&value))
         })
         .collect();
     let domain = info.domain.clone().unwrap_or_default();
@@ -129,17 +129,17 @@ fn described(info: &AgentInfo, texts: &mut Texts) -> Agent {
         &info.ip
     };
     Agent {
-        id: texts.share(info.id.as_ref().map_or("", |id| id.as_str())),
+        id: strings.share(info.id.as_ref().map_or("", |id| id.as_str())),
         hostname: match info.hostname.parse::<IpAddr>() {
-            // Several agents of one host would look the same.
-            Ok(_) => texts.share(&format!("{}:{}", info.hostname, info.port)),
-            Err(_) => texts.share(&info.hostname),
+            // Add the port, to tell apart several agents on one host.
+            Ok(_) => strings.share(&format!("{}:{}", info.hostname, info.port)),
+            Err(_) => strings.share(&info.hostname),
         },
         address: Arc::from(format!("{host}:{}", info.port)),
         host_id: info.host,
-        version: texts.share(MESOS_VERSION),
-        region: texts.share(&domain.region),
-        zone: texts.share(&domain.zone),
+        version: strings.share(MESOS_VERSION),
+        region: strings.share(&domain.region),
+        zone: strings.share(&domain.zone),
         attributes,
         state: AgentState::InUse,
         since: Moment(0),
@@ -148,7 +148,7 @@ fn described(info: &AgentInfo, texts: &mut Texts) -> Agent {
         total: Amounts::ZERO,
         free: Amounts::ZERO,
         reserved: Arc::default(),
-        others: texts.share(""),
+        others: strings.share(""),
         executors: Arc::default(),
         volumes: Arc::default(),
         pings_missed: 0,
@@ -156,7 +156,7 @@ fn described(info: &AgentInfo, texts: &mut Texts) -> Agent {
     }
 }
 
-fn reserved(total: &Resources, texts: &mut Texts) -> Arc<[(Arc<str>, Amounts)]> {
+fn reserved(total: &Resources, strings: &mut Interner) -> Arc<[(Arc<str>, Amounts)]> {
     let mut sums: Vec<(Arc<str>, Amounts)> = Vec::new();
     for item in total.iter() {
         let Some(role) = item.kind.reserved_role().map(Role::as_str) else {
@@ -164,25 +164,25 @@ fn reserved(total: &Resources, texts: &mut Texts) -> Arc<[(Arc<str>, Amounts)]> 
         };
         match sums.iter_mut().find(|(known, _)| &**known == role) {
             Some((_, sum)) => *sum += only(item),
-            None => sums.push((texts.share(role), only(item))),
+            None => sums.push((strings.share(role), only(item))),
         }
     }
     sums.into()
 }
 
-/// The resources that are no amounts, as in `ports:[31000-32000]`.
+/// Formats the non-scalar resources, as in `ports:[31000-32000]`.
 fn others(total: &Resources) -> Arc<str> {
     let others = total.filter(|item| !matches!(item.value, Value::Scalar(_)));
     Arc::from(others.to_string())
 }
 
-fn volumes(total: &Resources, texts: &mut Texts) -> Arc<[Volume]> {
+fn volumes(total: &Resources, strings: &mut Interner) -> Arc<[Volume]> {
     let volumes = total.iter().filter_map(|item| {
         let volume = item.kind.volume()?;
         let role = item.kind.reserved_role().map_or("*", Role::as_str);
         Some(Volume {
             id: Arc::from(&*volume.id),
-            role: texts.share(role),
+            role: strings.share(role),
             path: Arc::from(&*volume.container_path),
             size: u64::try_from(only(item).disk / 1_000).unwrap_or(0),
         })
@@ -190,8 +190,8 @@ fn volumes(total: &Resources, texts: &mut Texts) -> Arc<[Volume]> {
     volumes.collect()
 }
 
-/// An agent of which nothing but its id is left.
-pub fn gone(id: &str, since: Wall, texts: &mut Texts) -> Agent {
+/// A gone agent of which only the ID is known.
+pub fn gone(id: &str, since: Wall, strings: &mut Interner) -> Agent {
     let info = AgentInfo {
         id: None,
         hostname: String::new(),
@@ -203,10 +203,10 @@ pub fn gone(id: &str, since: Wall, texts: &mut Texts) -> Agent {
         host: None,
     };
     Agent {
-        id: texts.share(id),
-        address: texts.share(""),
+        id: strings.share(id),
+        address: strings.share(""),
         state: AgentState::Gone,
         since: moment(since),
-        ..described(&info, texts)
+        ..described(&info, strings)
     }
 }

@@ -1,6 +1,6 @@
-//! Frameworks and their offers, as pages show them.
+//! Converts frameworks and their offers to the web UI's model.
 
-use super::{Texts, amounts, moment, short};
+use super::{Interner, amounts, moment, short};
 use std::sync::Arc;
 use tepui_core::master::leading::{FrameworkPart, OfferMemory, OfferOutcome};
 use tepui_core::model::{FrameworkInfo, Offer};
@@ -14,7 +14,7 @@ use tepui_page::schedulers::Api;
 use tepui_page::time::{Moment, SECOND, span};
 
 /// A framework, without its offers. `stored` is its name as a replicated scheduler, if it is one.
-pub fn framework(part: &FrameworkPart, stored: Option<&str>, texts: &mut Texts) -> Framework {
+pub fn framework(part: &FrameworkPart, stored: Option<&str>, strings: &mut Interner) -> Framework {
     let (state, since) = match part.disconnected_at {
         _ if part.recovered => (FrameworkState::Recovered, part.registered_at),
         Some(at) if !part.connected => (FrameworkState::Away, at),
@@ -24,7 +24,7 @@ pub fn framework(part: &FrameworkPart, stored: Option<&str>, texts: &mut Texts) 
     let suppressed = part
         .suppressed
         .iter()
-        .map(|role| texts.share(role.as_str()))
+        .map(|role| strings.share(role.as_str()))
         .collect();
     Framework {
         api: stored.and_then(|stored| Api::of_stored(stored, &part.info.name)),
@@ -34,14 +34,14 @@ pub fn framework(part: &FrameworkPart, stored: Option<&str>, texts: &mut Texts) 
         registered_at: moment(part.registered_at),
         ends_at: (state != FrameworkState::Connected)
             .then(|| Moment(moment(since).0.saturating_add(timeout))),
-        ..framework_alone(&part.info, texts)
+        ..framework_alone(&part.info, strings)
     }
 }
 
-/// What a framework was offered, and what became of it.
-pub fn offers(memory: &OfferMemory, cluster: &Cluster, texts: &mut Texts) -> OfferHistory {
+/// A framework's recent offers, and their outcomes.
+pub fn offers(memory: &OfferMemory, cluster: &Cluster, strings: &mut Interner) -> OfferHistory {
     let newest = memory.recent().map(|past| {
-        let agent_id = texts.share(past.agent_id.as_str());
+        let agent_id = strings.share(past.agent_id.as_str());
         let outcome = match past.outcome {
             OfferOutcome::Open => "not answered yet".to_owned(),
             OfferOutcome::Used { tasks: 1 } => "used for a task".to_owned(),
@@ -49,7 +49,7 @@ pub fn offers(memory: &OfferMemory, cluster: &Cluster, texts: &mut Texts) -> Off
             OfferOutcome::Declined { refuse_s } => {
                 format!("refused for {}", span(u64::from(refuse_s) * SECOND))
             }
-            OfferOutcome::Rescinded => "taken back".to_owned(),
+            OfferOutcome::Rescinded => "rescinded".to_owned(),
             OfferOutcome::Expired => "not answered in time".to_owned(),
             OfferOutcome::Disconnected => "its scheduler went away".to_owned(),
         };
@@ -58,14 +58,14 @@ pub fn offers(memory: &OfferMemory, cluster: &Cluster, texts: &mut Texts) -> Off
             at: moment(past.at),
             hostname: Arc::clone(cluster.hostname(&agent_id)),
             agent_id,
-            role: texts.share(past.role.as_str()),
+            role: strings.share(past.role.as_str()),
             resources: Amounts {
                 cpus: milli("cpus"),
                 gpus: milli("gpus"),
                 mem: milli("mem"),
                 disk: milli("disk"),
             },
-            outcome: texts.share(&outcome),
+            outcome: strings.share(&outcome),
         }
     });
     OfferHistory {
@@ -77,35 +77,39 @@ pub fn offers(memory: &OfferMemory, cluster: &Cluster, texts: &mut Texts) -> Off
 }
 
 /// A framework that ended.
-pub fn ended_framework(info: &FrameworkInfo, times: [Wall; 2], texts: &mut Texts) -> Framework {
+pub fn ended_framework(
+    info: &FrameworkInfo,
+    times: [Wall; 2],
+    strings: &mut Interner,
+) -> Framework {
     let [registered_at, ended_at] = times.map(moment);
     Framework {
         state: FrameworkState::Ended,
         since: ended_at,
         registered_at,
-        ..framework_alone(info, texts)
+        ..framework_alone(info, strings)
     }
 }
 
-fn framework_alone(info: &FrameworkInfo, texts: &mut Texts) -> Framework {
+fn framework_alone(info: &FrameworkInfo, strings: &mut Interner) -> Framework {
     let roles = info
         .roles
         .iter()
-        .map(|role| texts.share(role.as_str()))
+        .map(|role| strings.share(role.as_str()))
         .collect();
     let capabilities = capabilities_to_v1(info.capabilities);
     let names = capabilities
         .iter()
         .filter_map(|one| Some(one.r#type?.name()));
-    let capabilities = names.map(|name| texts.share(name)).collect();
+    let capabilities = names.map(|name| strings.share(name)).collect();
     Framework {
-        id: texts.share(info.id.as_ref().map_or("", |id| id.as_str())),
-        name: texts.share(short(&info.name)),
-        user: texts.share(short(&info.user)),
-        principal: texts.share(short(info.principal.as_deref().unwrap_or_default())),
-        hostname: texts.share(short(&info.hostname)),
-        webui_url: texts.share(short(info.webui_url.as_deref().unwrap_or_default())),
-        asks_for: texts.share(short(&label(info, ASKS_FOR_LABEL).unwrap_or_default())),
+        id: strings.share(info.id.as_ref().map_or("", |id| id.as_str())),
+        name: strings.share(short(&info.name)),
+        user: strings.share(short(&info.user)),
+        principal: strings.share(short(info.principal.as_deref().unwrap_or_default())),
+        hostname: strings.share(short(&info.hostname)),
+        webui_url: strings.share(short(info.webui_url.as_deref().unwrap_or_default())),
+        asks_for: strings.share(short(&label(info, ASKS_FOR_LABEL).unwrap_or_default())),
         api: None,
         is_exposed: label(info, tepui_node::cli::exposure::LABEL).is_some(),
         roles,
@@ -126,12 +130,12 @@ fn label(info: &FrameworkInfo, key: &str) -> Option<String> {
 }
 
 /// An offer that a framework has not answered. `since` is when it was seen first.
-pub fn offer(offer: &Offer, since: Moment, texts: &mut Texts) -> model::Offer {
+pub fn offer(offer: &Offer, since: Moment, strings: &mut Interner) -> model::Offer {
     model::Offer {
         id: Arc::from(offer.id.as_str()),
-        framework_id: texts.share(offer.framework_id.as_str()),
-        agent_id: texts.share(offer.agent_id.as_str()),
-        role: texts.share(offer.role.as_str()),
+        framework_id: strings.share(offer.framework_id.as_str()),
+        agent_id: strings.share(offer.agent_id.as_str()),
+        role: strings.share(offer.role.as_str()),
         resources: amounts(&offer.resources),
         since,
     }

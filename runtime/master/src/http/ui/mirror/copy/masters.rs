@@ -1,4 +1,4 @@
-//! Masters and maintenance, as pages show them.
+//! Converts masters and maintenance to the web UI's model.
 
 use super::host_alone;
 use crate::http::masters::Masters;
@@ -102,7 +102,7 @@ pub fn without_leader(node: &MasterNode) -> Cluster {
     cluster.releases = [(cluster.about.address.clone(), releases::own())].into();
     cluster.as_of = now();
     cluster.masters = masters(&known, &positions(node, &known));
-    // Only a leader asks the others whether they answer.
+    // Only a leader checks whether the other masters respond.
     for master in &mut cluster.masters {
         master.answers = *master.id == *me;
         master.leads = false;

@@ -1,4 +1,4 @@
-//! Copies parts of the leader's state into the model of the web interface.
+//! Copies parts of the leader's state into the web UI's model.
 
 mod agents;
 mod frameworks;
@@ -18,18 +18,18 @@ use tepui_core::time::Wall;
 use tepui_page::model::Amounts;
 use tepui_page::time::Moment;
 
-/// The most of a name that is shown.
+/// Longer names are truncated.
 const NAME_BYTES_MAX: usize = 1_000;
 
-/// The most texts that are shared. Beyond that, the sharing starts anew.
+/// The maximum number of interned strings. Beyond that, the set is cleared.
 const SHARED_MAX: usize = 500_000;
 
-/// Texts that occur often, such as the ids of agents: each is in memory once.
+/// Interns strings that occur often, such as the IDs of agents.
 #[derive(Debug, Default)]
-pub struct Texts(HashSet<Arc<str>>);
+pub struct Interner(HashSet<Arc<str>>);
 
-impl Texts {
-    /// The shared copy of a text.
+impl Interner {
+    /// Returns the interned copy of `text`.
     pub fn share(&mut self, text: &str) -> Arc<str> {
         if let Some(known) = self.0.get(text) {
             return Arc::clone(known);
@@ -43,19 +43,20 @@ impl Texts {
     }
 }
 
-/// The beginning of a name. Hostile ones may have megabytes, and appear in each row of a list.
+/// Truncates a name. A malicious name could be megabytes long, and would appear in each row of a
+/// list.
 #[must_use]
 pub fn short(name: &str) -> &str {
     tepui_page::query::start(name, NAME_BYTES_MAX)
 }
 
-/// A point in time.
+/// Converts a time to the web UI's model.
 #[must_use]
 pub fn moment(at: Wall) -> Moment {
     Moment(u64::try_from(at.0).unwrap_or(0))
 }
 
-/// The amounts of these resources that every cluster has.
+/// The amounts of the standard resources in `resources`.
 #[must_use]
 pub fn amounts(resources: &Resources) -> Amounts {
     let milli = |name: &str| resources.scalar(name).milli();

@@ -1,6 +1,6 @@
-//! Tasks, as pages show them.
+//! Converts tasks to the web UI's model.
 
-use super::{Texts, amounts, moment, short};
+use super::{Interner, amounts, moment, short};
 use std::sync::Arc;
 use tepui_core::master::leading::KnownTask;
 use tepui_core::model::{TaskInfo, TaskState, TaskStatus};
@@ -15,7 +15,7 @@ use tepui_page::query::start;
 /// The most ports of a task that are shown.
 const PORTS_MAX: usize = 100;
 
-/// The most of a status' message that is shown.
+/// Longer status messages are truncated.
 const MESSAGE_BYTES_MAX: usize = 10_000;
 
 /// The description of a task, which becomes JSON only if a reader opens it.
@@ -32,7 +32,7 @@ impl Describe for Description {
 }
 
 /// A task, running or ended.
-pub fn task(framework_id: &str, known: &KnownTask, texts: &mut Texts) -> Task {
+pub fn task(framework_id: &str, known: &KnownTask, strings: &mut Interner) -> Task {
     let info = &known.info;
     let more = public(info);
     let role = info
@@ -45,23 +45,26 @@ pub fn task(framework_id: &str, known: &KnownTask, texts: &mut Texts) -> Task {
         .iter()
         .map(|label| {
             let value = label.value.as_deref().unwrap_or_default();
-            (texts.share(short(&label.key)), texts.share(short(value)))
+            (
+                strings.share(short(&label.key)),
+                strings.share(short(value)),
+            )
         })
         .collect();
     let statuses: Arc<[Status]> = known
         .statuses()
         .iter()
-        .map(|one| status(one, texts))
+        .map(|one| status(one, strings))
         .collect();
     let latest = known.statuses().last();
     Task {
         id: Arc::from(info.task_id.as_str()),
-        framework_id: texts.share(framework_id),
-        agent_id: texts.share(info.agent_id.as_str()),
+        framework_id: strings.share(framework_id),
+        agent_id: strings.share(info.agent_id.as_str()),
         former_agent_id: None,
-        name: texts.share(short(&info.name)),
-        role: texts.share(role.map_or("*", Role::as_str)),
-        executor_id: texts.share(executor.map_or("", |one| one.executor_id.as_str())),
+        name: strings.share(short(&info.name)),
+        role: strings.share(role.map_or("*", Role::as_str)),
+        executor_id: strings.share(executor.map_or("", |one| one.executor_id.as_str())),
         state: state(known.state),
         changed_at: moment(changed_at(known)),
         resources: amounts(&info.resources),
@@ -70,7 +73,7 @@ pub fn task(framework_id: &str, known: &KnownTask, texts: &mut Texts) -> Task {
             .resources
             .iter()
             .any(|item| item.kind.volume().is_some()),
-        ports: ports(&info.resources, more.discovery.as_deref(), texts),
+        ports: ports(&info.resources, more.discovery.as_deref(), strings),
         labels,
         healthy: latest.and_then(|status| status.healthy),
         unacknowledged_since: known.awaiting.map(|_| moment(known.changed_at)),
@@ -88,20 +91,20 @@ fn changed_at(known: &KnownTask) -> Wall {
         .map_or(known.changed_at, |status| status.timestamp)
 }
 
-fn status(status: &TaskStatus, texts: &mut Texts) -> Status {
+fn status(status: &TaskStatus, strings: &mut Interner) -> Status {
     let reason = status.reason.and_then(reason_to_v1);
     Status {
         state: state(status.state),
         at: moment(status.timestamp),
-        reason: reason.map(|reason| texts.share(reason.name())),
-        message: texts.share(start(&status.message, MESSAGE_BYTES_MAX)),
+        reason: reason.map(|reason| strings.share(reason.name())),
+        message: strings.share(start(&status.message, MESSAGE_BYTES_MAX)),
     }
 }
 
 fn ports(
     resources: &Resources,
     discovery: Option<&v1::DiscoveryInfo>,
-    texts: &mut Texts,
+    strings: &mut Interner,
 ) -> Arc<[Port]> {
     let named = discovery
         .and_then(|discovery| discovery.ports.as_ref())
@@ -121,7 +124,7 @@ fn ports(
         let name = known.and_then(|port| port.name.as_deref());
         Port {
             number,
-            name: texts.share(name.unwrap_or_default()),
+            name: strings.share(name.unwrap_or_default()),
         }
     });
     ports.collect()
