@@ -234,10 +234,11 @@ impl Http {
         *message.method_mut() = request.method;
         *message.headers_mut() = request.headers;
         // A proxy needs the absolute URL of a plain request. HTTPS goes through a tunnel instead.
-        let target = if self.proxies.of(url)?.is_some() && !url.secure {
-            format!("http://{}{}", url.authority(), url.target).parse()
-        } else {
-            url.target.parse()
+        let configured = self.proxies.of(url)?;
+        let proxy = if url.secure { None } else { configured };
+        let target = match proxy {
+            None => url.target.parse(),
+            Some(_) => format!("http://{}{}", url.authority(), url.target).parse(),
         };
         *message.uri_mut() = target.map_err(|error| Failure::permanent(url, &error))?;
         let headers = message.headers_mut();
